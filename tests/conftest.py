@@ -89,7 +89,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         group_of[item] = group_of_file[item.path]
         item.add_marker(pytest.mark.xdist_group(group_of[item]))
     if has_workers(config):
-        items.sort(key=lambda item: turn(item, group_of[item]))
+        items.sort(key=lambda item: sort_key(item, group_of[item]))
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -115,7 +115,7 @@ def has_workers(config: pytest.Config) -> bool:
     return hasattr(config, "workerinput")
 
 
-def turn(item: pytest.Item, group: str) -> tuple[int, bool, str]:
+def sort_key(item: pytest.Item, group: str) -> tuple[int, bool, str]:
     """Return a test's sort key: its group's start order, then its file."""
     place = LONGEST_FIRST.index(group) if group in LONGEST_FIRST else len(LONGEST_FIRST)
     file = item.nodeid.partition("::")[0]

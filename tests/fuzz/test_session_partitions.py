@@ -48,9 +48,9 @@ class BrokerWithClients:
         self.reads_all = reads_all
         self.peers = [Peer(services) for _ in range(CONNECTIONS)]
         self.sent: list[tuple[int, int, bytes]] = []
-        self.in_hand: dict[int, int] = {}
+        self.in_flight: dict[int, int] = {}
         self.ids: dict[str, bytes] = {}
-        self.spared = 0
+        self.skipped_reads = 0
 
     # Events
 
@@ -100,19 +100,19 @@ class BrokerWithClients:
 
     def send(self, connection: int, request: messages.FetchRequest) -> None:
         peer = self.peers[connection]
-        self.in_hand[connection] = request.session_id
+        self.in_flight[connection] = request.session_id
         peer.dispatcher.request_received(peer.connection, peer.frame(request, self.version))
 
     def leave(self, connection: int) -> None:
         self.broker.manager.connection_gone(self.peers[connection].connection)
-        self.in_hand.pop(connection, None)
+        self.in_flight.pop(connection, None)
 
     def settle(self) -> None:
         """Run the loop until it is idle, and record what was sent."""
         self.broker.settle()
         for number, peer in enumerate(self.peers):
             for parts in peer.connection.sent:
-                self.in_hand.pop(number, None)
+                self.in_flight.pop(number, None)
                 content = b"".join(p.read() if hasattr(p, "read") else bytes(p) for p in parts)
                 self.sent.append((self.broker.clock.monotonic_ms(), number, content))
                 for part in parts:
@@ -141,14 +141,14 @@ class BrokerWithClients:
     def sessions(self) -> list[FetchSession]:
         return [s for shard in self.services.fetch_sessions._shards for s in shard.sessions.values()]
 
-    def check_that_quiet_ones_are(self) -> None:
+    def check_skipped_partitions_are_unchanged(self) -> None:
         for session in self.sessions():
             reading = session.reading
             how = reading._isolation
             for partition in reading._unchanged:
                 assert not self.reads_all
                 assert how is not None
-                self.spared += 1
+                self.skipped_reads += 1
                 found = self.broker.partition(partition.partition, partition.topic)
                 result = found.read(partition, fetch_params(isolation=how), 10**6, True)
                 assert (result.records, result.error_code, result.diverging_epoch) == (None, 0, None)
@@ -156,7 +156,7 @@ class BrokerWithClients:
                 assert result.log_start_offset == partition.sent_log_start_offset  # type: ignore[attr-defined]
                 assert result.offset_metadata == partition.position
 
-    def check_that_nobody_is_forgotten(self) -> None:
+    def check_log_watchers(self) -> None:
         """Check that only unchanged partitions of live sessions are registered as log watchers."""
         entered = {
             quiet
@@ -295,10 +295,10 @@ class BrokerPair:
     def fetch(self) -> None:
         chance = self.chance
         self.both("settle")
-        free = [number for number in range(CONNECTIONS) if number not in self.ours.in_hand]
+        free = [number for number in range(CONNECTIONS) if number not in self.ours.in_flight]
         if not free:
             return
-        busy = self.ours.in_hand.values()
+        busy = self.ours.in_flight.values()
         sessions = self.ours.sessions()
         assert [(s.id, s.epoch) for s in sessions] == [(s.id, s.epoch) for s in self.plain.sessions()]
         sessions = [s for s in sessions if s.id not in busy]
@@ -356,11 +356,11 @@ def test_f37_skipping_unchanged_partitions_gives_the_same_responses_as_reading_a
         if chance.random() < 0.7:
             lives.both("settle")
             assert lives.ours.sent == lives.plain.sent
-            lives.ours.check_that_quiet_ones_are()
-            lives.ours.check_that_nobody_is_forgotten()
-            lives.plain.check_that_quiet_ones_are()
+            lives.ours.check_skipped_partitions_are_unchanged()
+            lives.ours.check_log_watchers()
+            lives.plain.check_skipped_partitions_are_unchanged()
     lives.both("pass_ms", 600)
     assert lives.ours.sent == lives.plain.sent
     assert lives.ours.figures() == lives.plain.figures()
     assert len(lives.ours.sent) > STEPS / 5
-    assert lives.ours.spared > 20 or lives.ours.version < 11
+    assert lives.ours.skipped_reads > 20 or lives.ours.version < 11

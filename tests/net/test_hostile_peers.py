@@ -110,7 +110,7 @@ def idle_cpu_share(pid: int) -> float:
     return (cpu_s() - before) / IDLE_S
 
 
-def throw(broker: BarnabasBroker, data: bytes, *, timeout_s: float = 30) -> Wire:
+def connect_and_send(broker: BarnabasBroker, data: bytes, *, timeout_s: float = 30) -> Wire:
     """Connect, send these bytes and return the connection; the broker may close it meanwhile."""
     wire = Wire(broker.port, timeout_s)
     with contextlib.suppress(ConnectionError):
@@ -130,20 +130,20 @@ def served_frames() -> list[bytes]:
 @pytest.mark.usefixtures("beside_a_calm_client")
 def test_random_bytes_disturb_no_other_client(broker: BarnabasBroker, rng: random.Random, slow: bool) -> None:
     for _ in range(5_000 if slow else 300):
-        throw(broker, rng.randbytes(rng.choice((1, 3, 4, 5, 40, 2_000)))).close()
+        connect_and_send(broker, rng.randbytes(rng.choice((1, 3, 4, 5, 40, 2_000)))).close()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 def test_frames_truncated_at_every_length_disturb_no_other_client(broker: BarnabasBroker) -> None:
     for frame in [*served_frames(), frame_of(fetch_request("t", 0), 12)]:
         for length in range(len(frame)):
-            throw(broker, frame[:length]).close()
+            connect_and_send(broker, frame[:length]).close()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 @pytest.mark.parametrize("length", [-1, -(2**31), FRAME_BYTES_MAX + 1, 2**31 - 1, 0, 1, 7])
 def test_invalid_frame_lengths_close_the_connection(broker: BarnabasBroker, length: int) -> None:
-    with throw(broker, length.to_bytes(4, "big", signed=True) + bytes(64), timeout_s=5) as wire:
+    with connect_and_send(broker, length.to_bytes(4, "big", signed=True) + bytes(64), timeout_s=5) as wire:
         assert wire.hung_up()
 
 
@@ -151,7 +151,7 @@ def test_invalid_frame_lengths_close_the_connection(broker: BarnabasBroker, leng
 def test_incomplete_frames_do_not_allocate_their_declared_length(broker: BarnabasBroker) -> None:
     before = broker.rss_bytes()
     held = [
-        throw(broker, FRAME_BYTES_MAX.to_bytes(4, "big") + bytes((0, 0, 0, 9)) + b"x" * (i % 50))
+        connect_and_send(broker, FRAME_BYTES_MAX.to_bytes(4, "big") + bytes((0, 0, 0, 9)) + b"x" * (i % 50))
         for i in range(400)
     ]
     time.sleep(0.3)
@@ -195,7 +195,7 @@ def test_garbage_after_a_valid_header_disturbs_no_other_client(
                     + b"\0\4name\0"
                 )
                 body = header + rng.randbytes(rng.choice((0, 1, 10, 300)))
-                throw(broker, len(body).to_bytes(4, "big") + body).close()
+                connect_and_send(broker, len(body).to_bytes(4, "big") + body).close()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
@@ -205,7 +205,7 @@ def test_arrays_and_strings_longer_than_the_frame_disturb_no_other_client(broker
             header = encode_request_header(route.spec.key, version, 9, "c")
             for filler in (b"\x7f", b"\xff", b"\xff\xff\xff\xff\x0f", b"\x7f\xff\xff\xff"):
                 body = header + filler * 30
-                throw(broker, len(body).to_bytes(4, "big") + body).close()
+                connect_and_send(broker, len(body).to_bytes(4, "big") + body).close()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
@@ -228,7 +228,7 @@ def test_mutated_requests_of_real_clients_disturb_no_other_client(
                 changed[place:place] = rng.randbytes(rng.randrange(1, 9))
             if len(changed) < 6:
                 break
-        throw(broker, len(changed).to_bytes(4, "big") + changed).close()
+        connect_and_send(broker, len(changed).to_bytes(4, "big") + changed).close()
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
@@ -240,7 +240,7 @@ def test_large_fetch_responses_that_are_never_read_use_bounded_memory(broker: Ba
         assert wire.produce("large", batch.build()).error_code == 0
     before = broker.rss_bytes()
     asked = frame_of(fetch_request("large", 0, max_bytes=10 << 20), 12)
-    held = [throw(broker, asked * 20) for _ in range(60)]
+    held = [connect_and_send(broker, asked * 20) for _ in range(60)]
     time.sleep(1)
     assert broker.rss_bytes() - before < RSS_GROWTH_MAX
     for wire in held:
@@ -283,7 +283,7 @@ def test_disconnects_from_parked_fetches_leak_no_descriptors(broker: BarnabasBro
         wire.make_topic("empty")
     asked = fetch_request("empty", 0)
     asked.max_wait_ms = 2**31 - 1
-    waiting = [throw(broker, frame_of(asked, 12)) for _ in range(300)]
+    waiting = [connect_and_send(broker, frame_of(asked, 12)) for _ in range(300)]
     time.sleep(0.2)
     for wire in waiting:
         wire.close()
@@ -294,13 +294,13 @@ def test_a_huge_invalid_batch_gets_a_response_and_millions_of_partitions_close_t
     broker: BarnabasBroker,
 ) -> None:
     request = produce_request("nowhere", bytes(20 << 20))
-    with throw(broker, frame_of(request, 9)) as wire:
+    with connect_and_send(broker, frame_of(request, 9)) as wire:
         assert wire.receive_frame()
     parts = b"\0\0\0\1" * (5 << 20)
     body = (
         encode_request_header(2, 1, 9, "c") + b"\xff\xff\xff\xff" + b"\0\0\0\1\0\1t" + b"\0\x40\0\0" + parts
     )
-    with throw(broker, len(body).to_bytes(4, "big") + body) as wire:
+    with connect_and_send(broker, len(body).to_bytes(4, "big") + body) as wire:
         assert wire.hung_up()
 
 

@@ -137,7 +137,7 @@ def plan(
     return asked
 
 
-class Meanwhile:
+class BackgroundLoad:
     """Background load: append to wake parked fetches and to the bulk topic; delete data being read."""
 
     def __init__(self, port: int, appends: int, peers: list[Peer]) -> None:
@@ -191,11 +191,11 @@ def test_f40_every_response_arrives_complete_and_in_order_in_every_mode(
         asked = [waiting_fetch(offset, offset) for offset in range(appends)]
         peers.append(Peer(plain, random.Random(rng.random()), asked, Ending.WAIT, 1))
     began = time.monotonic()
-    meanwhile = Meanwhile(plain, appends, peers)
-    run_peers(peers, TIMEOUT_SLOW_S if slow else TIMEOUT_S, meanwhile)
+    load = BackgroundLoad(plain, appends, peers)
+    run_peers(peers, TIMEOUT_SLOW_S if slow else TIMEOUT_S, load)
     slowest_s = max(peer.slowest_s for peer in peers)
     print(f"{time.monotonic() - began:.1f} s, slowest answer {slowest_s:.2f} s")
-    assert meanwhile.is_deleted
+    assert load.is_deleted
     assert "Traceback" not in modes.broker.log_path.read_text(errors="replace")
     wait_until(lambda: not deleted_files(modes.broker.pid), "leases of deleted segments end (F22)")
 

@@ -132,7 +132,7 @@ def parked_at_end(port: int, number: int) -> Wire:
     return peer
 
 
-def the_other_goes_on(scene: TwoDirectoryBroker, waiting: Wire) -> None:
+def check_other_directory_serves(scene: TwoDirectoryBroker, waiting: Wire) -> None:
     """Check that the other directory still serves its parked consumer and new fetches."""
     producer = Wire(scene.port)
     assert producer.produce_values(TOPIC, [b"after"], partition=scene.fine) == 0
@@ -155,7 +155,7 @@ def test_f43_a_read_failure_completes_parked_fetches_with_kafka_storage_error(
     assert answer_of(parked).error_code == STORAGE_ERROR
     assert time.monotonic() - began < LONG_MS / 1000 / 2
     assert len(reader.sock.makefile("rb").read()) < max_bytes, "what cannot be read cannot be sent"
-    the_other_goes_on(scene, other)
+    check_other_directory_serves(scene, other)
     late = Wire(scene.port)
     late.send(fetch_of(scene.failing, 0), FETCH_VERSION)
     assert answer_of(late).error_code == STORAGE_ERROR
@@ -171,6 +171,6 @@ def test_f43_a_write_failure_returns_kafka_storage_error_to_producers_and_consum
     producer = Wire(scene.port)
     assert producer.produce_values(TOPIC, [b"lost"], partition=scene.failing) == STORAGE_ERROR
     assert answer_of(parked).error_code == STORAGE_ERROR
-    the_other_goes_on(scene, other)
+    check_other_directory_serves(scene, other)
     for peer in (parked, other, producer):
         peer.close()

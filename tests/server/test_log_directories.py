@@ -64,7 +64,7 @@ def create(peer: Wire, topic: str = TOPIC, partitions: int = PARTITIONS) -> None
     peer.make_topic(topic, partitions)
 
 
-def places(peer: Wire) -> dict[tuple[str, int], str]:
+def log_dirs_by_partition(peer: Wire) -> dict[tuple[str, int], str]:
     """The directory of each partition, ignoring future replicas."""
     told = peer.ask(messages.DescribeLogDirsRequest(topics=None), 5)
     return {
@@ -82,7 +82,7 @@ def directory_errors(peer: Wire) -> dict[str, int]:
 
 
 def partitions_in(peer: Wire, name: str) -> list[int]:
-    found = places(peer).items()
+    found = log_dirs_by_partition(peer).items()
     return sorted(number for (topic, number), path in found if topic == TOPIC and Path(path).name == name)
 
 
@@ -126,7 +126,7 @@ def values(peer: Wire, number: int, offset: int = 0) -> list[bytes]:
             return found
 
 
-def produce_in_the_end(peer: Wire, number: int) -> None:
+def produce_with_retries(peer: Wire, number: int) -> None:
     """Produce with retries: a partition may be unavailable for a moment after startup."""
     wait_until(lambda: peer.produce_values(TOPIC, [b"w"], partition=number) == 0, "it is served")
 
@@ -159,7 +159,9 @@ def test_f43_a_full_disk_goes_offline_and_works_again_when_space_is_freed(
     assert leaders(peer)[full[1]] == (NO_LEADER, [1])
     assert leaders(peer)[fine[0]] == (1, [])
     create(peer, "later", 3)
-    assert {Path(path).name for (topic, _), path in places(peer).items() if topic == "later"} == {"a"}
+    assert {
+        Path(path).name for (topic, _), path in log_dirs_by_partition(peer).items() if topic == "later"
+    } == {"a"}
     peer.close()
     running.stop()
     assert not (small_disk / ".kafka_cleanshutdown").exists()
@@ -355,7 +357,7 @@ def test_a_partition_that_moves_between_directories_under_produce_load_loses_no_
     running = start("log.segment.bytes=1048576")
     peer = Wire(running.port)
     create(peer, partitions=1)
-    origin = Path(places(peer)[TOPIC, 0])
+    origin = Path(log_dirs_by_partition(peer)[TOPIC, 0])
     target = tmp_path / ("b" if origin.name == "a" else "a")
     produced = 0
     is_over = threading.Event()
@@ -374,7 +376,9 @@ def test_a_partition_that_moves_between_directories_under_produce_load_loses_no_
         wait_until(lambda: produced > 200, "something is produced")
         for wanted in (target, origin, target):
             assert move(peer, 0, wanted) == 0
-            wait_until(lambda wanted=wanted: places(peer)[TOPIC, 0] == str(wanted), "it goes over")  # type: ignore[misc]
+            wait_until(
+                lambda wanted=wanted: log_dirs_by_partition(peer)[TOPIC, 0] == str(wanted), "it goes over"
+            )  # type: ignore[misc]
     finally:
         is_over.set()
         thread.join()
@@ -453,7 +457,7 @@ def test_a_broker_killed_while_partitions_move_loses_nothing(tmp_path: Path, slo
             broker.start()
             peer = Wire(broker.port)
             for number in range(PARTITIONS):
-                produce_in_the_end(peer, number)
+                produce_with_retries(peer, number)
                 acknowledged[number] += 1
                 assert len(values(peer, number)) == acknowledged[number], (seed, turn, number)
         peer.close()

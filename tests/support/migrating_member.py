@@ -69,7 +69,7 @@ class Classic(Members):
         assert isinstance(response, messages.SyncGroupResponse)
         return response
 
-    def has(self, member_id: str, generation: int) -> list[int]:
+    def sync_partitions(self, member_id: str, generation: int) -> list[int]:
         """Send a SyncGroup and return the assigned partition numbers."""
         response = self.sync(member_id, generation)
         assert response.error_code == 0

@@ -21,10 +21,10 @@ CLOSED = "closed the connection"
 
 Plain = Any
 
-_ELSEWHERE_WORDED = frozenset(("Produce", "FindCoordinator"))
+_APIS_WITH_OWN_ERROR_MESSAGES = frozenset(("Produce", "FindCoordinator"))
 """APIs whose error messages differ from Kafka's: only their presence is compared."""
 
-_CLOCKS = frozenset(("log_append_time_ms", "session_id", "finalized_features_epoch"))
+_SET_OR_UNSET_FIELDS = frozenset(("log_append_time_ms", "session_id", "finalized_features_epoch"))
 """Fields that are compared only as set or unset."""
 
 
@@ -58,8 +58,8 @@ class RecordingClient:
         if answer is not None:
             _put_in_order(answer)
         plain = CLOSED if answer is None else to_plain(answer, self._plain)
-        if situation.partition(" ")[0] in _ELSEWHERE_WORDED:
-            plain = _unworded(plain)
+        if situation.partition(" ")[0] in _APIS_WITH_OWN_ERROR_MESSAGES:
+            plain = _mask_error_messages(plain)
         self.answers.append((situation, plain))
 
     def send_one_way(self, situation: str, version: int, request: m.Message) -> None:
@@ -141,7 +141,7 @@ class RecordingClient:
             if field == "topic_id" and any(value):
                 return self.names.get(value, "an id")
             return value.hex()
-        if field in _CLOCKS:
+        if field in _SET_OR_UNSET_FIELDS:
             return value if value <= 0 else "set"
         if field == "port" and value == self.port:
             return "this port"
@@ -150,11 +150,11 @@ class RecordingClient:
         return value
 
 
-def _unworded(value: Plain, field: str = "") -> Plain:
+def _mask_error_messages(value: Plain, field: str = "") -> Plain:
     if isinstance(value, dict):
-        return {name: _unworded(item, name) for name, item in value.items()}
+        return {name: _mask_error_messages(item, name) for name, item in value.items()}
     if isinstance(value, list):
-        return [_unworded(item, field) for item in value]
+        return [_mask_error_messages(item, field) for item in value]
     return "words" if field.endswith("error_message") and value else value
 
 

@@ -48,13 +48,13 @@ def entry(key: str, value: str | None) -> CoordinatorRecord:
 
 
 class ToyShard:
-    """A dictionary as a state machine; `story` lists its events in order."""
+    """A dictionary as a state machine; `events` lists what happened, in order."""
 
     def __init__(self, number: int, timers: Timers) -> None:
         self.number = number
         self.timers = timers
         self.values: dict[str, str] = {}
-        self.story: list[str] = []
+        self.events: list[str] = []
         self.refuses = ""
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:
@@ -67,16 +67,16 @@ class ToyShard:
         else:
             self.values[key.group] = value.protocol_type
         note = f"{offset}:{key.group}={None if value is None else value.protocol_type}"
-        self.story.append(note if producer_id == -1 else f"{note} by {producer_id}")
+        self.events.append(note if producer_id == -1 else f"{note} by {producer_id}")
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        self.story.append(f"{producer_id} {'committed' if committed else 'aborted'}")
+        self.events.append(f"{producer_id} {'committed' if committed else 'aborted'}")
 
     def loaded(self, now_ms: int) -> None:
-        self.story.append("loaded")
+        self.events.append("loaded")
 
     def unloaded(self) -> None:
-        self.story.append("unloaded")
+        self.events.append("unloaded")
 
 
 class ToyCoordinator:

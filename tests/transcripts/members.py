@@ -117,7 +117,7 @@ class Members:
         version = given.number("v", m.BY_KEY[key].valid_versions[-1])
         return make(who, given, version), version
 
-    def heard(self, who: str, answer: m.Message) -> None:
+    def update_from_response(self, who: str, answer: m.Message) -> None:
         """Update a member's state from a response."""
         if isinstance(answer, m.JoinGroupResponse | m.ConsumerGroupHeartbeatResponse) and answer.member_id:
             self.call(who, answer.member_id)

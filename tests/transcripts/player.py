@@ -78,7 +78,7 @@ class Player:
         for who, connection in self._connections.items():
             while connection.answers:
                 api, answer = connection.answers.popleft()
-                self._members.heard(who, answer)
+                self._members.update_from_response(who, answer)
                 self._output.append(f"{who} <- {self._renderer.answer(api, answer)}")
             if connection.closed is not None:
                 self._output.append(f"{who} is hung up on: {connection.closed}")

@@ -45,13 +45,13 @@ def test_a_classic_member_revokes_partitions_by_rejoining(members: Classic) -> N
     first = members.join_classic(old, owned={"t": [0, 1, 2, 3, 4, 5]})
     assert (first.error_code, first.generation_id, first.protocol_name) == (0, 1, "cooperative-sticky")
     assert first.leader == ""
-    assert members.has(old, 1) == [0, 1, 2]
+    assert members.sync_partitions(old, 1) == [0, 1, 2]
     assert members.beat("new", 2, owned={}).assignment is None
     # It must rejoin once more, and that join acknowledges the revocation.
     assert members.classic_beat(old, 1) == ErrorCode.REBALANCE_IN_PROGRESS
     second = members.join_classic(old, owned={"t": [0, 1, 2]})
     assert second.generation_id == 2
-    assert members.has(old, 2) == [0, 1, 2]
+    assert members.sync_partitions(old, 2) == [0, 1, 2]
     assert members.classic_beat(old, 2) == 0
     assert members.given(members.beat("new", 2, owned={})) == {"t": [3, 4, 5]}
 
@@ -207,12 +207,12 @@ def test_a_classic_member_joins_a_consumer_group_without_waiting(members: Classi
     assert asked.error_code == ErrorCode.MEMBER_ID_REQUIRED
     joined = members.join_classic(asked.member_id)
     assert (joined.error_code, joined.generation_id, joined.protocol_type) == (0, 3, "consumer")
-    assert members.has(joined.member_id, 3) == []
+    assert members.sync_partitions(joined.member_id, 3) == []
     members.settle("new")
     # Its partitions are free now, so the heartbeat makes it rejoin.
     assert members.classic_beat(joined.member_id, 3) == ErrorCode.REBALANCE_IN_PROGRESS
     members.join_classic(joined.member_id, owned={})
-    assert members.has(joined.member_id, 3) == [3, 4, 5]
+    assert members.sync_partitions(joined.member_id, 3) == [3, 4, 5]
 
 
 def test_before_version_4_a_classic_member_joins_a_consumer_group_without_an_id(members: Classic) -> None:
@@ -343,7 +343,7 @@ def test_a_classic_group_that_never_had_a_generation_can_become_a_consumer_group
     assert again.error_code == 0
     members.settle("new")
     members.join_classic(member_id)
-    assert len(members.has(member_id, members.group.members[member_id].member_epoch)) == 3
+    assert len(members.sync_partitions(member_id, members.group.members[member_id].member_epoch)) == 3
 
 
 def test_a_classic_members_rejoin_timeout_starts_at_rebalance_in_progress(

@@ -278,7 +278,7 @@ def test_unloading_fails_requests_that_wait_for_a_commit() -> None:
     waiting = toy.put("a", "1")
     toy.runtime.stop()
     assert waiting.error == "NOT_COORDINATOR"
-    assert toy.shard("a").story[-1] == "unloaded"
+    assert toy.shard("a").events[-1] == "unloaded"
     toy.broker.pass_ms(toy.config.commit_timeout_ms + 1)
     assert waiting.count == 1
 
@@ -311,7 +311,7 @@ def test_deleting_the_topic_unloads_the_shard_and_a_recreated_topic_starts_empty
     shard = toy.shard("a")
     toy.broker.replay(messages.RemoveTopicRecord(topic_id=OFFSETS_TOPIC_ID))
     toy.runtime.partitions_changed()
-    assert shard.story[-1] == "unloaded"
+    assert shard.events[-1] == "unloaded"
     toy.broker.create(OFFSETS_TOPIC, bytes(15) + b"\x07", PARTITIONS)
     toy.broker.settle()
     assert toy.read("a").reply == ""
@@ -322,7 +322,7 @@ def test_a_failed_log_directory_unloads_the_shard() -> None:
     toy.put("a", "1")
     toy.broker.logs.directory.failed(OSError("disk"), "testing")
     toy.runtime.partitions_changed()
-    assert toy.shard("a").story[-1] == "unloaded"
+    assert toy.shard("a").events[-1] == "unloaded"
     assert toy.put("a", "2").error == "NOT_COORDINATOR"
 
 
@@ -335,7 +335,7 @@ def test_a_new_leader_epoch_reloads_the_shard() -> None:
         messages.PartitionChangeRecord(partition_id=number, topic_id=OFFSETS_TOPIC_ID, leader=LOCAL_ID)
     )
     assert toy.read("a").reply == "1"
-    assert before.story[-1] == "unloaded"
+    assert before.events[-1] == "unloaded"
     assert toy.shard("a") is not before
 
 

@@ -29,7 +29,7 @@ def test_a_restart_replays_what_was_written() -> None:
     toy.runtime.load_all()
     toy.broker.settle()
     assert {number: shard.values for number, shard in toy.shards.items()} == before
-    assert all(shard.story[-1] == "loaded" for shard in toy.shards.values())
+    assert all(shard.events[-1] == "loaded" for shard in toy.shards.values())
 
 
 def test_an_empty_partition_loads_immediately() -> None:
@@ -55,7 +55,7 @@ def test_a_load_goes_through_all_segments_from_the_logs_start() -> None:
     log.delete_records(20, log.log_end_offset)
     toy.restart()
     assert toy.read("a").reply == "49"
-    assert toy.shard("a").story[0] == "20:a=20"
+    assert toy.shard("a").events[0] == "20:a=20"
 
 
 def slow_load(toy: ToyCoordinator, step_us: int) -> None:
@@ -262,13 +262,13 @@ def test_transactions_are_replayed_with_their_producer_and_their_end() -> None:
             ),
         )
     toy.read("a")
-    assert toy.shard("a").story == ["0:a=1 by 7", "7 committed", "7 aborted", "loaded"]
+    assert toy.shard("a").events == ["0:a=1 by 7", "7 committed", "7 aborted", "loaded"]
 
 
 def test_a_transactional_write_is_one_batch_with_the_producer_id_and_epoch() -> None:
     toy = ToyCoordinator()
     toy.put("a", "1", producer=(7, 3))
-    assert toy.shard("a").story[-1] == "0:a=1 by 7"
+    assert toy.shard("a").events[-1] == "0:a=1 by 7"
     data = toy.log("a").read(0, toy.log("a").log_end_offset_metadata, 1 << 20).records.read()
     ((_, header),) = iter_batches(data)
     assert (header.producer_id, header.producer_epoch, header.is_transactional) == (7, 3, True)
@@ -281,11 +281,11 @@ def test_a_transaction_is_ended_by_a_marker_in_the_log(committed: bool) -> None:
     ended: list[Any] = []
     end = TransactionEnd(producer_id=7, producer_epoch=3, coordinator_epoch=5, committed=committed)
     toy.runtime.end_transaction(toy.runtime.partition_of("a"), end, ended.append)
-    live = toy.shard("a").story
+    live = toy.shard("a").events
     assert (ended, live[-1]) == ([None], f"7 {'committed' if committed else 'aborted'}")
     toy.restart()
     toy.read("a")
-    assert toy.shard("a").story == live[1:] + live[:1], "the same, but for when it was loaded"
+    assert toy.shard("a").events == live[1:] + live[:1], "the same, but for when it was loaded"
 
 
 class FakeWorkers:
@@ -341,4 +341,4 @@ def test_a_shard_unloaded_during_a_cold_read_does_not_resume_loading() -> None:
     toy.runtime.stop()
     helpers.run_workers()
     toy.broker.settle()
-    assert toy.shard("a").story == []
+    assert toy.shard("a").events == []

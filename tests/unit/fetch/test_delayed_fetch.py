@@ -23,7 +23,7 @@ from tests.support.replica_setup import (
 from tests.support.storage_setup import marker
 
 
-def the_one(outcomes: list[FetchOutcome]) -> FetchOutcome:
+def single_outcome(outcomes: list[FetchOutcome]) -> FetchOutcome:
     assert len(outcomes) == 1, "answered exactly once"
     return outcomes[0]
 
@@ -37,7 +37,7 @@ def test_f24_completion_reads_again_and_includes_later_appends() -> None:
     broker.append(settle=False)
     broker.append(settle=False)  # not needed for min_bytes, but present when the response is built
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.records_bytes == 4 * BATCH_BYTES
     assert outcome.results[0].high_watermark == 4
 
@@ -52,7 +52,7 @@ def test_f24_a_parked_fetch_holds_no_segment_lease() -> None:
     assert segment.leased.holders == holders
     broker.pass_ms(500)
     assert segment.leased.holders == holders + 1
-    the_one(outcomes).release()
+    single_outcome(outcomes).release()
     assert segment.leased.holders == holders
 
 
@@ -62,7 +62,7 @@ def test_f25_an_append_to_any_requested_partition_wakes_the_fetch() -> None:
         outcomes = broker.fetch(ask(0, 0), ask(0, 1), ask(0, 2))
         assert broker.manager.waiting_statistics().fetch_purgatory.purgatory_size == 3
         broker.append(woken)
-        sizes = [0 if r.records is None else r.records.length for r in the_one(outcomes).results]
+        sizes = [0 if r.records is None else r.records.length for r in single_outcome(outcomes).results]
         assert sizes == [BATCH_BYTES if number == woken else 0 for number in range(3)]
         assert broker.manager.waiting_statistics().fetch_purgatory.purgatory_size == 0
 
@@ -76,7 +76,7 @@ def test_f26_bytes_are_counted_across_partitions_and_capped_for_each() -> None:
         broker.append(0)
     assert outcomes == [], "five batches of one partition count as its partition_max_bytes"
     broker.append(1)
-    assert the_one(outcomes).reason is FetchReason.CASE_G_ENOUGH_BYTES
+    assert single_outcome(outcomes).reason is FetchReason.CASE_G_ENOUGH_BYTES
 
 
 def test_f26_the_completion_check_does_not_read_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -99,10 +99,10 @@ def test_f26_an_append_wakes_a_consumer_but_not_a_throttled_follower() -> None:
     consumer = broker.fetch(ask(0))
     broker.append()
     assert follower == []
-    the_one(consumer)
+    single_outcome(consumer)
     throttled.clear()
     broker.append()
-    assert the_one(follower).records_bytes == 2 * BATCH_BYTES
+    assert single_outcome(follower).records_bytes == 2 * BATCH_BYTES
 
 
 def parked(broker: Broker, offset: int = 0, **asked: Any) -> list[FetchOutcome]:
@@ -119,7 +119,7 @@ def test_f27_case_a_losing_leadership_completes_the_fetch_with_not_leader() -> N
     assert outcomes == []
     broker.replay(broker.partition_record(0, leader=2, leader_epoch=1, partition_epoch=1, replicas=[1, 2]))
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_A_NOT_LEADER
     result = outcome.results[0]
     assert result.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
@@ -140,7 +140,7 @@ def test_f27_case_b_losing_the_replica_completes_the_fetch_with_not_leader() -> 
     outcomes = parked(broker)
     broker.replay(broker.partition_record(0, leader=2, leader_epoch=1, partition_epoch=1, replicas=[2]))
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_B_REPLICA_GONE
     assert outcome.results[0].error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
     assert broker.logs.deleted == [("events", 0)]
@@ -152,7 +152,7 @@ def test_f27_case_c_a_deleted_topic_completes_at_once() -> None:
     outcomes = parked(broker)
     broker.replay(messages.RemoveTopicRecord(topic_id=TOPIC_ID))
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_C_UNKNOWN_PARTITION
     result = outcome.results[0]
     assert result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -169,7 +169,7 @@ def test_f27_case_c_a_recreated_topic_fails_with_inconsistent_topic_id() -> None
         broker.partition_record(0, other),
     )
     broker.settle()
-    assert the_one(outcomes).results[0].error_code == ErrorCode.INCONSISTENT_TOPIC_ID
+    assert single_outcome(outcomes).results[0].error_code == ErrorCode.INCONSISTENT_TOPIC_ID
 
 
 def test_f27_case_d_a_failed_log_directory_completes_the_fetch_with_a_storage_error() -> None:
@@ -178,7 +178,7 @@ def test_f27_case_d_a_failed_log_directory_completes_the_fetch_with_a_storage_er
     outcomes = parked(broker)
     broker.logs.directory.failed(OSError(5, "Input/output error"), "testing")
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_D_LOG_DIR_OFFLINE
     assert outcome.results[0].error_code == ErrorCode.KAFKA_STORAGE_ERROR
     assert broker.manager.statistics().offline_partition_count == 1
@@ -189,7 +189,7 @@ def test_f27_case_e_a_new_leader_epoch_fences() -> None:
     outcomes = parked(broker, current_leader_epoch=0)
     broker.replay(broker.partition_record(0, leader_epoch=1, partition_epoch=1))
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_E_EPOCH_FENCED
     assert outcome.results[0].error_code == ErrorCode.FENCED_LEADER_EPOCH
 
@@ -203,7 +203,7 @@ def test_f27_case_f_truncation_below_the_fetch_offset_completes_with_offset_out_
     partition.truncate_to(1)
     broker.manager.bounds_moved(partition)
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_F_OTHER_SEGMENT
     assert outcome.results[0].error_code == ErrorCode.OFFSET_OUT_OF_RANGE
 
@@ -215,7 +215,7 @@ def test_f27_case_f_the_fetch_completes_when_the_high_watermark_moves_to_a_newer
     broker.append()
     assert outcomes == []
     broker.append()  # rolls
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_F_OTHER_SEGMENT
     assert outcome.records_bytes == 2 * BATCH_BYTES, "a fetch never crosses a segment (F23)"
 
@@ -230,7 +230,7 @@ def test_f27_equal_offsets_on_different_segments_after_a_roll_do_not_trigger_cas
     broker.settle()
     assert outcomes == []
     broker.append()
-    assert the_one(outcomes).reason is FetchReason.CASE_F_OTHER_SEGMENT
+    assert single_outcome(outcomes).reason is FetchReason.CASE_F_OTHER_SEGMENT
 
 
 def test_f27_case_g_the_fetch_completes_when_min_bytes_is_reached() -> None:
@@ -239,7 +239,7 @@ def test_f27_case_g_the_fetch_completes_when_min_bytes_is_reached() -> None:
     broker.append()
     assert outcomes == []
     broker.append()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_G_ENOUGH_BYTES
     assert outcome.records_bytes == 2 * BATCH_BYTES
 
@@ -256,7 +256,7 @@ def test_f27_case_h_a_log_that_diverges_while_parked_completes_with_the_divergin
     broker.append(settle=False)
     broker.append(settle=False)
     broker.settle()
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.CASE_H_DIVERGING_EPOCH
     assert outcome.results[0].diverging_epoch == (0, 1)
     assert outcome.results[0].records is None
@@ -268,7 +268,7 @@ def test_f29_the_last_stable_offset_wakes_read_committed() -> None:
     uncommitted = broker.fetch(ask(0))
     broker.append(records=batch(producer_id=7, producer_epoch=0, base_sequence=0, is_transactional=True))
     assert committed == []
-    assert the_one(uncommitted).records_bytes == BATCH_BYTES
+    assert single_outcome(uncommitted).records_bytes == BATCH_BYTES
     partition = broker.partition()
     partition.log.append([marker(7, commit=True)], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
     partition.maybe_advance_high_watermark()
@@ -276,7 +276,7 @@ def test_f29_the_last_stable_offset_wakes_read_committed() -> None:
     assert committed == [], "nobody has told yet"
     broker.manager.bounds_moved(partition)
     broker.settle()
-    assert the_one(committed).records_bytes > BATCH_BYTES
+    assert single_outcome(committed).records_bytes > BATCH_BYTES
 
 
 def test_f30_a_timeout_returns_the_available_records_without_an_error() -> None:
@@ -285,14 +285,14 @@ def test_f30_a_timeout_returns_the_available_records_without_an_error() -> None:
     broker.pass_ms(499)
     assert empty == []
     broker.pass_ms(1)
-    outcome = the_one(empty)
+    outcome = single_outcome(empty)
     assert outcome.reason is FetchReason.TIMEOUT
     assert outcome.results[0].error_code == ErrorCode.NONE
     assert outcome.results[0].records is None
     broker.append()
     some = broker.fetch(ask(0), min_bytes=1 << 20)
     broker.pass_ms(500)
-    assert the_one(some).records_bytes == BATCH_BYTES
+    assert single_outcome(some).records_bytes == BATCH_BYTES
 
 
 def test_f30_an_append_completes_the_fetch_without_waiting_for_max_wait() -> None:
@@ -300,7 +300,7 @@ def test_f30_an_append_completes_the_fetch_without_waiting_for_max_wait() -> Non
     outcomes = broker.fetch(ask(0), max_wait_ms=30_000)
     broker.pass_ms(10)
     broker.append()
-    assert the_one(outcomes).answered_us - outcomes[0].parked_us == 10_000
+    assert single_outcome(outcomes).answered_us - outcomes[0].parked_us == 10_000
     assert broker.wheel.next_deadline_ms() is None
 
 
@@ -313,7 +313,7 @@ def test_f31_a_disconnect_frees_the_parked_fetch_without_a_response() -> None:
     assert len(broker.wheel) == 1
     broker.append()
     assert gone == []
-    assert the_one(stays).records_bytes == BATCH_BYTES
+    assert single_outcome(stays).records_bytes == BATCH_BYTES
 
 
 def test_f31_ten_thousand_parked_fetches_schedule_no_event_loop_work() -> None:
@@ -352,7 +352,7 @@ def test_f33_the_next_request_on_a_connection_completes_its_parked_fetch() -> No
     outcomes = broker.fetch(ask(0), owner="connection", min_bytes=1 << 20)
     assert broker.fetches.complete_parked_fetches("other") == 0
     assert broker.fetches.complete_parked_fetches("connection") == 1
-    outcome = the_one(outcomes)
+    outcome = single_outcome(outcomes)
     assert outcome.reason is FetchReason.NEXT_REQUEST
     assert outcome.records_bytes == BATCH_BYTES
 
@@ -361,8 +361,8 @@ def test_shutdown_completes_parked_and_later_fetches() -> None:
     broker = Broker()
     before = broker.fetch(ask(0))
     broker.manager.shutdown()
-    assert the_one(before).reason is FetchReason.SHUTDOWN
-    assert the_one(broker.fetch(ask(0))).reason is FetchReason.SHUTDOWN
+    assert single_outcome(before).reason is FetchReason.SHUTDOWN
+    assert single_outcome(broker.fetch(ask(0))).reason is FetchReason.SHUTDOWN
     assert broker.logs.checkpointed == [{("events", 0): 0}]
 
 
@@ -378,7 +378,7 @@ def test_an_internal_error_during_completion_returns_unknown_server_error(
     monkeypatch.setattr(Log, "read", broken)
     with pytest.raises(RuntimeError, match="broken"):
         broker.append()
-    assert the_one(outcomes).results[0].error_code == ErrorCode.UNKNOWN_SERVER_ERROR
+    assert single_outcome(outcomes).results[0].error_code == ErrorCode.UNKNOWN_SERVER_ERROR
 
 
 @pytest.mark.parametrize("seed", range(25))

@@ -24,7 +24,7 @@ from tests.support.storage_setup import marker
 NOW_MS = 1_700_000_000_000
 
 
-def told(outcome: FetchOutcome) -> list[tuple[Any, ...]]:
+def read_and_release(outcome: FetchOutcome) -> list[tuple[Any, ...]]:
     """Return the contents of a fetch outcome, and release it."""
     found = [
         (
@@ -53,7 +53,7 @@ def test_f24_identical_parked_fetches_get_the_same_records() -> None:
     assert {outcome.reason for outcome in outcomes} == {FetchReason.CASE_G_ENOUGH_BYTES}
     assert broker.partition().fetches == fetches + 10, "each counts as a read"
     assert broker.partition().traffic.bytes_out == 5 * BATCH_BYTES
-    first, *others = [told(outcome) for outcome in outcomes]
+    first, *others = [read_and_release(outcome) for outcome in outcomes]
     assert first[0][4] is not None
     assert all(other == first for other in others)
 
@@ -101,11 +101,11 @@ def test_f24_fetches_woken_together_are_each_read_with_their_own_parameters(
         broker.append(settle=False)
     broker.settle()
     outcomes = [outcome for (outcome,) in waiting]
-    found = [told(outcome) for outcome in outcomes]
+    found = [read_and_release(outcome) for outcome in outcomes]
     (alone,) = broker.fetch(ask(0, **asked), max_wait_ms=0, **params)
-    assert found[1] == found[3] == told(alone)
+    assert found[1] == found[3] == read_and_release(alone)
     (plain,) = broker.fetch(ask(0), max_wait_ms=0)
-    assert found[0] == found[2] == told(plain)
+    assert found[0] == found[2] == read_and_release(plain)
 
 
 def test_f26_an_append_does_not_wake_a_fetch_with_a_higher_min_bytes() -> None:
@@ -177,7 +177,7 @@ def test_f24_a_log_change_between_woken_responses_shows_in_the_later_ones(
     client = CLIENT if version_11 else None
 
     def respond(outcome: FetchOutcome) -> None:
-        found.append(told(outcome))
+        found.append(read_and_release(outcome))
         if len(found) == 2:
             change(broker)
 
@@ -189,7 +189,7 @@ def test_f24_a_log_change_between_woken_responses_shows_in_the_later_ones(
     (now,) = broker.fetch(ask(0, topic_id=TOPIC_ID), max_wait_ms=0, client_metadata=client)
     assert len(found) == 4
     assert found[0] == found[1]
-    assert found[2] == found[3] == told(now)
+    assert found[2] == found[3] == read_and_release(now)
 
 
 def test_deleting_a_topic_fails_every_fetch_parked_on_it() -> None:
@@ -232,7 +232,7 @@ def test_f17_aborted_transactions_come_with_the_records() -> None:
     )
     broker.manager.bounds_moved(partition)
     broker.settle()
-    first, *others = [told(outcome) for (outcome,) in waiting]
+    first, *others = [read_and_release(outcome) for (outcome,) in waiting]
     assert first[0][5]
     assert all(other == first for other in others)
 
@@ -247,6 +247,6 @@ def test_f37_all_sessions_waiting_on_an_unchanged_partition_read_its_new_records
     waiting = [session.fetch(max_wait_ms=500) for session in sessions]
     broker.append(3)
     assert [[part.partition for part in outcome.partitions] for (outcome,) in waiting] == [[3]] * 3
-    first, *others = [told(outcome) for (outcome,) in waiting]
+    first, *others = [read_and_release(outcome) for (outcome,) in waiting]
     assert all(other == first for other in others)
     assert [session.reads() for session in sessions] == [[3]] * 3, "records were told: read once more"

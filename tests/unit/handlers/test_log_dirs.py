@@ -49,7 +49,7 @@ def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, servi
             if topic.name == "alpha" and partition.partition_index == 0
         }
 
-    begun = moves_in_hand(services)
+    begun = defer_move_steps(services)
     log.append([batch()], leader_epoch=0)
     assert ask(log.directory.path) == 0
     assert ask("/elsewhere") == ErrorCode.LOG_DIR_NOT_FOUND
@@ -74,7 +74,7 @@ def test_a_replica_move_is_validated_started_cancelled_and_completed(peer, servi
     assert ask(other) == ask(DIRECTORIES[0]) == ErrorCode.KAFKA_STORAGE_ERROR
 
 
-def moves_in_hand(services):
+def defer_move_steps(services):
     """Defer the steps of log moves; return the queue of steps for the test to run."""
     begun = deque()
     logs = services.logs

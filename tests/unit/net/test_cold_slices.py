@@ -64,7 +64,7 @@ class ColdFile(MemoryFile):
 
 
 class ColdBench(Bench):
-    """A connection that responds with a slice of a cold file; `help_out` acts as the worker thread."""
+    """A connection that responds with a slice of a cold file; `run_worker_job` is the worker thread."""
 
     def __init__(
         self, length: int = len(CONTENT), *, mode: FetchMode = FetchMode.AUTO, ahead_bytes_max: int = 0
@@ -85,7 +85,7 @@ class ColdBench(Bench):
     def answer_with_slice(self, connection: Connection, _frame: bytes) -> None:
         connection.respond([b"head", FileSlice(self.leased, 0, self.length), b"tail"])
 
-    def help_out(self) -> None:
+    def run_worker_job(self) -> None:
         """Run the oldest worker job, then let the connection continue."""
         work, done = self.helpers.pop(0)
         error: OSError | None = None
@@ -96,12 +96,12 @@ class ColdBench(Bench):
         done(error)
         self.run()
 
-    def help_until_out(self) -> int:
+    def run_all_worker_jobs(self) -> int:
         """Run worker jobs until none are queued; return how many ran."""
         for count in range(100):
             if not self.helpers:
                 return count
-            self.help_out()
+            self.run_worker_job()
         raise AssertionError("the connection asks for reads for ever")
 
     @property
@@ -119,7 +119,7 @@ def test_f44_a_cold_slice_is_loaded_by_a_worker_and_then_sent_whole(bench: ColdB
     bench.run()
     assert len(bench.helpers) == 1
     assert len(bench.transport.outgoing) == 8, "the head went out, and the loop went on"
-    assert bench.help_until_out() == 3, "a megabyte at a time"
+    assert bench.run_all_worker_jobs() == 3, "a megabyte at a time"
     assert bench.answers == [bench.whole_answer]
     assert bench.leased.holders == 1
     assert bench.reads.statistics().waits == 3
@@ -130,7 +130,7 @@ def test_f44_a_small_cold_slice_waits_too(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.run()
     assert len(bench.transport.outgoing) == 8
-    assert bench.help_until_out() == 1
+    assert bench.run_all_worker_jobs() == 1
     assert bench.answers == [bench.whole_answer]
     assert bench.leased.holders == 1
 
@@ -181,11 +181,11 @@ def test_f44_sending_resumes_when_the_cold_read_completes() -> None:
     bench = ColdBench()
     bench.arrive(REQUEST)
     bench.transport.rooms.append(1000)
-    bench.help_out()
+    bench.run_worker_job()
     assert bench.loop.interest & EPOLLOUT
     bench.connection.handle_events(EPOLLOUT)
     bench.run()
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.answers == [bench.whole_answer]
 
 
@@ -211,7 +211,7 @@ def test_f44_the_page_cache_is_checked_again_after_a_long_wait_for_the_peer() ->
     bench.loop.now_ms += 60_000
     bench.connection.handle_events(EPOLLOUT)
     assert len(bench.helpers) == 1
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.answers == [bench.whole_answer]
 
 
@@ -238,7 +238,7 @@ def test_f44_the_file_stays_open_for_the_worker_when_segment_and_connection_are_
     bench.leased.release()  # the segment was deleted
     bench.connection.close("gone")
     assert not bench.file.is_closed
-    bench.help_out()
+    bench.run_worker_job()
     assert bench.file.is_closed
 
 
@@ -248,7 +248,7 @@ def test_f44_a_half_closed_peer_still_gets_its_cold_response() -> None:
     bench.connection.handle_events(EPOLLRDHUP)
     assert bench.connection.is_open
     assert bench.loop.interest == 0
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.answers == [bench.whole_answer]
 
 
@@ -258,7 +258,7 @@ def test_f44_shutdown_waits_for_the_cold_read_and_then_closes() -> None:
     bench.loop.is_stopping = True
     bench.connection.begin_stopping()
     assert bench.connection.state is ConnectionState.DRAINING
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.answers == [bench.whole_answer]
     assert not bench.connection.is_open
     assert bench.leased.holders == 1
@@ -272,14 +272,14 @@ def test_f44_shutdown_abandons_the_cold_read_at_its_deadline() -> None:
     bench.connection.close("the deadline has come")
     bench.reads.close()
     assert bench.leased.holders == 1
-    bench.help_out()
+    bench.run_worker_job()
     assert bench.leased.holders == 1
 
 
 def test_f44_a_file_truncated_during_a_cold_read_closes_the_connection(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.file.content = CONTENT[:5000]
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     if bench.connection.is_open:
         bench.connection.handle_events(EPOLLOUT)  # sendfile had sent what was left
     assert bench.connection.state is ConnectionState.CLOSED
@@ -290,7 +290,7 @@ def test_f44_a_file_truncated_during_a_cold_read_closes_the_connection(bench: Co
 def test_f44_a_disk_error_is_reported_as_a_failed_slice(bench: ColdBench) -> None:
     bench.arrive(REQUEST)
     bench.file.error = OSError(5, "the disk is dying")
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.connection.state is ConnectionState.CLOSED
     assert [cause.errno for _, cause in bench.loop.failed_slices] == [5]
     assert bench.leased.holders == 1
@@ -300,7 +300,7 @@ def test_f44_requests_after_a_cold_response_complete_in_order() -> None:
     bench = ColdBench(SMALL_BYTES)
     bench.arrive(REQUEST + REQUEST + REQUEST)
     bench.run()
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.answers == [bench.whole_answer] * 3
     assert bench.reads.statistics().misses == 1
 
@@ -310,7 +310,7 @@ def test_f44_waiting_for_the_disk_does_not_count_as_idle() -> None:
     bench.arrive(REQUEST)
     bench.loop.now_ms += 700_000
     bench.transport.rooms.append(0)
-    bench.help_until_out()
+    bench.run_all_worker_jobs()
     assert bench.answers == [b"head"], "the peer has taken nothing since"
     assert bench.connection.active_ms == bench.loop.now_ms
 

@@ -95,7 +95,7 @@ def facts(result: FetchPartitionResult) -> tuple[object, ...]:
     )
 
 
-def told(explanation: FetchExplanation) -> tuple[object, ...]:
+def explained_facts(explanation: FetchExplanation) -> tuple[object, ...]:
     return (*facts(explanation.result)[:-1], explanation.slice_place)
 
 
@@ -139,7 +139,7 @@ def test_an_explanation_matches_the_real_fetch(seed: int) -> None:
             assert [outcome.reason for outcome in outcomes] == [explanation.reason]
         if explanation.reason is None and marks != [p.high_watermark for p in manager.partitions]:
             continue  # a follower's fetch moved the high watermark, so the results differ
-        assert told(explanation) == facts(outcomes[0].results[focus])
+        assert explained_facts(explanation) == facts(outcomes[0].results[focus])
         assert explanation.records_bytes == outcomes[0].records_bytes
         outcomes[0].release()
         seen.update(step.rule for step in explanation.steps)

@@ -299,7 +299,7 @@ class _PowerLossError(Exception):
     """Simulates a power loss."""
 
 
-def ways_in_between(
+def valid_crash_outcomes(
     groups: Sequence[CleanedGroup], whole: list[int], compacted: list[int]
 ) -> list[list[int]]:
     """Return the valid outcomes: new segments up to some old one's base offset, and old ones after it."""
@@ -340,7 +340,7 @@ def crash_at(operation: int, seed: int, *, keep_all: bool) -> tuple[list[int], l
     again = harness.open(recovery_point=log.recovery_point)
     found = offsets(again)
     whole, compacted = [*range(40)], [*range(active - LAST_OF_EACH, 40)]
-    assert found in ways_in_between(groups, whole, compacted), (operation, seed)
+    assert found in valid_crash_outcomes(groups, whole, compacted), (operation, seed)
     assert again.log_end_offset == 40
     assert again.log_start_offset == 0
     harness.deletions.run(harness.clock.monotonic_ms() + 10**9)  # startup defers some deletions

@@ -22,7 +22,7 @@ def disk() -> MemoryDisk:
     return life.machine.disk
 
 
-def said(disk: MemoryDisk, content: bytes) -> list[str]:
+def findings_for(disk: MemoryDisk, content: bytes) -> list[str]:
     """Return the doctor's findings when the file has this content."""
     file = disk.open(PATH)
     kept = file.read_at(0, file.size())
@@ -45,7 +45,7 @@ def content_of(disk: MemoryDisk) -> bytes:
 
 
 def test_an_unmodified_file_has_no_findings(disk: MemoryDisk) -> None:
-    assert said(disk, content_of(disk)) == []
+    assert findings_for(disk, content_of(disk)) == []
 
 
 def test_every_flipped_bit_that_changes_a_property_is_reported(disk: MemoryDisk) -> None:
@@ -54,7 +54,7 @@ def test_every_flipped_bit_that_changes_a_property_is_reported(disk: MemoryDisk)
     for bit in range(len(whole) * 8):
         flipped = bytearray(whole)
         flipped[bit // 8] ^= 1 << bit % 8
-        if not said(disk, bytes(flipped)):
+        if not findings_for(disk, bytes(flipped)):
             copy = MemoryDisk()
             copy.make_dirs(ROOT)
             file = copy.open(PATH, create=True)
@@ -67,7 +67,7 @@ def test_the_cluster_id_is_compared_with_that_of_the_last_startup(disk: MemoryDi
     right = read_meta_properties(disk, ROOT)
     assert right is not None
     other = right.cluster_id.swapcase()
-    (cause,) = said(disk, whole.replace(right.cluster_id.encode(), other.encode()))
+    (cause,) = findings_for(disk, whole.replace(right.cluster_id.encode(), other.encode()))
     assert other in cause
     assert right.cluster_id in cause
 
@@ -80,7 +80,7 @@ def test_a_lock_file_without_a_cluster_id_causes_no_finding(disk: MemoryDisk) ->
         right = read_meta_properties(disk, ROOT)
         assert right is not None
         other = right.cluster_id.swapcase()
-        assert said(disk, content_of(disk).replace(right.cluster_id.encode(), other.encode())) == []
+        assert findings_for(disk, content_of(disk).replace(right.cluster_id.encode(), other.encode())) == []
     finally:
         lock.write_at(0, [kept])
         lock.close()
@@ -89,5 +89,5 @@ def test_a_lock_file_without_a_cluster_id_causes_no_finding(disk: MemoryDisk) ->
 @pytest.mark.parametrize("line", ["version=1", "cluster.id", "node.id"])
 def test_a_missing_property_is_reported(disk: MemoryDisk, line: str) -> None:
     kept = [each for each in content_of(disk).decode().splitlines() if not each.startswith(line)]
-    (cause,) = said(disk, "\n".join(kept).encode())
+    (cause,) = findings_for(disk, "\n".join(kept).encode())
     assert line.partition("=")[0] in cause

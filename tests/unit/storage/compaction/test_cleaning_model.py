@@ -28,7 +28,7 @@ class ModelRecord(NamedTuple):
     is_aborted: bool
 
 
-def fates(batches: Batches) -> list[ModelRecord]:
+def model_records(batches: Batches) -> list[ModelRecord]:
     """Each record, with whether its transaction was aborted; read backwards to see markers first."""
     found: list[ModelRecord] = []
     ends: dict[int, bool] = {}  # producer -> whether its next marker is an abort
@@ -45,11 +45,11 @@ def fates(batches: Batches) -> list[ModelRecord]:
 
 def expected_records(batches: Batches, first_dirty: int, cleaned_to: int, now_ms: int) -> list[Record]:
     latest: dict[bytes, int] = {}
-    for record, _, is_aborted in fates(batches):
+    for record, _, is_aborted in model_records(batches):
         if first_dirty <= record.offset < cleaned_to and record.key is not None and not is_aborted:
             latest[record.key] = record.offset
     stays = []
-    for record, header, is_aborted in fates(batches):
+    for record, header, is_aborted in model_records(batches):
         if is_aborted and record.offset < cleaned_to:
             continue
         if record.offset < cleaned_to:
@@ -65,7 +65,7 @@ def expected_records(batches: Batches, first_dirty: int, cleaned_to: int, now_ms
 def final_state(batches: Batches) -> dict[bytes, bytes]:
     """The last value of each key, as seen by a read_committed consumer of the whole log."""
     state: dict[bytes, bytes] = {}
-    for record, _, is_aborted in fates(batches):
+    for record, _, is_aborted in model_records(batches):
         if is_aborted or record.key is None:
             continue
         if record.value is None:
@@ -164,7 +164,7 @@ def test_a_cleaned_log_matches_the_model(seed: int) -> None:
 
 
 def aborted_offsets(batches: Batches) -> set[int]:
-    return {fate.record.offset for fate in fates(batches) if fate.is_aborted}
+    return {fate.record.offset for fate in model_records(batches) if fate.is_aborted}
 
 
 @pytest.mark.parametrize("seed", SEEDS)
