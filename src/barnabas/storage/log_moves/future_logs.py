@@ -211,7 +211,8 @@ class FutureLogs:
                 self._cancel(move, str(failure))
         else:
             step.release()
-            move.future.failed(error)
+            # A shortage leaves the directories online, but the copy lacks what this step was to write.
+            self._cancel(move, str(move.future.failed(error)))
         self._continue(move)
 
     def _release_slot(self) -> None:
