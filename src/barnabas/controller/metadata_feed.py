@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from barnabas.controller.controller import Controller
 
 _OBSERVER_TIMEOUT_MS: Final = 300_000
+_OBSERVERS_MAX = 1000
 
 
 class MetadataFeed:
@@ -104,7 +105,9 @@ class MetadataFeed:
 
     def _observe(self, replica_id: int, wanted: messages.FetchRequestFetchPartition) -> None:
         new = messages.DescribeQuorumResponseReplicaState(replica_id=replica_id)
-        state = self._observers.setdefault(replica_id, new)
+        state = self._observers[replica_id] = self._observers.pop(replica_id, new)
+        if len(self._observers) > _OBSERVERS_MAX:
+            del self._observers[next(iter(self._observers))]  # the one whose last fetch is oldest
         state.log_end_offset = wanted.fetch_offset
         state.last_fetch_timestamp = self._clock.wall_ms()
         if wanted.fetch_offset == self._log.end_offset:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from barnabas.base.uuids import NULL_UUID, uuid_text
 from barnabas.metadata.records import MetadataError
@@ -48,7 +48,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
     finally:
         file.close()
     try:
-        fields = _fields(content.decode("utf-8"))
+        fields = json.loads(content)
         version = fields["data_version"]
         state = QuorumState(
             leader_id=int(fields["leaderId"]),
@@ -72,33 +72,3 @@ def write_quorum_state(disk: Disk, directory: str, state: QuorumState, voters: l
     else:
         text = f'{{{head},"votedDirectoryId":"{uuid_text(NULL_UUID)}","data_version":1}}'
     replace_file(disk, f"{directory}/{FILE_NAME}", text.encode())
-
-
-def _fields(text: str) -> dict[str, Any]:
-    """Parse a JSON object, or raise ValueError."""
-    fields = _flat_fields(text)
-    if fields is None:
-        fields = json.loads(text)
-    return fields
-
-
-def _flat_fields(text: str) -> dict[str, Any] | None:
-    """Parse a flat object of integers and simple strings without whitespace; None for other text."""
-    if not (text.startswith("{") and text.endswith("}") and text.isascii() and text.isprintable()):
-        return None
-    fields: dict[str, Any] = {}
-    for field in text[1:-1].split(","):
-        name, _, value = field.partition(":")
-        if not _is_plain_string(name):
-            return None
-        if _is_plain_string(value):
-            fields[name[1:-1]] = value[1:-1]
-        elif value.removeprefix("-").isdecimal() and str(int(value)) == value:
-            fields[name[1:-1]] = int(value)
-        else:
-            return None
-    return fields
-
-
-def _is_plain_string(text: str) -> bool:
-    return len(text) > 1 and text[0] == text[-1] == '"' and '"' not in text[1:-1] and "\\" not in text

@@ -285,6 +285,6 @@ def _check_high_watermark_is_settled(partition: Partition, params: ListOffsetsPa
             ErrorCode.OFFSET_NOT_AVAILABLE
             if params.version >= _NOT_AVAILABLE_SINCE_VERSION
             else ErrorCode.LEADER_NOT_AVAILABLE,
-            f"the high watermark {partition.high_watermark} of {partition} is before the log start offset "
+            f"the high watermark {partition.high_watermark} of {partition} is before the start offset "
             f"{partition.leader_epoch_start_offset} of leader epoch {partition.leader_epoch}",
         )

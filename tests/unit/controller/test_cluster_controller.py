@@ -372,3 +372,15 @@ def test_a_cleanly_elected_leader_has_every_committed_record(cluster, seed):
             if len(now.isr) >= 2 or now.leader_recovery_state:  # the high watermark advances
                 complete = set(now.isr)
     assert replayed(cluster.fetch(0, 0)[0].records).topics == cluster.image.topics
+
+
+def test_the_quorum_remembers_only_the_latest_thousand_observers(cluster):
+    wanted = m.FetchRequestFetchPartition(fetch_offset=0, last_fetched_epoch=0, current_leader_epoch=1)
+    topics = [m.FetchRequestFetchTopic(topic_id=METADATA_TOPIC_ID, partitions=[wanted])]
+    for replica_id in (*range(1000), 0, 1000):
+        state = m.FetchRequestReplicaState(replica_id=replica_id)
+        cluster.ask(m.FetchRequest(replica_state=state, topics=topics))
+    partitions = [m.DescribeQuorumRequestPartitionData()]
+    topic = m.DescribeQuorumRequestTopicData(topic_name="__cluster_metadata", partitions=partitions)
+    observers = cluster.ask(m.DescribeQuorumRequest(topics=[topic])).topics[0].partitions[0].observers
+    assert {one.replica_id for one in observers} == set(range(1001)) - {1}

@@ -11,7 +11,7 @@ from barnabas.system.disk import Disk, write_file_durably
 
 _VERSION = "0"
 _BYTES_MAX = 64 * 1024 * 1024
-"""Enough for a million partitions with the longest topic names."""
+"""Enough for 200,000 partitions with the longest topic names."""
 
 RECOVERY_POINT_FILE = "recovery-point-offset-checkpoint"
 LOG_START_OFFSET_FILE = "log-start-offset-checkpoint"
@@ -79,7 +79,9 @@ def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
         if value > OFFSET_MAX:
             # As a log start offset, this would empty the log and overflow int64.
             raise CheckpointError(f"{path} holds the line {line!r}, whose offset is too large")
-        if key in offsets or key.partition < 0:
+        if key.partition < 0:
+            raise CheckpointError(f"{path} holds the line {line!r}, whose partition is negative")
+        if key in offsets:
             raise CheckpointError(f"{path} holds the line {line!r} a second time")
         offsets[key] = value
     return offsets

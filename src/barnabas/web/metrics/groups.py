@@ -11,7 +11,7 @@ from barnabas.web.metrics.definition import Catalogue, MetricInfo, beans
 GROUP_ROWS: Final = (
     *beans(
         "kafka.server:type=group-coordinator-metrics,",
-        ("group-count", "gauge", "Groups by protocol: classic or consumer."),
+        ("group-count", "gauge", "Groups by protocol: classic, consumer or share."),
         ("classic-group-count", "gauge", "Classic groups by state."),
         ("consumer-group-count", "gauge", "Consumer groups (KIP-848) by state."),
         ("offset-count", "gauge", "Committed offsets kept."),
