@@ -5,7 +5,6 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.api import api_02_list_offsets
 from barnabas.protocol import messages as m
-from barnabas.replica import list_offsets
 from tests.fast_path.stage import running
 from tests.fast_path.steady import Steady
 from tests.support.calls import calls_of
@@ -72,6 +71,6 @@ def test_ten_thousand_partitions_are_encoded_once(client, monkeypatch):
 
 
 def test_only_follower_and_newly_elected_partitions_take_the_general_lookup(client, monkeypatch):
-    looked_up = calls_of(monkeypatch, list_offsets, "latest_offset")
+    looked_up = calls_of(monkeypatch, api_02_list_offsets, "latest_offset")
     client.ask(request_for(["t"], range(5), replica_id=-1), 7)
     assert [partition.partition for partition, *_ in looked_up] == [1, 3]

@@ -75,6 +75,7 @@ class Script:
             self.readers.append(
                 Reader(client, version, replica_id, rng.randrange(2), number % 2 or number > 3)
             )
+        self.exporter = Client(broker, "exporter")
         self.undo = []
         self.replicated = Counter()
         self.epochs = Counter()
@@ -405,6 +406,21 @@ class Script:
             undo()
         del self.undo[:count]
 
+    def list_latest_offsets(self):
+        """Request all latest offsets, each time in another version, isolation level and leader epoch."""
+        number = len(self.exporter.responses)
+        version, first = number % 11 + 1, self.partitions()[0]
+        epoch = (-1, first.leader_epoch, first.leader_epoch + 1)[number % 3] if version > 3 else -1
+        partitions = [
+            m.ListOffsetsRequestListOffsetsPartition(
+                partition_index=index, timestamp=-1, current_leader_epoch=epoch
+            )
+            for index in range(3)
+        ]
+        topics = [m.ListOffsetsRequestListOffsetsTopic(name=name, partitions=partitions) for name in TOPICS]
+        level = number % 2 if version > 1 else 0
+        self.exporter.send(m.ListOffsetsRequest(replica_id=-1, isolation_level=level, topics=topics), version)
+
     def wait(self):
         self._admit_all()
         self.broker.machine.clock.advance_ms(self.rng.choice((1, 10, 120)))
@@ -418,9 +434,11 @@ class Script:
         }  # fmt: skip
         (action,) = self.rng.choices(list(weights), list(weights.values()))
         action()
-        if self.rng.random() < 0.7:
+        if (draw := self.rng.random()) < 0.7:
             self.broker.settle()
-        clients = [*self.producers, *(reader.client for reader in self.readers)]
+        if draw < 0.15:
+            self.list_latest_offsets()
+        clients = [self.exporter, *self.producers, *(reader.client for reader in self.readers)]
         responses = [(len(client.responses), client.responses[-1:]) for client in clients]
         return (
             action.__name__,

@@ -33,7 +33,7 @@ class FastPath:
     """
 
     def __init__(self, services: Services, native: Extension | None, python_path: PythonPath) -> None:
-        self._native = native
+        self.native = native
         self.produces = FastProduces(native, services, python_path)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
 
@@ -44,7 +44,7 @@ class FastPath:
         `python_path` instead, and the result is True.
         """
         services = context.services
-        if self._native is None or services.request_log.on:
+        if self.native is None or services.request_log.on:
             (self.produces if api_key == _PRODUCE else self._fetches).paths[Decline.CONFIG] += 1
             return False
         if api_key == _PRODUCE:

@@ -34,6 +34,16 @@ class Extension(Protocol):
         admitted: dict[Partition, BatchHead] = ...,
         /,
     ) -> list[Appended | FirstBatches | str]: ...
+    def encode_latest_offsets(
+        self,
+        grants: Grants,
+        name: str,
+        wanted: Sequence[messages.ListOffsetsRequestListOffsetsPartition],
+        read_committed: bool,
+        version: int,
+        encode_one: Callable[[messages.ListOffsetsRequestListOffsetsPartition], bytes],
+        /,
+    ) -> bytes: ...
     def append_fetched(self, grants: Grants, partition: Partition, records: Buffer, /) -> int: ...
     def decode_fetch(
         self, grants: Grants, frame: Buffer, offset: int, version: int, fetch_max_bytes: int, /

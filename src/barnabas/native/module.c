@@ -17,6 +17,7 @@ static PyMethodDef functions[] = {
     {"decode_fetch", decode_fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"fetch", fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"available_bytes", available_bytes, METH_VARARGS, "See fetch/fast_fetch.py."},
+    {"encode_latest_offsets", encode_latest_offsets, METH_VARARGS, "See handlers/api/api_02_list_offsets.py."},
 #ifdef __linux__
     {"send_spans", send_spans, METH_VARARGS, "See net/bulk_send.py."},
 #endif

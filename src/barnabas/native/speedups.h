@@ -86,6 +86,7 @@ PyObject *decode_message(PyObject *module, PyObject *args);
 PyObject *encode_offset_commit(PyObject *module, PyObject *args);
 PyObject *encode_records(PyObject *module, PyObject *pairs);
 PyObject *pack_producers(PyObject *module, PyObject *states);
+PyObject *encode_latest_offsets(PyObject *module, PyObject *args);
 PyObject *decode_header(PyObject *module, PyObject *const *args, Py_ssize_t count);
 PyObject *count_request(PyObject *module, PyObject *const *args, Py_ssize_t count);
 PyObject *produce(PyObject *module, PyObject *args);

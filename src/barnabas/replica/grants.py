@@ -210,7 +210,7 @@ class Grants:
     __slots__ = (
         "_clock", "_decompressing", "appended", "appends_max", "batch_head", "batch_metadata",
         "client_without_rack", "cold_reads", "copy_bytes_max", "crc32c", "decoded_fetch", "fetch_params",
-        "fetch_partition", "first_batches", "image", "interrupted", "null_uuid", "partitions",
+        "fetch_partition", "first_batches", "image", "interrupted", "null_uuid", "online", "partitions",
         "produce_bytes_max", "read", "read_committed", "read_to_end", "read_uncommitted", "reads_max",
         "recent_batches_max", "visit", "watchers",
     )  # fmt: skip
@@ -236,6 +236,7 @@ class Grants:
         self.recent_batches_max = RECENT_BATCHES_MAX
         self.crc32c = crc32c
         self.null_uuid = NULL_UUID
+        self.online = PartitionState.ONLINE
         self.read_committed = FetchIsolation.TXN_COMMITTED
         self.read_uncommitted = FetchIsolation.HIGH_WATERMARK
         self.read_to_end = FetchIsolation.LOG_END

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Sequence
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import TIME_SEARCH_TRIES_MAX
-from barnabas.protocol import messages
 from barnabas.replica.cold_lookups import ColdLookups
-from barnabas.replica.fetch import CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID, NO_LEADER_EPOCH
+from barnabas.replica.fetch import CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.offset_requests import (
     EpochEndOffset,
@@ -24,7 +23,6 @@ from barnabas.replica.offset_requests import (
     ListOffsetsResult,
 )
 from barnabas.replica.partition import Partition
-from barnabas.replica.partition_state import PartitionState
 from barnabas.storage.cold_lookup import RANGES_MAX, SCAN_BYTES
 from barnabas.storage.offset_lookup import (
     EARLIEST_LOCAL_TIMESTAMP,
@@ -49,7 +47,6 @@ SCAN_BYTES_MAX = 16 * 1024 * 1024
 _EARLIEST = frozenset((EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP))
 _NOT_AVAILABLE_SINCE_VERSION = 5
 _NO_ERROR = ErrorCode.NONE
-_ONLINE = PartitionState.ONLINE
 
 
 class OffsetsByTime:
@@ -224,33 +221,6 @@ def latest_offset(
     if partition.leader_id == partition.local_id:
         return code, offset, partition.leader_epoch
     return code, offset, partition.log.leader_epochs.latest_epoch
-
-
-def latest_offsets(
-    hosted: HostedPartitions, params: ListOffsetsParams, topic: messages.ListOffsetsRequestListOffsetsTopic
-) -> Iterator[tuple[int, ErrorCode, int, int, int]]:
-    """Yield each partition's index, error code, timestamp (-1), latest offset and leader epoch."""
-    name, by_name, is_consumer = topic.name, hosted.by_name, params.replica_id == CONSUMER_REPLICA_ID
-    for requested in topic.partitions:
-        index, epoch = requested.partition_index, requested.current_leader_epoch
-        partition = by_name.get((name, index))
-        # One test accepts the usual case, at half the cost of `latest_offset`.
-        if (
-            is_consumer
-            and partition is not None
-            and partition.state is _ONLINE
-            and partition.leader_id == partition.local_id
-            and epoch in (NO_LEADER_EPOCH, partition.leader_epoch)
-            and (not params.read_committed or partition.log.first_unstable_offset is None)
-            and (offset := partition.high_watermark) >= partition.leader_epoch_start_offset
-        ):
-            yield index, _NO_ERROR, -1, offset, partition.leader_epoch
-            continue
-        try:
-            code, offset, epoch = latest_offset(hosted.get(name, index), params, epoch)
-        except ApiError as error:
-            code, offset, epoch = error.code, -1, -1
-        yield index, code, -1, offset, epoch
 
 
 def end_offset_for_leader_epoch(

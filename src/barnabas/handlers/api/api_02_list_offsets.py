@@ -13,16 +13,17 @@ Behaviour
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
-from itertools import starmap
+from collections.abc import Iterator, Sequence
+from functools import partial
 from struct import Struct
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.request import RequestContext
+from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 from barnabas.protocol.varint import encode_uvarint
-from barnabas.replica.hosted_partitions import HostedPartitions
-from barnabas.replica.list_offsets import latest_offsets
+from barnabas.replica.fetch import CONSUMER_REPLICA_ID
+from barnabas.replica.list_offsets import latest_offset
 from barnabas.replica.offset_requests import ListOffsetsParams, ListOffsetsPartition, ListOffsetsResult
 from barnabas.storage.offset_lookup import (
     EARLIEST_LOCAL_TIMESTAMP,
@@ -63,7 +64,7 @@ def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> Non
         timeout_ms=max(request.timeout_ms, 0),
     )
     if _wants_latest_offsets(request):
-        body = _encode_latest(context.services.replicas.partitions, params, request)
+        body = _encode_latest(context.services, params, request)
         if context.is_whole and context.log_entry is None:
             context.respond_parts((context.served.pack_header(context.correlation_id) + body,))
         else:
@@ -109,26 +110,42 @@ def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
 
 
 def _encode_latest(
-    hosted: HostedPartitions, params: ListOffsetsParams, request: messages.ListOffsetsRequest
+    services: Services, params: ListOffsetsParams, request: messages.ListOffsetsRequest
 ) -> bytes:
     """Return the encoded response body for a request of latest offsets, without message objects.
 
     Lag exporters request every partition, and message objects would double the cost.
     """
     is_flexible, has_epochs = params.version >= _FIRST_FLEXIBLE, params.version >= _FIRST_WITH_LEADER_EPOCH
+    replicas, fast = services.replicas, services.fast_path
     no_tags = b"\0" * is_flexible
     pack = Struct(">ihqqi" + "x" * is_flexible).pack
 
     def length(count: int, size_bytes: int) -> bytes:
         return encode_uvarint(count + 1) if is_flexible else count.to_bytes(size_bytes, "big")
 
+    def encode_one(name: str, requested: messages.ListOffsetsRequestListOffsetsPartition) -> bytes:
+        try:
+            partition = replicas.partitions.get(name, requested.partition_index)
+            code, offset, epoch = latest_offset(partition, params, requested.current_leader_epoch)
+        except ApiError as error:
+            code, offset, epoch = error.code, -1, -1
+        result = pack(requested.partition_index, code, -1, offset, epoch)
+        return result if has_epochs else result[:-4]
+
+    def encode_all(name: str, wanted: Sequence[messages.ListOffsetsRequestListOffsetsPartition]) -> bytes:
+        in_python = partial(encode_one, name)
+        if fast is None or fast.native is None or params.replica_id != CONSUMER_REPLICA_ID:
+            return b"".join(map(in_python, wanted))
+        return fast.native.encode_latest_offsets(
+            replicas.grants, name, wanted, params.read_committed, params.version, in_python
+        )
+
     parts = [bytes(4 if params.version >= _FIRST_WITH_THROTTLE_TIME else 0), length(len(request.topics), 4)]
     for topic in request.topics:
         name = topic.name.encode()
         parts += length(len(name), 2), name, length(len(topic.partitions), 4)
-        results = starmap(pack, latest_offsets(hosted, params, topic))
-        parts += results if has_epochs else [result[:-4] for result in results]
-        parts.append(no_tags)
+        parts += encode_all(topic.name, topic.partitions), no_tags
     return b"".join(parts) + no_tags
 
 
