@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 from typing import Any
 
 from barnabas.protocol import messages as m
@@ -37,6 +38,7 @@ from harness.kafka import free_ports
 from harness.wire import Wire
 
 GROWTH_MAX, PAUSE_MS_MAX = 1.5, 100
+ROUNDS = 3
 PROBE_INTERVAL_S = 0.01
 PARTITIONS_PER_REQUEST = 100
 SEGMENT_BYTES = 1 << 30
@@ -267,6 +269,13 @@ def measure(broker: Subject, one: Load, seconds: float) -> tuple[float, float, f
         prober.join()
 
 
+def measure_rounds(broker: Subject, one: Load, seconds: float) -> tuple[float, float, float]:
+    """Return the median CPU, the longest pause and the last memory of several rounds, if the load repeats."""
+    rounds = [measure(broker, one, seconds) for _ in range(ROUNDS if one.repeats else 1)]
+    cpu_us, pause_ms, memory_mb = zip(*rounds, strict=True)
+    return median(cpu_us), max(pause_ms), memory_mb[-1]
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--python", help="the interpreter to install Barnabas on (default: run the checkout)")
@@ -289,7 +298,7 @@ def main() -> None:
                     broker.start()
                     try:
                         for one in dimension(broker, size):
-                            figures = measure(broker, one, options.seconds)
+                            figures = measure_rounds(broker, one, options.seconds)
                             found[one.title].append((f"{size:,} {name}", *figures))
                             print(
                                 time.strftime("%X"), one.title, size, *map(number, figures), file=sys.stderr

@@ -39,8 +39,9 @@ PROGRAMS = {
         method="Each dimension of a broker goes from a usual size to 10 and 100 times that, with a new broker"
         " for each size. Growth is the CPU per unit, including that of child processes, relative to the usual"
         " size; fixed costs weigh most there. The longest pause is the longest round trip of a second client"
-        " that asks every 10 ms. Memory is the broker's resident size afterwards. Each figure is one"
-        " measurement, of at least a second where the load can be repeated. The backlogs are hard links to"
+        " that asks every 10 ms. Memory is the broker's resident size afterwards. A load that can be"
+        " repeated has three rounds of at least a second, with the median CPU and the longest pause of all;"
+        " the others are measured once. The backlogs are hard links to"
         " one segment of 16 KB batches in the page cache. The producers come from a snapshot, and have one"
         " batch each.",
     ),
