@@ -48,7 +48,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
     finally:
         file.close()
     try:
-        fields = json.loads(content)
+        fields = json.loads(content.decode("utf-8"))
         version = fields["data_version"]
         state = QuorumState(
             leader_id=int(fields["leaderId"]),

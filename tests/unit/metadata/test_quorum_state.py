@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from barnabas.metadata.quorum_state import (
     FILE_NAME,
     QuorumState,
-    _fields,
     read_quorum_state,
     write_quorum_state,
 )
@@ -33,19 +30,13 @@ def test_both_versions_round_trip() -> None:
 
 
 @given(st.lists(PIECES, max_size=12).map("".join))
-def test_the_parser_agrees_with_the_json_module(text: str) -> None:
-    try:
-        expected = json.loads(text)
-    except ValueError:
-        with pytest.raises(ValueError):
-            _fields(text)
-    else:
-        assert _fields(text) == expected
-
-
-@pytest.mark.parametrize(
-    "text", ["", "{", "[]", "1", '{"leaderId":1}', '{"data_version":7}', '{"data_version":"x"}']
-)
+@example("")
+@example("{")
+@example("[]")
+@example("1")
+@example('{"leaderId":1}')
+@example('{"data_version":7}')
+@example('{"data_version":"x"}')
 def test_a_corrupt_file_is_an_error(text: str) -> None:
     disk = MemoryDisk()
     disk.make_dirs("/d")
