@@ -12,6 +12,17 @@ PRODUCE, FETCH = 13, 17
 FAILED = (ErrorCode.KAFKA_STORAGE_ERROR, -1)
 
 
+def latest_offsets_request(names, indexes, epoch=-1, **fields):
+    partitions = [
+        m.ListOffsetsRequestListOffsetsPartition(
+            partition_index=index, timestamp=-1, current_leader_epoch=epoch
+        )
+        for index in indexes
+    ]
+    topics = [m.ListOffsetsRequestListOffsetsTopic(name=name, partitions=partitions) for name in names]
+    return m.ListOffsetsRequest(topics=topics, **fields)
+
+
 class Steady:
     def __init__(self, broker, partitions=1):
         self.broker, self.numbers = broker, range(partitions)

@@ -15,8 +15,7 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
 from harness import toolchain
 from tests.fast_path.stage import Client, Coordinator, running, sizes, surviving_a_failure
-from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady
-from tests.fast_path.test_latest_offsets import request_for
+from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady, latest_offsets_request
 
 
 def in_process_of_its_own(function, *arguments):
@@ -236,7 +235,7 @@ def leaks(directory, rounds):
             reader.send(steady.fetch_request(end, session_id=session_id, session_epoch=number + 1), FETCH)
             steady.client.send(steady.fetch_request(end + 1), FETCH)
             steady.client.send(steady.fetch_request(end + 100), FETCH)
-            steady.client.send(request_for(["t"], [0, 1000], replica_id=-1), 7)
+            steady.client.send(latest_offsets_request(["t"], [0, 1000], replica_id=-1), 7)
             broker.settle()
             steady.client.send(first_batch_request(steady, epoch := number % 30_000), PRODUCE)
             coordinator.respond()

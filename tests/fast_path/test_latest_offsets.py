@@ -4,21 +4,9 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.api import api_02_list_offsets
-from barnabas.protocol import messages as m
 from tests.fast_path.stage import running
-from tests.fast_path.steady import Steady
+from tests.fast_path.steady import Steady, latest_offsets_request
 from tests.support.calls import calls_of
-
-
-def request_for(names, indexes, epoch=-1, **fields):
-    partitions = [
-        m.ListOffsetsRequestListOffsetsPartition(
-            partition_index=index, timestamp=-1, current_leader_epoch=epoch
-        )
-        for index in indexes
-    ]
-    topics = [m.ListOffsetsRequestListOffsetsTopic(name=name, partitions=partitions) for name in names]
-    return m.ListOffsetsRequest(topics=topics, **fields)
 
 
 @pytest.fixture(scope="module")
@@ -39,14 +27,14 @@ def client():
 @pytest.mark.parametrize("version", range(1, 12))
 def test_the_directly_encoded_response_equals_that_of_the_general_path(client, version, monkeypatch):
     requests = [
-        request_for(["t", "é" * 100, ""], range(-1, 200), replica_id=-1),
-        request_for(["t"], range(5), replica_id=-2),
-        request_for(["t"], range(5), replica_id=-1, isolation_level=int(version > 1)),
-        request_for(["t"], range(5), 1 if version > 3 else -1, replica_id=-1),
-        request_for(["t"], [0, 1, 0], replica_id=-1),
-        request_for(["t", "t"], [0], replica_id=-1),
-        request_for(["t"], [], replica_id=-1),
-        request_for([], [], replica_id=-1),
+        latest_offsets_request(["t", "é" * 100, ""], range(-1, 200), replica_id=-1),
+        latest_offsets_request(["t"], range(5), replica_id=-2),
+        latest_offsets_request(["t"], range(5), replica_id=-1, isolation_level=int(version > 1)),
+        latest_offsets_request(["t"], range(5), 1 if version > 3 else -1, replica_id=-1),
+        latest_offsets_request(["t"], [0, 1, 0], replica_id=-1),
+        latest_offsets_request(["t", "t"], [0], replica_id=-1),
+        latest_offsets_request(["t"], [], replica_id=-1),
+        latest_offsets_request([], [], replica_id=-1),
     ]
     found = [client.ask(request, version) for request in requests]
     monkeypatch.setattr(api_02_list_offsets, "_wants_latest_offsets", lambda _: False)
@@ -59,18 +47,20 @@ def test_the_directly_encoded_response_equals_that_of_the_general_path(client, v
 
 
 def test_a_request_served_in_chunks_returns_every_partition_in_order(client):
-    partitions = client.ask(request_for(["t"], range(20_000), replica_id=-1), 7).topics[0].partitions
+    partitions = (
+        client.ask(latest_offsets_request(["t"], range(20_000), replica_id=-1), 7).topics[0].partitions
+    )
     assert [one.partition_index for one in partitions] == list(range(20_000))
     assert partitions[0].offset == 2
 
 
 def test_ten_thousand_partitions_are_encoded_once(client, monkeypatch):
     encoded = calls_of(monkeypatch, api_02_list_offsets, "_encode_latest")
-    client.ask(request_for(["t"], range(10_000), replica_id=-1), 7)
+    client.ask(latest_offsets_request(["t"], range(10_000), replica_id=-1), 7)
     assert len(encoded) == 1
 
 
 def test_only_follower_and_newly_elected_partitions_take_the_general_lookup(client, monkeypatch):
     looked_up = calls_of(monkeypatch, api_02_list_offsets, "latest_offset")
-    client.ask(request_for(["t"], range(5), replica_id=-1), 7)
+    client.ask(latest_offsets_request(["t"], range(5), replica_id=-1), 7)
     assert [partition.partition for partition, *_ in looked_up] == [1, 3]

@@ -21,6 +21,7 @@ from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
 from harness.wire import decode_response
 from tests.fast_path.stage import Client, Coordinator, running
+from tests.fast_path.steady import latest_offsets_request
 from tests.fuzz.native_cases import corrupted, unpadded
 
 TOPICS = {"a": 3, "b": 1}
@@ -411,15 +412,9 @@ class Script:
         number = len(self.exporter.responses)
         version, first = number % 11 + 1, self.partitions()[0]
         epoch = (-1, first.leader_epoch, first.leader_epoch + 1)[number % 3] if version > 3 else -1
-        partitions = [
-            m.ListOffsetsRequestListOffsetsPartition(
-                partition_index=index, timestamp=-1, current_leader_epoch=epoch
-            )
-            for index in range(3)
-        ]
-        topics = [m.ListOffsetsRequestListOffsetsTopic(name=name, partitions=partitions) for name in TOPICS]
         level = number % 2 if version > 1 else 0
-        self.exporter.send(m.ListOffsetsRequest(replica_id=-1, isolation_level=level, topics=topics), version)
+        request = latest_offsets_request(TOPICS, range(3), epoch, replica_id=-1, isolation_level=level)
+        self.exporter.send(request, version)
 
     def wait(self):
         self._admit_all()
