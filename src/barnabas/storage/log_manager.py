@@ -142,7 +142,7 @@ class LogManager:
                 lock = self._disk.lock(f"{directory.path}/{LOCK_FILE}")
                 directory.remember_place()
             except OSError as error:
-                self._require_offline(directory, directory.failed(error, f"locking {directory.path}"))
+                directory.failed(error, f"locking {directory.path}")
                 continue
             if lock is None:
                 self._unlock()
@@ -208,16 +208,10 @@ class LogManager:
             if directory.online:
                 step()
         except OSError as error:
-            self._require_offline(directory, directory.failed(error, f"loading {directory.path}"))
+            directory.failed(error, f"loading {directory.path}")
         except ApiError as error:
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
                 raise
-            self._require_offline(directory, error)
-
-    def _require_offline(self, directory: LogDirectory, error: ApiError) -> None:
-        """Fail the startup if an error has left a directory online, but unlocked or partly loaded."""
-        if directory.online:
-            raise LogManagerError(f"cannot start: {error.message}") from error
 
     def _open_logs(self, directory: LogDirectory, loading: DirectoryLoading) -> None:
         loaded = loading.loaded

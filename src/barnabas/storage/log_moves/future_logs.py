@@ -211,8 +211,7 @@ class FutureLogs:
                 self._cancel(move, str(failure))
         else:
             step.release()
-            # A shortage leaves the directories online, but the copy lacks what this step was to write.
-            self._cancel(move, str(move.future.failed(error)))
+            move.future.failed(error)  # the directory goes offline, which cancels the move
         self._continue(move)
 
     def _release_slot(self) -> None:

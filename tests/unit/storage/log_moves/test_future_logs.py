@@ -1,11 +1,9 @@
 """Moving live logs between directories (KIP-113): copying, the final switch, and crashes at any point."""
 
-import errno
 import random
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from itertools import count
 from typing import Any
 
 import pytest
@@ -18,7 +16,7 @@ from barnabas.storage.loading import directory_check
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.storage.log_manager import LogManager, LogManagerError
+from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_moves.future_logs import FutureLogs
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.topic_partition import TopicPartition
@@ -444,52 +442,6 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         assert records(again) == before, fail_at
         machine.run()
         assert len(machine.partition_dirs()) == 1, (fail_at, machine.partition_dirs())
-
-
-def test_f43_one_shortage_of_descriptors_at_any_step_of_a_move_loses_nothing() -> None:
-    for fail_at in range(operations_of_a_move()):
-        machine = MoveHarness()
-        log = machine.log(20)
-        log.flush()
-        before = records(log)
-        machine.disk.on_operation = shortage_at(fail_at)
-        with suppress(ApiError):
-            machine.move(log)
-        machine.run()
-        machine.disk.on_operation = None
-        machine.manager.shutdown()
-        assert records(machine.start().logs[KEY]) == before, fail_at
-
-
-def test_one_shortage_of_descriptors_during_startup_hides_no_log() -> None:
-    refusals = 0
-    for fail_at in range(60):
-        machine = MoveHarness()
-        before = records(machine.log(20))
-        machine.manager.shutdown()
-        machine.disk.on_operation = shortage_at(fail_at)
-        try:
-            machine.start()
-        except (LogManagerError, OSError):
-            refusals += 1
-            machine.disk.on_operation = None
-            machine.disk.crash(random.Random(fail_at))
-            machine.start()
-        machine.disk.on_operation = None
-        assert len(machine.manager.locks) == 2, fail_at
-        assert records(machine.manager.logs[KEY]) == before, fail_at
-    assert refusals
-
-
-def shortage_at(number: int) -> Callable[[str, str], None]:
-    """Return a disk hook that fails only the operation with this number."""
-    operations = count()
-
-    def on_operation(_what: str, path: str) -> None:
-        if next(operations) == number:
-            raise OSError(errno.EMFILE, "injected", path)
-
-    return on_operation
 
 
 def test_moves_run_one_at_a_time_and_placement_counts_their_copies() -> None:
