@@ -93,7 +93,7 @@ class Request:
             raise RegistryError(Code.UNPROCESSABLE, str(error)) from None
 
     def schema(self, latest: Schema | None = None) -> Schema:
-        """Return the schema in the body. If the body has only metadata or rules, add those to `latest`."""
+        """Return the body's schema. A body with only metadata or rules gives `latest` with those."""
         _reject_unknown("field", self.body, _SCHEMA_FIELDS | _ECHOED_FIELDS)
         try:
             extras = {name: self.body[name] for name in ("metadata", "ruleSet") if self.body.get(name)}
@@ -133,7 +133,7 @@ def _natural(text: str) -> int | None:
 
 
 def _reject_unknown(what: str, given: Mapping[str, Any], known: Iterable[str]) -> None:
-    """Raise RegistryError for an unknown name, unless empty or false, as clients send unused features."""
+    """Raise RegistryError for an unknown name, unless its value is empty or false (an unused feature)."""
     for name in sorted(given.keys() - known):
         if given[name] and given[name] != ["false"]:
             raise RegistryError(Code.UNPROCESSABLE, f"The {what} {name} is not supported")
@@ -155,7 +155,7 @@ def _version_document(context: Context, request: Request, version: Version) -> d
 
 
 def _schema_by_id(context: Context, request: Request) -> dict[str, Any]:
-    """Return the schema with the requested id, with its version if the `subject` parameter uses it."""
+    """Return the schema with the requested id, and its version under the `subject` parameter, if any."""
     state, subject = context.state, _plain_subject(request.text("subject"))
     schema = state.schema(request.id)
     uses = [one for one in state.versions(subject, deleted=True) if one.id == request.id]

@@ -86,7 +86,7 @@ class Candidate:
         return replace(self.given, text=parsed.normalized if self._normalize else parsed.text)
 
     def find(self, versions: list[Version]) -> Version | None:
-        """Return the newest version with the same content. Metadata and rules count only if given.
+        """Return the newest version with the same content.  Compare metadata and rules only if given.
 
         A generated Avro class inlines its references, and still matches the version that lists them.
         """
@@ -129,7 +129,7 @@ class Candidate:
         return theirs[0] in wanted
 
     def check(self, versions: list[Version]) -> None:
-        """Raise InvalidSchemaError for a defect, unless the schema is stored or `versions[-1]` shares it."""
+        """Raise InvalidSchemaError for a defect that `versions[-1]` lacks. Schemas already stored pass."""
         context, is_strict = self._context, self._config.get("validateNewSchemas", True)
         if self.stored().guid in context.state.ids:
             return
@@ -172,7 +172,10 @@ class Candidate:
 def register(
     context: Context, subject: str, given: Schema, *, normalize: bool, schema_id: int, number: int
 ) -> Decision:
-    """Return the subject's version with this schema, or add one. `schema_id` and `number` are 0 if absent."""
+    """Return the response and changes that register a schema; no changes if the subject has it already.
+
+    `schema_id` and `number` are the requested id and version, or 0.
+    """
     state = context.state
     candidate = Candidate(context, subject, given, normalize=normalize)
     is_import, live = state.mode(subject) == "IMPORT", state.versions(subject)
@@ -247,7 +250,7 @@ def _next_version(state: State, subject: str) -> int:
 
 
 def _registered(version: Version) -> dict[str, Any]:
-    """Return the response, without the schema: Python's client would cache it as a Protobuf descriptor."""
+    """Return a registration's response. Python's client would misread its schema as a descriptor."""
     return {"id": version.id, "version": version.version, "guid": version.guid or version.schema.guid}
 
 

@@ -45,7 +45,7 @@ class RegistryClient:
         self._outage = (0.0, "")
 
     def request(self, method: str, path: str, body: object = None) -> Any:
-        """Return the JSON response, or raise RegistryError."""
+        """Send a request and return the parsed JSON response, or raise RegistryError."""
         if time.monotonic() < self._outage[0]:
             raise RegistryError(Code.BUSY, self._outage[1])
         kind = http.client.HTTPSConnection if self._url.scheme == "https" else http.client.HTTPConnection
@@ -91,7 +91,7 @@ class RegistryClient:
     def encoder(
         self, subject: str, schema: Schema | None = None, message: str | None = None, style: Style = EXACT
     ) -> Callable[..., bytes]:
-        """Return a function that encodes JSON text with `schema`, which is registered, or else the latest.
+        """Register `schema`, or take the subject's latest; return a function that encodes JSON with it.
 
         Each call can override `message`, the Protobuf message name.
         """

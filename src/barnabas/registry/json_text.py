@@ -38,7 +38,6 @@ def _finite(text: str) -> float:
 
 
 def dump(document: object, *, sort: bool = False) -> str:
-    """Serialize as compact ASCII JSON."""
     return json.dumps(document, separators=(",", ":"), sort_keys=sort)
 
 

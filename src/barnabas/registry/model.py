@@ -32,7 +32,7 @@ Value = TypeVar("Value")
 
 
 def member(document: object, name: str, kind: type[Value], default: Value | None = None) -> Value:
-    """Return a field of a JSON object; null counts as absent. Raises ValueError."""
+    """Return a JSON object's field, or `default` if absent or null. Raises ValueError unless a `kind`."""
     if not isinstance(document, dict):
         raise ValueError(f'expected an object with the field "{name}"')
     found = default if document.get(name) is None else document[name]
@@ -95,7 +95,7 @@ class Schema:
         return found if isinstance(found, dict) else {}
 
     def numbered(self, version: int | None) -> "Schema":
-        """Return a copy with the version number in Confluent's metadata, if any, replaced or removed."""
+        """Return a copy whose `confluent:version` property, if present, is `version`; None removes it."""
         if _VERSION_PROPERTY not in (properties := self.properties()):
             return self
         del properties[_VERSION_PROPERTY]
@@ -149,7 +149,7 @@ class Version:
 
 @dataclass(frozen=True)
 class Bundle:
-    """A schema with all that it references, by reference name; each comes after its own references."""
+    """A schema and all that it references. `imports` is keyed by reference name, dependencies first."""
 
     schema: Schema
     imports: Mapping[str, Schema]

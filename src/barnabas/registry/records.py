@@ -30,7 +30,7 @@ class Purge:
 
 @dataclass(frozen=True, slots=True)
 class DeleteSubject:
-    """A change that soft-deletes a subject's versions up to `version`; None is this record's tombstone."""
+    """A change that soft-deletes a subject's versions up to `version`. None only writes a tombstone."""
 
     subject: str
     version: int | None
@@ -61,7 +61,7 @@ class SetMode:
 
 @dataclass(frozen=True, slots=True)
 class Retire:
-    """A change that reserves a purged schema's id, which only the same `Bundle.guid` can get again."""
+    """A change that reserves a purged schema's id for a schema with the same `Bundle.guid`."""
 
     id: int
     guid: str
@@ -111,7 +111,6 @@ def key_of(change: Change) -> bytes:
 
 
 def _bytes(document: object) -> bytes:
-    """Encode as compact UTF-8 JSON. A lone surrogate becomes its JSON escape."""
     return json.dumps(document, separators=(",", ":"), ensure_ascii=False).encode(errors="backslashreplace")
 
 
@@ -157,7 +156,7 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None, timestamp_ms: int
 
 
 def sequence(key_bytes: bytes) -> int | None:
-    """Return the expected offset that Redpanda stores in each key, if any. The key must be valid."""
+    """Return a valid key's `seq`, if any: the offset at which Redpanda expected to write it."""
     found = json.loads(key_bytes).get("seq")
     return found if type(found) is int else None
 

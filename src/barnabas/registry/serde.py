@@ -23,7 +23,7 @@ def encode(number: int, parsed: Parsed, text: str, message: str | None = None, s
 
 
 class Decoder:
-    """Decodes with the schemas that `find` returns, and caches failed lookups."""
+    """Decodes keys and values with the schema that `find` returns for their id. Caches failed lookups."""
 
     def __init__(self, find: Callable[[int], Parsed], style: Style = EXACT) -> None:
         self._find, self._style = find, style
@@ -48,5 +48,5 @@ class Decoder:
             raise DataError(str(error)) from None
 
     def message_name(self, data: bytes) -> str | None:
-        """Return the name of a valid record's Protobuf message, unless it is the schema's first."""
+        """Return a valid record's Protobuf message name; None for the first message or another format."""
         return self._find(schema_id(data)).message_name(data[_HEADER_BYTES:], self._style)

@@ -35,7 +35,7 @@ Key = TypeVar("Key")
 
 
 def size_bytes(change: Change | None) -> int:
-    """Return how much memory a change holds until another replaces it."""
+    """Return the estimated memory that an applied change takes in `State`."""
     match change:
         case Version():
             return _ENTRY_BYTES + text_bytes(change.subject) + change.schema.size_bytes
@@ -49,10 +49,10 @@ class State:
 
     Attributes:
         id_max: the highest schema id in any applied record.
-        ids: schema ids by `Schema.guid` or `Version.guid`.
-        retired_ids: reserved ids by `Bundle.guid`.
-        places: by schema id, the versions that have it.
-        referrers: by version, the versions that reference it.
+        ids: `Schema.guid` or `Version.guid` -> schema id.
+        retired_ids: `Bundle.guid` -> reserved id.
+        places: schema id -> the (subject, version) pairs that have it.
+        referrers: (subject, version) -> the pairs that reference it.
     """
 
     def __init__(self) -> None:
@@ -97,11 +97,11 @@ class State:
             del self._other_keys[own]
 
     def batch(self, changes: Sequence[Change]) -> list[Record]:
-        """Encode changes as records that have the same effect after compaction.
+        """Encode changes as records, with the extra records that keep their effect after compaction.
 
-        A tombstone is repeated for each variant of its key in the log, or the record would reappear. The
-        highest id is reserved if another registry has deleted its schema. Confluent may have cleared
-        versions without tombstones, and those stay gone only while their subject's deletion is unchanged.
+        Those are: a tombstone for each other encoding of a deleted key, whose record would reappear; a
+        `Retire` for the highest id if another registry deleted its schema; and, before a `DeleteSubject`,
+        tombstones for the versions that Confluent cleared without any, which would reappear too.
         """
         subjects = {one.subject for one in changes if isinstance(one, DeleteSubject)}
         purges = [Purge(*place) for place in list(self._cleared) if place[0] in subjects]
@@ -148,7 +148,7 @@ class State:
                 self.id_max = max(self.id_max, change.id)
 
     def counts_against_limit(self, change: Change) -> bool:
-        """Whether a change counts against the memory limit. Those that a deletion may need do not."""
+        """Whether a full registry refuses a change. It accepts those that a deletion may need."""
         match change:
             case Version():
                 return not change.deleted

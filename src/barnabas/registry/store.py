@@ -156,7 +156,7 @@ class Store:
         raise RegistryError(Code.TIMEOUT, f"Other writers kept changing {TOPIC}; try again")
 
     def _prepare_topic(self, cluster: Cluster) -> None:
-        """Create the topic if missing. Refuse one whose retention could delete schemas and free their ids."""
+        """Create the topic if missing. Raise unless it is compact-only: retention would free schema ids."""
         if self._source is None:
             settings = {
                 "cleanup.policy": "compact",
@@ -204,7 +204,7 @@ def _holding(lock: threading.Lock, wait_s: float) -> Iterator[None]:
 
 
 def _check_room(state: State, changes: Sequence[Change]) -> None:
-    """Reject changes that exceed the memory limit, except those that deletions require."""
+    """Raise RegistryError if changes exceed the memory limit, unless a deletion may need them."""
     if state.size_bytes + sum(map(size_bytes, changes)) > STATE_BYTES_MAX and any(
         state.counts_against_limit(one) for one in changes
     ):
@@ -229,7 +229,7 @@ def _records(cluster: Cluster, start: int, end: int) -> Iterator[ConsumedRecord]
 
 
 def _append(cluster: Cluster, offset: int, batch: list[Record]) -> bool:
-    """Append one batch if the log ends at `offset`; return whether it is there and acknowledged."""
+    """Try to append a batch at `offset`; return False if another writer appended first."""
     producer = Producer(
         cluster,
         cluster.topic(TOPIC),

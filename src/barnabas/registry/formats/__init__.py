@@ -40,7 +40,7 @@ class Style(NamedTuple):
     Attributes:
         is_exact: add to decoded JSON what `encode` needs to write the same value again.
         map_entries: whether Protobuf map fields count in the indexes of nested messages; None if unknown.
-        warn: called when that is unknown and a record is written that some clients would misread.
+        warn: called if `map_entries` is None and some clients would misread an encoded record.
     """
 
     is_exact: bool = True
@@ -73,7 +73,7 @@ class Parsed(ABC):
         self._readable: set[str] = set()
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """Return a text that equivalent schemas share, followed by alternative forms that also match."""
+        """Return the text that equivalent schemas share, then other texts that a lookup also accepts."""
         return [self.normalized if normalize else self.canonical]
 
     def problems(self, writer: "Parsed") -> list[str]:
@@ -92,7 +92,7 @@ class Parsed(ABC):
     def _problems(self, writer: "Parsed") -> Iterable[str]: ...
 
     def formatted(self) -> str:
-        """Return the alternative form that the `format` query parameter selects."""
+        """Return the text for `format=resolved` (Avro) or `format=serialized` (Protobuf)."""
         return self.text
 
     @abstractmethod
@@ -100,7 +100,7 @@ class Parsed(ABC):
         """Decode the bytes after a record's schema id to JSON text, or raise DataError."""
 
     def message_name(self, payload: bytes, style: Style = EXACT) -> str | None:
-        """Return the name of a valid record's Protobuf message, unless it is the schema's first."""
+        """Return a valid record's Protobuf message name; None for the first message or another format."""
         del payload, style
         return None
 
@@ -148,7 +148,7 @@ class Parser:
     def identity(
         self, bundle: Bundle, before_work: Callable[[], None], *, normalize: bool
     ) -> tuple[bytes, ...]:
-        """Return digests of `Parsed.identity`, which are kept far longer than the parsed schema."""
+        """Return the SHA-256 of each `Parsed.identity` text. They are cached longer than the schema."""
         return self._digested(
             f"{normalize}{bundle.guid}", lambda: self.parse(bundle, before_work).identity(normalize=normalize)
         )

@@ -39,7 +39,7 @@ class _Checker(compatibility.ReaderWriterCompatibilityChecker):
         return sorted(self.get_compatibility(reader, writer).messages)
 
     def calculate_compatibility(self, reader: Any, writer: Any, location: list[str]) -> Result:
-        """Compare containers here, because the library drops the reasons from inside them."""
+        """Compare two types. The library would drop the reasons inside unions, records, arrays and maps."""
         if writer.type == "union":
             return _result(text for one in writer.schemas for text in self._messages(reader, one))
         if reader.type == "union":

@@ -252,7 +252,7 @@ class _Writer:
         return forced + tries + named
 
     def union_json(self, schema: Any, index: int, value: Any) -> Any:
-        """Return the simplest JSON for a value that `encoded` writes to this branch of a union."""
+        """Return a union's value, wrapped in its type name only if `encoded` would pick another branch."""
         branch = schema.schemas[index]
         name = _branch_name(branch)
         with suppress(RegistryError, ValueError):  # the budget is spent, or the decimal cannot be written

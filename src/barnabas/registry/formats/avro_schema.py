@@ -168,7 +168,7 @@ class AvroSchema(Parsed):
         )
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """Return the text to compare by, with references resolved to match a schema that inlines them."""
+        """Return the schema's JSON with sorted keys and the referenced types inlined."""
         del normalize
         return [json_text.dump(json.loads(self._resolved), sort=True) if self._resolved else self.canonical]
 
@@ -177,7 +177,7 @@ class AvroSchema(Parsed):
         return avro_compatibility.problems(self.schema, writer.schema)
 
     def formatted(self) -> str:
-        """Return the schema with each referenced type written out where it is first used."""
+        """Return the schema with referenced types inlined."""
         return self._resolved or json_text.dump(self._document)
 
     def decode(self, payload: bytes, style: Style = EXACT) -> str:
@@ -190,7 +190,7 @@ class AvroSchema(Parsed):
 
 
 def outline(text: str) -> str:
-    """Return the unqualified names of the types and fields, with their `doc` attributes."""
+    """Return the unqualified type and field names with their `doc`, to rule out unequal schemas cheaply."""
     found = set()
 
     def collect(node: dict[str, Any]) -> None:
@@ -221,7 +221,7 @@ def _defects(schema: Any, definition: dict[str, Any], budget: Budget) -> Iterato
 
 
 def _has_shape(schema: Any, value: Any, budget: Budget) -> bool:
-    """Whether a default has the JSON types that its type needs, which is all that Java checks."""
+    """Whether a field's default has the JSON types of its Avro type, which is all that Java checks."""
     budget.spend()
     if (kind := schema.type) == "union":
         return any(_has_shape(one, value, budget) for one in schema.schemas)

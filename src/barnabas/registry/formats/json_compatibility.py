@@ -65,7 +65,7 @@ class _Comparison:
         self._sameness: dict[tuple[int, int], tuple[bool, Node, Node]] = {}
 
     def compare(self, reader: Node, writer: Node, path: str, names: Names = None) -> list[str]:
-        """Return the incompatibilities. A pair that recurs is assumed to pass, so that recursion ends."""
+        """Return why `reader` may reject values of `writer`. A pair met again passes, to end recursion."""
         self._budget.spend(10 + len(path) // 1000)
         path = path[-200:]
         pair = id(reader.schema), id(writer.schema), names
@@ -128,7 +128,6 @@ class _Comparison:
         return targets + [(one.child(_as_schema(a)), other.child(_as_schema(b))) for a, b in pairs]
 
     def _combined(self, reader: Node, writer: Node, path: str, names: Names) -> list[str]:
-        """Return the incompatibilities of schemas that may use `$ref`, allOf, anyOf or oneOf."""
         mine, theirs = reader.schema, writer.schema
         if theirs.keys() == {"$ref"}:
             return self.compare(
@@ -159,7 +158,7 @@ class _Comparison:
     def _against_parts(
         self, reader: Node, writer: Node, parts: list[Node], path: str, names: Names
     ) -> list[str]:
-        """Return the incompatibilities with a writer whose values satisfy all `parts`.
+        """Return the incompatibilities with a writer that is the conjunction of `parts`.
 
         There are none if each of the reader's constraints follows from some part.
         """
@@ -184,7 +183,7 @@ class _Comparison:
         return failures[0] if fails else []
 
     def _evaluated(self, root: Node) -> set[tuple[str, str]]:
-        """Return the (keyword, property name or item index) pairs that `unevaluated*` counts as evaluated."""
+        """Return each (keyword, property name or item index) that `root` exempts from `unevaluated*`."""
         found, pending, seen = set(), [root], set()
         for node in pending:
             if not isinstance(schema := node.schema, dict) or id(schema) in seen:
@@ -359,7 +358,7 @@ class _Comparison:
         yield from self.compare(reader.get("propertyNames"), allowed, f"{path}.(propertyNames)")
 
     def _governing(self, node: Node, name: str) -> list[Node]:
-        """Return the schemas that a property must satisfy."""
+        """Return the subschemas of `node` that the value of the property `name` must satisfy."""
         properties = node.schema.get("properties", {})
         found = [properties[name]] if name in properties else []
         for pattern, one in node.schema.get("patternProperties", {}).items():
@@ -410,7 +409,7 @@ def _choice_keyword(schema: dict[str, Any]) -> str:
 
 
 def _conjuncts(node: Node) -> list[Node]:
-    """Split a schema into parts that must all hold; none if it is a single choice or plain keywords."""
+    """Split a schema into parts that must all hold; [] if it is one anyOf, one oneOf or plain keywords."""
     schema = node.schema
     used = [key for key in _COMBINATORS if key in schema]
     if not used or (used[0] in _CHOICES and len(schema) == 1):
@@ -429,7 +428,7 @@ def _others(node: Node) -> Node:
 
 
 def _item_schemas(node: Node) -> tuple[list[Node], Node]:
-    """Return the schemas of the first items and of the rest, in the syntax of any draft."""
+    """Return the schemas of an array's leading items, and the schema of the rest, in any draft."""
     is_old = isinstance(node.schema.get("items"), list)
     first, rest = ("items", "additionalItems") if is_old else ("prefixItems", "items")
     others = node.get(rest if rest in node.schema else "unevaluatedItems")

@@ -63,7 +63,7 @@ def _multiple_of(validator: Any, step: Any, value: Any, _: Any) -> Iterator[Any]
 
 
 def _unique_items(validator: Any, is_unique: Any, value: Any, _: Any) -> Iterator[Any]:
-    """Check `uniqueItems` in place of the library, which takes quadratic time for objects."""
+    """Check `uniqueItems`; the library's check takes quadratic time for objects."""
     if is_unique and validator.is_type(value, "array"):
         distinct = {json_text.dump(one, sort=True) for one in value}
         if len(distinct) != len(value):

@@ -71,7 +71,7 @@ class Node(NamedTuple):
         return self.child(self.schema.get(keyword, True))
 
     def target(self, keyword: str = "$ref") -> "Node":
-        """Resolve a reference. An unresolvable one, such as a URL, equals only the same reference."""
+        """Return the subschema that a `$ref` names, or a placeholder that equals only the same `$ref`."""
         try:
             resolved = self.resolver.lookup(self.schema[keyword])
         except Unresolvable:
@@ -80,7 +80,7 @@ class Node(NamedTuple):
 
 
 def children(schema: dict[str, Any], *tables: str) -> list[dict[str, Any]]:
-    """Return the subschemas that apply to a value, and those in `tables` such as `$defs`."""
+    """Return a schema's direct subschemas; of keywords such as `$defs`, only if named in `tables`."""
     found = []
     for key, value in schema.items():
         if key in ONE or key in MANY:
@@ -135,7 +135,7 @@ def _repair_id(schema: dict[str, Any], name: str, draft: Any) -> Iterator[str]:
 
 
 def _expected(key: str, value: Any, *, is_draft_4: bool) -> str | None:
-    """Describe the expected value of a keyword, or return None if its value is valid."""
+    """Describe what a keyword must hold; None if its value is valid."""
     if key == "type":
         names = [value] if isinstance(value, str) else value
         fits, wanted = _are_names(names) and TYPES.issuperset(names), f"among {', '.join(sorted(TYPES))}"

@@ -20,7 +20,7 @@ Messages = dict[str, Any]
 
 
 def messages_by_name(files: Iterable[Any]) -> Messages:
-    """Return all messages of the files by full name, with the leading dot."""
+    """Return the files' messages, nested ones too, keyed by full name with the leading dot."""
     found: Messages = {}
     pending = [(f".{file.package}".rstrip("."), one) for file in files for one in file.message_type]
     for scope, message in pending:
@@ -69,7 +69,7 @@ def _without_features(given: Any) -> Any:
 
 
 def side_problems(reading: Side, writing: Side) -> Iterator[str]:
-    """Yield the incompatibilities in the writer's messages and in the imported ones that they use."""
+    """Yield why the reader cannot read the writer's messages, or the imported ones that they use."""
     reader, writer = reading.messages, writing.messages
     if reading.file.package != writing.file.package:
         yield f"the package {writing.file.package!r} cannot be read as {reading.file.package!r}"
@@ -111,7 +111,10 @@ def _kind(field: Any) -> str:
 
 
 def _fields(mine: dict[int, Any], theirs: dict[int, Any], labelled: set[int]) -> Iterator[tuple[int, str]]:
-    """Yield (number, reason) per incompatible field. As in Confluent, `labelled` numerics keep labels."""
+    """Yield (field number, reason) for each incompatible field.
+
+    As in Confluent, a numeric field in `labelled` must keep its label.
+    """
     for number, field in mine.items():
         source = theirs.get(number)
         if field.label == Field.LABEL_REQUIRED and (source is None or source.label != Field.LABEL_REQUIRED):

@@ -76,7 +76,7 @@ class Codec:
         return message_factory.GetMessageClass(self._pool.FindMessageTypeByName(name))
 
     def _parse_if_complete(self, name: str | None, data: bytes) -> Any:
-        """Parse `data` as the message `name`; return None if that fails or leaves unknown fields."""
+        """Parse `data` as message `name`; None if that fails or leaves unknown fields."""
         with suppress(ProtobufError):
             if name is not None:
                 message = self._class(name).FromString(data)
@@ -117,7 +117,7 @@ class Codec:
 
     @cached_property
     def _fields(self) -> dict[str, set[str]]:
-        """The names that JSON can use in each message of the file."""
+        """Message name -> the field names that its JSON may use."""
         return {
             name[1:]: {text for field in one.field for text in (field.name, field.json_name)}
             for name, one in messages_by_name([self._file]).items()
@@ -183,7 +183,7 @@ def _split(payload: bytes) -> tuple[list[int], bytes]:
 
 
 def _bounded_json(document: object, chars_max: int) -> str:
-    """Serialize within a size limit: a few bytes of a record can expand to a very long name."""
+    """Return JSON text, or raise DataError above `chars_max`: a few bytes can expand to a long name."""
     pieces = []
     for piece in json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).iterencode(document):
         if (chars_max := chars_max - len(piece)) < 0:

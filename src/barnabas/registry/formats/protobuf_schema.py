@@ -40,7 +40,7 @@ class ProtobufSchema(Parsed):
         )
 
     def identity(self, *, normalize: bool) -> list[str]:
-        """Return the texts to compare by: for a descriptor, with `map<>` fields and with entry messages."""
+        """Return the canonical text; for a descriptor, also the text with map entries as messages."""
         texts = [self._sorted if normalize else self.canonical]
         if self._is_descriptor and not normalize:
             messages = self._side.messages.items()

@@ -56,7 +56,7 @@ class Source:
 
     Args:
         available: the importable files.
-        built_in: by file, a pattern for the names that it defines.
+        built_in: built-in file -> a regular expression for the names that it defines.
     Attributes:
         map_entries: the paths, within the file, of the messages that have `option map_entry = true`.
         omitted: the options that were left out, each prefixed with its scope.

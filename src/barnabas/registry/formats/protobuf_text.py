@@ -39,7 +39,7 @@ class Printer:
 
     Args:
         sort: order imports by name and fields by number.
-        declared: the full names of the map entries to write as messages, where that affects an index.
+        declared: full names of map entries to print as messages if a nested message's index depends on it.
     """
 
     def __init__(self, file: Any, pool: Any, *, sort: bool = False, declared: Container[str] = ()) -> None:
@@ -159,7 +159,7 @@ class Printer:
         yield from self._extensions(message)
 
     def _field(self, field: Any, own: Any = None, *, has_label: bool = True) -> Iterator[str]:
-        """Print a field. `own` is the nested type that a map or group field declares."""
+        """Yield a field's lines. `own` is the nested type that a map or group field declares."""
         first = []
         if field.HasField("default_value"):
             value = field.default_value
@@ -192,7 +192,7 @@ class Printer:
         )
 
     def _reserved(self, owner: Any, beyond: int, highest: int) -> Iterator[str]:
-        """Print reserved ranges and names. Range ends are exclusive in messages, inclusive in enums."""
+        """Yield the `reserved` lines. Range ends are exclusive in messages, inclusive in enums."""
         yield from (
             f"reserved {_range(one.start, one.end - beyond, highest)};" for one in owner.reserved_range
         )

@@ -60,7 +60,7 @@ def _built_in() -> tuple[bytes, dict[str, str]]:
 
 @functools.cache
 def _defined_names() -> dict[str, str]:
-    """Return, for each built-in file, a pattern for the names that it defines."""
+    """Return built-in file name -> a regular expression for the names that it defines."""
     found = {
         file.name: "|".join(f"{file.package}.{one.name}" for one in (*file.message_type, *file.enum_type))
         for file in FileDescriptorSet.FromString(_built_in()[0]).file
@@ -115,7 +115,7 @@ def compile_text(text: str, imports: Mapping[str, str]) -> Compiled:
 
 
 def _mark_entries(file: Any, source: Source) -> frozenset[str]:
-    """Mark the declared messages that equal a `map<>` entry as map entries; return their names."""
+    """Restore `map_entry` on the messages that had it and have an entry's shape; return their names."""
     found, declared = set(), set(source.map_entries)
     pending: list[tuple[tuple[str, ...], Any]] = (
         [((one.name,), one) for one in file.message_type] if declared else []

@@ -52,7 +52,7 @@ class WorkerParser(Parser):
         return _Summarized(self, bundle)
 
     def call(self, function: Callable[..., Any], *bundles: Bundle) -> Any:
-        """Call `function` with the parsed schemas: in a child process if they are large and one can run."""
+        """Return `function` of the parsed `bundles`. Large ones run in a child process, if possible."""
         if max(one.size_bytes for one in bundles) > _LOCAL_BYTES_MAX:
             with suppress(OSError, EOFError, pickle.UnpicklingError):
                 code, result = self._in_child((function, bundles))
