@@ -32,7 +32,7 @@ def _ignoring(*codes: ErrorCode) -> Iterator[None]:
 def clear(
     client: Cluster, kept_users: Collection[str], config: Mapping[str, object], kept_topics: Collection[str]
 ) -> None:
-    """Delete quotas, dynamic configs, ACLs, groups, and users and topics not kept; abort transactions."""
+    """Abort transactions; delete quotas, dynamic configs, ACLs, groups, and users and topics not `kept_*`."""
     for entity, values in security.list_quotas(client).items():
         security.alter_quotas(client, entity, dict.fromkeys(values))
     _clear_configs(client, str(config.get(_MIN_ISR, 1)))

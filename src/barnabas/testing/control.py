@@ -35,7 +35,7 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 
 
 def _methods(name: str) -> set[str]:
-    """Return the method names. The registry's, slow to import, are added only if `name` is no other."""
+    """Return all JSON-RPC method names; the slow-to-import `schemas.*` only if `name` is none of the rest."""
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
     known |= _public(Faults, "faults.") | _public(Rule, "rule.")
     if name not in known:
@@ -68,7 +68,7 @@ def _from_json(name: str, value: object) -> Any:
 
 
 def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
-    """Read a property or call a method with named `params`. An array supplies `*values` or `*topics`."""
+    """Read a property, or call a method with `params`. The entry named like its `*args` is unpacked."""
     method = member if callable(member) else lambda: member
     signature, positional = inspect.signature(method), []
     parameters = list(signature.parameters.values())
@@ -159,7 +159,7 @@ class Control:
             self._trial.finish(started.kafka)
 
     def finish(self) -> None:
-        """Report the open brokers' results to an enclosing `barnabas run`. Call it before exiting."""
+        """Report the open brokers' request counts and fault hits to `barnabas run`. Call before exiting."""
         for started in list(self._started.values()):
             self._finish(started)
 

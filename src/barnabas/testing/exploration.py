@@ -39,7 +39,7 @@ def _outcome(reports: list[pytest.TestReport], *, is_hit: bool) -> Outcome:
 
 
 def _command(item: pytest.Item, fault: Fault) -> str:
-    """Return the command that replays a fault from the directory in which pytest was started."""
+    """Return the pytest command that replays a fault, relative to pytest's working directory."""
     test = item.config.cwd_relative_nodeid(item.nodeid)
     if getattr(item.config.option, "loadgroup", False) and item.get_closest_marker("xdist_group"):
         test = test.rpartition("@")[0]
@@ -56,7 +56,7 @@ def _notes(findings: Findings) -> list[str]:
 
 
 class Injector:
-    """The pytest plugin of `--kafka-fault`.
+    """The pytest plugin of `--kafka-fault`: injects one fault into each test.
 
     Args:
         fixtures_of: returns the brokers and clusters that a running test uses, by fixture name.
@@ -159,7 +159,7 @@ class Explorer(Injector):
     def _explore(self, item: pytest.Item, report: pytest.TestReport, timeout_s: float) -> None:
         """Rerun a test with one fault at a time, within the budget.
 
-        The report of its first run fails if the test fails twice with a fault and then passes without it.
+        Mark `report` as failed if the test fails twice with a fault and then passes without it.
         """
         arguments, lead = self.arguments, ["\n"]
 

@@ -100,7 +100,7 @@ class Fault:
 
 
 def plan(seen: Mapping[tuple[str, int | None], Mapping[str, int]]) -> list[Fault]:
-    """Return the faults to try: those at each API's first request in `seen`, then its second, and so on."""
+    """Return the faults to try, given request counts: on each API's first request, then its second, etc."""
     faults = [
         Fault(
             fixture,

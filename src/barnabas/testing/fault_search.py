@@ -69,7 +69,7 @@ class Findings:
     Attributes:
         tried: how many faults hit a request.
         broken: the faults that broke the test twice, each with its second failure.
-        unconfirmed: the faults with which it failed only once, or without a request being hit.
+        unconfirmed: the faults with which it failed only once, or that hit no request when it failed.
         left: how many faults exceeded the budget.
         is_repeatable: False if the search stopped because the test failed without a fault.
     """

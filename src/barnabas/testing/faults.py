@@ -31,7 +31,7 @@ class Match(TypedDict, total=False):
 
 
 class Rule:
-    """An installed fault. It lasts until it is removed, its `with` block ends, or its broker stops."""
+    """An installed fault. It lasts until it is removed, its `with` block ends, or the broker exits."""
 
     def __init__(self, installed: Sequence[tuple[Node, dict[str, Any]]]) -> None:
         self._installed = installed

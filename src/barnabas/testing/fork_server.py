@@ -83,7 +83,7 @@ def _preload() -> Iterator[object]:
 
 
 def _run_commands(channel: IO[str], current: Callable[[], Any], stopping: threading.Event) -> None:
-    """Run the test's commands: "stop", or a broker id to fence. Exit when the channel closes."""
+    """Run the test process's commands: "stop", or a broker id to fence. Exit when the channel closes."""
     with suppress(OSError):
         for message in map(json.loads, channel):
             if message == "stop":

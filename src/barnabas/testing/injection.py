@@ -42,8 +42,6 @@ _DROPPED: Final = "dropped by a fault rule"
 
 
 class ShiftedClock(SystemClock):
-    """The machine's clocks, ahead by `shift_ms`."""
-
     def __init__(self, shift_ms: int) -> None:
         self.shift_ms = shift_ms
 
@@ -193,7 +191,7 @@ class _FaultContext(RequestContext):
 
 
 class _MeteredFaultContext(MeteredContext, _FaultContext):
-    """A `_FaultContext` for a client that also has quotas."""
+    """A `_FaultContext` that also applies client quotas."""
 
 
 class FaultDispatcher(Dispatcher):
@@ -337,7 +335,7 @@ class FaultDispatcher(Dispatcher):
         return next((rule for rule in rules if rule.fires(header.client_id, topics, groups)), None), request
 
     def _fetched(self, request: messages.FetchRequest, version: int) -> set[tuple[str, int]]:
-        """Return the partitions of a fetch, including those that its session implies."""
+        """Return a Fetch request's partitions, including those that only its fetch session lists."""
         sessions, image = self.services.fetch_sessions, self.services.image
         session, _ = sessions.resume(request.session_id, request.session_epoch, uses_topic_ids=version >= 13)
         found = {(one.topic, one.partition) for one in session.partitions.values()} if session else set()
@@ -380,7 +378,7 @@ class FaultDispatcher(Dispatcher):
     def _failed_fetch(
         self, request: messages.FetchRequest, version: int, rule: FaultRule
     ) -> messages.FetchResponse:
-        """Close the fetch session; return no records, and per-partition errors, which clients act on."""
+        """Close the fetch session; return a response with the rule's error per partition and no records."""
         services, response, error = self.services, messages.FetchResponse(), rule.errors[ApiKey.FETCH]
         if "FETCH_SESSION" in error.name:
             return messages.FetchResponse(error_code=error)

@@ -53,7 +53,7 @@ def read(
 
 
 def _share_offsets(client: Cluster, name: str) -> dict[tuple[str, int], int]:
-    """Return a share group's start offsets, or the log end at zero lag, since the start offset trails."""
+    """Return a share group's start offsets. They can trail, so a partition without lag gets its log end."""
     topics = {topic for topic, _ in share_groups.share_offsets(client, name)}
     bounds = {topic: _bounds(client, topic) for topic in topics}  # before the lag, which must cover them
     return {
@@ -91,7 +91,7 @@ def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | No
 
 
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
-    """Sort topic or group names: this test's own, then shared, then unused; most recently used first."""
+    """Sort names: used only by this test, also by earlier tests, then the rest; each by latest use first."""
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
     return sorted(names, key=lambda name: ranks.get(f"{kind} {name}", (2, 0)))
 
@@ -161,7 +161,7 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Return why a consumer is at its offset. `explained` shows the log now, ignoring faults and ACLs."""
+    """Return why a consumer is at its offset. `explained` is `explain`'s result, without faults or ACLs."""
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}
     error = f"{outcome['error']} {steps.get('range', '')}".strip() if outcome["error_code"] else None

@@ -493,7 +493,7 @@ class _Kafka:
     def wait_for_records(
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:
-        """Return the topic's records once there are at least `count`, or raise TimeoutError."""
+        """Return the topic's committed records once there are at least `count`, or raise TimeoutError."""
         self._use_topic("topic", topic)
         arguments.integer("count", count)
         found: list[ConsumedRecord] = []
@@ -544,7 +544,7 @@ class _Kafka:
         return inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
 
     def clear_report(self) -> None:
-        """Start a new test on a shared broker: `report` omits past events and lists new topics first."""
+        """Make `report` omit past events and list topics used from now on first. Call it between tests."""
         self._used.clear()
         for node in self.brokers:
             node._clear_report()
@@ -608,7 +608,7 @@ class KafkaCluster(_Kafka):
         return {key: reason for key, reason in ignored.items() if key in unused}
 
     def _wait_for_metadata(self, *changed: Node) -> None:
-        """Wait until every running broker's metadata shows that these nodes have started or stopped."""
+        """Fence the stopped ones of these nodes, and wait until every running broker sees their state."""
         assert self._controller._process is not None
         for node in changed:
             if not node.is_running:

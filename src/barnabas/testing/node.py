@@ -109,7 +109,7 @@ class Node:
         return f"http://{HOST}:{self._registry_port}"
 
     def kill(self) -> None:
-        """Crash the broker with SIGKILL. In a cluster, its partitions have failed over on return."""
+        """Crash the broker with SIGKILL. In a cluster, wait until its partitions have failed over."""
         with self._lock:
             self._traffic()
             self._end()
@@ -210,7 +210,7 @@ class Node:
                 time.sleep(0.01)
 
     def _count_requests(self) -> dict[str, int]:
-        """Reset the request counts; return a dict of them by API, which `_sync_rules` keeps updating."""
+        """Reset the request counts; return an API -> count dict that each `_sync_rules` updates."""
         self._admin_command("faults", reset_counts=True)
         self._requests = {}
         return self._requests
@@ -221,7 +221,7 @@ class Node:
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Send pending removals of fault rules, and copy hit and request counts to outlive the process."""
+        """Send rule removals to the broker, and fetch its hit and request counts, to survive its exit."""
         with self._lock:
             if self._requests is not None and self.is_running:
                 self._requests.update(self._admin_command("faults")["requests"])

@@ -89,7 +89,7 @@ def _socket_pair() -> tuple[socket.socket, socket.socket]:
 
 
 def _receive(channel: socket.socket) -> Any:
-    """Read one message. The peer sends at most one per request."""
+    """Read one message, or raise StartupError. The peer sends at most one per request."""
     with channel.makefile("rb") as reader:
         message = json.loads(reader.readline() or '{"error": "the process exited during startup"}')
     if "error" in message:
@@ -116,7 +116,7 @@ class _ForkServer:
         os.register_at_fork(after_in_child=self._disown)
 
     def _disown(self) -> None:
-        """In a forked child, forget the parent's fork server, so that the child's brokers end with it."""
+        """In a forked child, forget the parent's fork server, so that the child starts its own."""
         if self._channel is not None:
             self._channel.close()
         self._lock, self._channel, self._root = threading.RLock(), None, ""

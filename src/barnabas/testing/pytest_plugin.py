@@ -59,7 +59,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
-    """Merge the test's markers. The closest wins, and `config` is merged key by key."""
+    """Merge the test's `barnabas` markers. The closest wins, and `config` is merged key by key."""
     options: dict[str, Any] = {"config": {}}
     for marker in request.node.iter_markers("barnabas"):
         if marker.args:
@@ -129,7 +129,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
-    """Recover the session broker before other fixtures close their clients; reset it afterwards."""
+    """Recover the session broker before other fixtures' teardown; after it, reset it if configured."""
     if (shared := _used_by(item).get("kafka_session_broker")) and shared._nodes:
         shared.recover()
     yield

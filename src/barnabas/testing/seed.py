@@ -55,7 +55,7 @@ class Record:
         )
 
     def partition_in(self, topic: str, count: int) -> int:
-        """Return the explicit partition, else the key's as in the Java client, else 0."""
+        """Return the explicit partition, else the one that Java's client picks for the key, else 0."""
         if self.partition is None:
             return 0 if self.key is None else partition_of(self.key, count)
         if self.partition >= count:
@@ -172,7 +172,7 @@ def _acls(user: str, given: object, where: str) -> Iterator[Acl]:
 def command_topics(
     options: Mapping[str, int], environ: Mapping[str, str], brokers: int, warn: Callable[[str], None]
 ) -> dict[str, dict[str, Any]]:
-    """Return the topics of KAFKA_CREATE_TOPICS, with the partitions of --topic `options` overriding them.
+    """Return the topics of KAFKA_CREATE_TOPICS and of --topic `options`, whose partition counts win.
 
     Applications use the KAFKA_ prefix too, so a malformed entry is only a warning.
     """

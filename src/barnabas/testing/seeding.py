@@ -23,7 +23,7 @@ from barnabas.testing.seed import Record, Seed, Topic
 
 
 def apply_seed(services: Services, seed: Seed, warn: Callable[[str], None]) -> None:
-    """Add what is missing from the seed. Raises ValueError or ApiError."""
+    """Add the seed's topics, records, ACLs and users that the broker lacks. Raises ValueError or ApiError."""
     for name, topic in seed.topics.items():
         is_new = name not in services.image.topics
         _create(services, name, topic, warn)

@@ -36,7 +36,7 @@ class SharedTrial:
 
     @classmethod
     def create(cls, directory: Path, fault: Fault | None) -> SharedTrial:
-        """Write the fault to inject into `directory`, which the command must find in VARIABLE."""
+        """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
         (directory / "fault").write_text(fault.option if fault else "")
         return cls(directory)
 
@@ -69,7 +69,7 @@ class SharedTrial:
             os.write(self._results, json.dumps([is_hit, seen]).encode() + b"\n")
 
     def collect(self) -> tuple[bool, Seen]:
-        """End the trial; return whether the fault hit, and per API the most requests that a broker got."""
+        """End the trial; return whether the fault hit, and the highest request count per broker and API."""
 
         def is_in_use() -> bool:
             with suppress(BlockingIOError):

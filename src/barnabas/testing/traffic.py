@@ -68,7 +68,6 @@ def _keep(recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_M
 
 
 def _errors(one: Any, image: MetadataImage, topic: str = "") -> Iterator[tuple[int, str]]:
-    """Yield each error code with the topic that it belongs to, if any."""
     topic = next(iter(_own_topics(one, image)), topic)
     yield from ((code, topic) for name in _ERROR_FIELDS if (code := getattr(one, name, 0)) not in _ROUTINE)
     for entry in _entries(one):
@@ -101,7 +100,7 @@ class _Reader:
 
     Attributes:
         query: its last fetch, for `explain`.
-        continues: it began at the position of an earlier connection with its client id.
+        continues: whether it began where an earlier connection with its client id ended.
         position: where it will fetch next unless it seeks.
         received: the latest [start, end) ranges of offsets that it was sent.
         problem: what it got instead of the last response, such as an error's name.
@@ -153,7 +152,7 @@ class RecentTraffic:
 
     @property
     def fetches(self) -> dict[tuple[object, str, int], dict[str, Any]]:
-        """The state of the most recently active readers, each a connection's fetches of one partition."""
+        """The recorded fetch state of the most recently active (connection, topic, partition) keys."""
         return {key: asdict(self._readers[key]) for key in list(self._readers)[-_KEPT_MAX:]}
 
     def state(self, image: MetadataImage) -> dict[str, Any]:
@@ -261,7 +260,7 @@ class RecentTraffic:
                             _keep(self._positions, (client_id, *key[1:]), end, _TRACKED_MAX)
 
     def note_error(self, client_id: str, api: str, what: str, topics: Collection[str] = ()) -> None:
-        """Count an error, or what a client got instead of a response."""
+        """Count an error that a client got; `what` is its name, or describes a missing response."""
         names = sorted(filter(None, topics))
         more = f" and {len(names) - 5} more" if len(names) > 5 else ""
         line = f"{api} {', '.join(names[:5])}{more}".strip() + f" from {client_id!r}: {what}"
