@@ -60,7 +60,7 @@ class MetricsError(Exception):
 
 
 class MetricsProcess:
-    """Runs the child process that serves metrics, console and registry. Use it on the event loop thread.
+    """Runs and restarts the child process for metrics, console and registry. Use it on the event loop.
 
     Attributes:
         host, port: the bound metrics address.
@@ -172,7 +172,7 @@ class MetricsProcess:
             self._alive_fd = -1
 
     def _spawn(self) -> None:
-        """Start the child. A failure is handled like an exit."""
+        """Start the child. A failure counts as an exit."""
         self._started_s = time.monotonic()
         try:
             reading, self._alive_fd = os.pipe()

@@ -71,7 +71,7 @@ class RecentTimes:
         self._snapshots: deque[tuple[int, Times]] = deque()
 
     def update(self, now_us: int, requests: list[dict[str, Any]]) -> tuple[Times, Times]:
-        """Return the request time histograms since startup, and those of the last five minutes.
+        """Store a snapshot if due; return the request times since startup and of the last five minutes.
 
         Args:
             now_us: the broker's monotonic clock.
@@ -89,7 +89,7 @@ class RecentTimes:
 
 
 def times_of(requests: list[dict[str, Any]]) -> Times:
-    """Sum the broker's per-version times by API and phase."""
+    """Return a histogram per (API, phase), summed over the API's versions."""
     found: Times = {}
     for entry in requests:
         for phase in PHASES:
@@ -106,7 +106,7 @@ def times_of(requests: list[dict[str, Any]]) -> Times:
 
 
 def by_request_name(times: Times, phase: str) -> dict[str, PhaseTimes]:
-    """Return one phase's times by Kafka's request names, including FetchConsumer and FetchFollower."""
+    """Return one phase's times keyed by Kafka's request name, including FetchConsumer and FetchFollower."""
     named = {
         "FetchFollower" if key == FETCH_FOLLOWER else BY_KEY[key].name: found
         for (key, its_phase), found in times.items()

@@ -107,7 +107,7 @@ class RegistryApp:
             raise RegistryError(Code.BUSY, "Too many large requests or responses are in transit; try again")
 
     def _check_headers(self, method: str, headers: dict[str, str]) -> None:
-        """Check Host and Content-Type. Reject Origin, which browsers send with every unsafe request."""
+        """Reject a wrong Host or Content-Type, and any request with Origin, which comes from a browser."""
         if "origin" in headers:
             raise RegistryError(Code.FORBIDDEN, "Requests from web pages are not allowed")
         if self._checks_host and not self._target.allows_host(headers.get("host", "")):
@@ -134,7 +134,7 @@ class RegistryApp:
         return bytes(body)
 
     def _logins(self, header: str) -> list[Credentials]:
-        """Return the SASL logins to try. HTTP does not say which mechanism a password is for."""
+        """Return the SASL logins for an Authorization header: for a password, one per mechanism."""
         if not self._target.mechanisms:
             return []
         scheme, _, secret = header.partition(" ")
@@ -203,7 +203,7 @@ class RegistryApp:
         )
 
     def _read(self, cluster: Cluster, call: api.Call) -> State:
-        """Read the registry's state. If that fails, serve a known schema id, being immutable, from cache."""
+        """Return the registry's state. If reading fails, a request for a known id gets the cached state."""
         if "id" not in call.request.names or call.request.id not in self._store.state.schemas:
             return self._store.read(cluster)
         patient, cluster.retry = cluster.retry, Retry(0)

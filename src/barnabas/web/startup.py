@@ -28,7 +28,7 @@ def start_web(
     registry: tuple[str, int] | None = None,
     registry_listener: str = "",
 ) -> MetricsProcess:
-    """Bind the web addresses and return the process that will serve them, or raise MetricsError.
+    """Bind the web addresses, schedule the start of the web process and return it. Raises MetricsError.
 
     Args:
         registry_listener: the broker's listener that the registry prefers, if security allows it.
@@ -78,7 +78,7 @@ def _target(
 ) -> dict[str, Any]:
     """Choose the broker listener that the console or registry connects to; return it as `Target` fields.
 
-    A secured broker's open listeners are never used.
+    If the broker restricts access, only a SASL listener qualifies.
     """
     tls = {one: listener_tls(settings, one) for one in broker.addresses}
     client_auth = {one: config.client_auth if config else ClientAuth.NONE for one, config in tls.items()}

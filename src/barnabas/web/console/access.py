@@ -39,7 +39,7 @@ class Target:
     allowed_hosts: Sequence[str]
 
     def allows_host(self, header: str) -> bool:
-        """Whether a Host header is localhost, an allowed name or an IP (DNS rebinding needs a name)."""
+        """Whether a Host header is localhost, an allowed name or any IP address (safe from DNS rebinding)."""
         try:
             name = urlsplit(f"//{header}").hostname or "?"
             return name in ("localhost", *map(str.lower, self.allowed_hosts)) or bool(ip_address(name))
@@ -62,7 +62,7 @@ class Target:
 
 
 class UserCluster(Cluster):
-    """A user's client. It reaches the local broker at its bound address, which works in containers too."""
+    """A Kafka client with one user's login. It dials the local broker's bound address, for containers."""
 
     def __init__(
         self, target: Target, credentials: Credentials | None, client_id: str = "barnabas-console"
@@ -83,7 +83,7 @@ class UserCluster(Cluster):
 
 
 class Sessions:
-    """Credentials by cookie, in memory only. Every page logs in again, so a revoked password ends access."""
+    """Cookie -> credentials, in memory. Each page logs in again, so revoking a password ends access."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s

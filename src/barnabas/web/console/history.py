@@ -50,7 +50,7 @@ class Activity:
             _, self.times = self._recent.update(int(now_s * 1e6), found["requests"])
 
     def rates(self, name: str) -> Points:
-        """Return a counter's per-second rate between consecutive samples."""
+        """Return a counter's per-second rate between samples."""
         values = [(at_s, counters[name]) for at_s, counters in self._samples]
         return [
             (end_s, max(0, new - old) / (end_s - start_s))
@@ -62,7 +62,7 @@ class Activity:
 
 
 class LagHistory:
-    """Group lag as seen by page requests; the console has no credentials for background sampling."""
+    """Group lag, sampled only when a page shows it: the console has no credentials of its own."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

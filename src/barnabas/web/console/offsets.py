@@ -44,7 +44,7 @@ def offsets_at(
 def seek(
     cluster: Cluster, partitions: Sequence[PartitionInfo], to: str, at: str, *, committed: bool = False
 ) -> dict[TopicPartition, range]:
-    """Return each partition's offset range from `to` (earliest, latest, offset or time) to its end."""
+    """Return each partition's offset range up to its end, from earliest, latest, or offset or time `at`."""
     if at and to not in ("offset", "time"):
         raise InputError("Choose Offset or Time as the position, or clear the field beside it.")
     starts, ends = (

@@ -60,7 +60,7 @@ class _Scan:
         return self._records_left <= 0 or self._bytes_left <= 0
 
     def _matches(self, record: ConsumedRecord) -> bool:
-        """Whether the decoded key and value contain the search texts. Slow decoding costs extra budget."""
+        """Whether the decoded key and value contain the search texts. Decoding uses up the byte limit."""
         for wanted, data in zip(self._wanted, (record.key or b"", record.value or b""), strict=True):
             if wanted and (part := self._decoder.part({"data": data, "size": len(data)})):
                 self._bytes_left -= _DECODING_COST * len(data) * ("schema_id" in part)

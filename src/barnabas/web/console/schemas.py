@@ -127,7 +127,7 @@ class RecordDecoder:
         return self._visit.console.parser.parse(bundle)
 
     def part(self, part: Row | None) -> Row | None:
-        """Decode a key or value and add its `schema_id`, or add the `problem` that prevents decoding.
+        """Return a key or value decoded, with its `schema_id`, or undecoded, with the `problem`.
 
         Without a schema id, it is returned unchanged.
         """

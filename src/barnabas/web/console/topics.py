@@ -13,7 +13,7 @@ from barnabas.web.console.visit import InputError, Row, Visit, url
 
 
 def _sizes(visit: Visit) -> Offsets:
-    """Return the bytes of each partition's largest local replica."""
+    """Return each partition's size on disk, taken from its largest replica."""
     replicas = sorted(
         (one for disk in log_dirs(visit) for one in disk.replicas), key=lambda one: one.size_bytes
     )

@@ -28,7 +28,7 @@ class InputError(Exception):
 
 
 def url(path: str, /, **query: object) -> str:
-    """Return a URL with the non-empty parameters. Names go in the query: a group may be `..` or `a/b`."""
+    """Return a URL with the non-empty parameters. A path could not hold group names like `..` or `a/b`."""
     text = urlencode(
         {key: value for key, value in query.items() if value not in (None, "")}, errors="replace"
     )
@@ -148,7 +148,7 @@ class Visit:
             )
 
     def ask(self, command: str, **arguments: object) -> Any:
-        """Run an admin socket command. The socket knows no principals, so permission is checked here."""
+        """Run an admin socket command if the user has Describe on the cluster; the socket checks nothing."""
         self._require_inspection()
         return ask(self.console.broker_socket, command, arguments, timeout_s=TIMEOUT_S)
 

@@ -43,11 +43,9 @@ class Catalogue(dict[str, MetricInfo]):
         return cls((info.name, info) for info in rows)
 
     def family(self, name: str) -> Metric:
-        """Return an empty metric family."""
         return Metric(name, self[name].help, self[name].kind)
 
     def single(self, name: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:
-        """Return a family of one sample."""
         labels = labels or {}
         return self.labelled(name, {tuple(labels.values()): value}, *labels)
 

@@ -82,7 +82,7 @@ def _counts(groups: Mapping[str, Any]) -> Iterator[Metric]:
 
 
 def _tag(state: str) -> str:
-    """Return a state's name in Kafka's MBeans: lower case, with hyphens."""
+    """Return a group state as Kafka's MBeans spell it, such as `preparing-rebalance`."""
     return "".join(f"-{letter.lower()}" if letter.isupper() else letter for letter in state).removeprefix("-")
 
 
