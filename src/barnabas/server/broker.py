@@ -176,13 +176,12 @@ class Broker:
 
     @property
     def directory_ids(self) -> dict[str, bytes]:
-        """Path of each log directory -> its id."""
         return dict(self._directory_ids)
 
     # Startup -----------------------------------------------------------------------------------
 
     def start(self, progress: Callable[[RecoveryProgress], None] | None = None) -> None:
-        """Bind, format or load the directories, recover, register; in a cluster, wait to be unfenced.
+        """Bind the listeners, format or recover the logs and register; in a cluster, wait to be unfenced.
 
         Args:
             progress: called periodically during log recovery.
@@ -576,7 +575,7 @@ class Broker:
     # Run and stop ----------------------------------------------------------------------------------
 
     def run(self) -> bool:
-        """Serve on this thread until stopped, then shut down; return whether everything was flushed.
+        """Serve on this thread until stopped, then shut down; return whether the shutdown was clean.
 
         Everything is closed when this returns or raises.
         """

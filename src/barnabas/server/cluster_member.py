@@ -136,7 +136,7 @@ class ClusterMember:
     def join(
         self, plan: LogDirsPlan, node: NodeIdentity, directories: StartDirectories, logs: LogManager
     ) -> LogDirsPlan:
-        """Catch up on the metadata and register; return the log directory plan with the cluster's id."""
+        """Catch up on the metadata, check for data loss and register; return `plan` with the cluster id."""
         observer, membership = self.controller.observer, self.controller.membership
         is_formatted = len(plan.log_dirs.formatted) < len(plan.log_dirs.directory_ids)
         if is_formatted:
@@ -165,7 +165,7 @@ class ClusterMember:
         return replace(plan, log_dirs=replace(plan.log_dirs, cluster_id=observer.cluster_id))
 
     def _admit(self, admission: Admission) -> bool:
-        """Raise if joining risks unaccepted data loss (R22); return whether no local replica lost records."""
+        """Raise if joining may lose data, unless accepted (R22); return whether all replicas are intact."""
         self._require_accepted(
             admission.lost_metadata(
                 has_position=self.controller.observer.has_expected,
@@ -213,7 +213,7 @@ class ClusterMember:
         self._reactor.run_turn()
 
     def set_misfits_aside(self, logs: LogManager) -> None:
-        """Quarantine logs that do not end at their checkpointed offset, so that they are replicated again.
+        """Rename to `-stray` the logs that do not end at their checkpointed offset, to replicate them anew.
 
         They may be another partition's, which leader epochs would not reveal. A log stays if the partition
         has no leader or this broker is in its ISR or ELR.
@@ -231,7 +231,7 @@ class ClusterMember:
         self._reactor.add_stopping_hook(self.replication.fetchers.close)
 
     def serve(self) -> None:
-        """Admit clients and wait to be unfenced."""
+        """Start accepting client connections, and run the event loop until the broker is unfenced."""
         membership = self.controller.membership
         self._reactor.admit_connections(True)
         # The controller does not elect a replica whose directory appears offline, and would not retry.
@@ -248,7 +248,6 @@ class ClusterMember:
             stop()
 
     def close(self) -> None:
-        """Drop all outbound connections."""
         self.controller.stop()
         self.peers.close()
         if self.replication is not None:

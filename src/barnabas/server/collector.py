@@ -19,7 +19,7 @@ _NEVER = 2**30
 
 
 def tune_collector() -> None:
-    """Freeze existing objects, and run full collections only on heap growth. Call it once, after startup."""
+    """Call `gc.freeze`, and make heap growth trigger full garbage collections. Call once, after startup."""
     gc.freeze()
     baseline = frozen = sys.getallocatedblocks()
 

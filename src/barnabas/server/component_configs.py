@@ -93,7 +93,6 @@ def connection_limits(settings: Settings) -> ConnectionLimits:
 
 
 def fetch_verifier(settings: Settings) -> FetchVerifier | None:
-    """Return the CRC verifier for fetches if `fetch.verify.crc` is true."""
     if not settings.boolean("fetch.verify.crc"):
         return None
     from barnabas.fetch.verifier import FetchVerifier  # noqa: PLC0415 - most brokers need none

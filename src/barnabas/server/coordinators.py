@@ -73,7 +73,6 @@ class Coordinators:
         self.shares: ShareGroups | None = None
 
     def make_groups(self) -> GroupCoordinator:
-        """Create the group coordinator. Called once."""
         from barnabas.server.groups import make_group_coordinator  # noqa: PLC0415
 
         self.groups = make_group_coordinator(
@@ -90,7 +89,6 @@ class Coordinators:
         return self.groups
 
     def make_transactions(self) -> TransactionCoordinator:
-        """Create the transaction coordinator. Called once."""
         from barnabas.server.transactions import make_transaction_coordinator  # noqa: PLC0415
 
         # In a cluster the local logs are no evidence of lost transactions: they may be lagging followers.
@@ -114,7 +112,6 @@ class Coordinators:
         return self.transactions
 
     def make_shares(self) -> ShareGroups:
-        """Create the share group components. Called once."""
         from barnabas.server.shares import make_share_groups  # noqa: PLC0415
 
         self.shares = make_share_groups(
@@ -174,7 +171,7 @@ class Coordinators:
             self.shares.runtime.stop()
 
     def note_unchecked(self) -> None:
-        """Leave a marker file for the next startup while the check for lost transactions is still due.
+        """Write the marker file if the check for lost transactions is still due, or delete it if done.
 
         Call it before the clean shutdown marker is written. Raises OSError.
         """

@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 
 class DirectoryFailures:
-    """Reports a failed directory to the controller, or stops the broker.
+    """Reports failed log directories to the controller, or stops the broker if it cannot continue.
 
     Args:
         directory_ids: path -> id of each log directory that was online at startup.
@@ -54,7 +54,7 @@ class DirectoryFailures:
         self.fatal: str | None = None
 
     def failed(self, directory: LogDirectory) -> None:
-        """Handle a directory that went offline, possibly during a request or metadata change."""
+        """Stop the broker if the metadata directory or the last log directory failed; else report it."""
         if directory.path == self._metadata_dir:
             self._shut_down(f"the directory of the metadata log, {directory.path}, failed")
         elif not any(one.online for one in self._logs.directories):
@@ -63,7 +63,7 @@ class DirectoryFailures:
             self._call_soon(self._report_to_controller)
 
     def metadata_directory_failed(self, directory: LogDirectory, error: OSError) -> None:
-        """Handle the failure of a metadata.log.dir that is not in log.dirs."""
+        """Log the failure of a metadata.log.dir outside log.dirs, and stop the broker."""
         _log.error("%s goes offline: %s: %s", directory.path, directory.failed_while, error)
         self.failed(directory)
 

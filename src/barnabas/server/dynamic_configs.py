@@ -68,7 +68,7 @@ class DynamicConfigs:
         self._directory_ids = directory_ids
 
     def changed(self, delta: MetadataDelta, call_soon: Callable[[Callable[[], None]], None]) -> None:
-        """Warn of ignored configs in a metadata change, and reapply the broker's if any changed.
+        """Warn of changed configs that have no effect; if a broker config changed, reapply them all.
 
         Args:
             call_soon: defers metadata writes until all subscribers have seen this change.
@@ -80,7 +80,7 @@ class DynamicConfigs:
             call_soon(self._register_cordoned)
 
     def start(self) -> None:
-        """Apply the stored dynamic configs, and install the listener check for future changes."""
+        """Apply the stored dynamic configs, and have `check_listeners` validate future changes."""
         self._controller.check_listeners = self.check_listeners
         self._warn_ignored(self._controller.image.configs)
         self._renew_tls(self.current(), at_startup=True)
@@ -104,7 +104,6 @@ class DynamicConfigs:
                 _log.warning("these dynamic %s configs have no effect: %s", kind.name.lower(), ignored)
 
     def current(self) -> Settings:
-        """Return the settings with dynamic configs applied."""
         now = self._controller.broker_configs()
         return self._settings.with_dynamic(now.cluster, now.broker)
 

@@ -71,7 +71,6 @@ def make_group_coordinator(
 
 
 def offsets_topic(settings: Settings) -> TopicCreation:
-    """Return the specification of `__consumer_offsets`, which is created on first use."""
     return TopicCreation(
         name=OFFSETS_TOPIC,
         num_partitions=settings.integer("offsets.topic.num.partitions"),
@@ -85,7 +84,6 @@ def offsets_topic(settings: Settings) -> TopicCreation:
 
 
 def group_config(settings: Settings) -> GroupConfig:
-    """Return the config of groups without overrides."""
     return GroupConfig(
         group_initial_rebalance_delay_ms=settings.integer("group.initial.rebalance.delay.ms"),
         group_min_session_timeout_ms=settings.integer("group.min.session.timeout.ms"),

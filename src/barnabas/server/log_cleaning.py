@@ -106,7 +106,7 @@ class LogCleaning:
         self._reactor.call_later(max(1, delay_ms), partial(self._check, self._check_count))
 
     def _check(self, number: int) -> None:
-        """Create the cleaner if a log may need compaction. Only the latest scheduled check runs."""
+        """Start the cleaner if a log may need compaction, else check later. Superseded checks do nothing."""
         if self._is_stopped or number != self._check_count:
             return
         logs = self._logs.registry.logs.values()

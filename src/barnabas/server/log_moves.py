@@ -150,14 +150,14 @@ class LogMoves:
             _log.error("cannot record log directory assignments: %s", error)
 
     def settings_changed(self, settings: Settings) -> None:
-        """Apply the current throttle rate for moves."""
+        """Apply the throttle rate for moves."""
         if self._logs.registry.made_future_logs is not None:
             self._logs.registry.made_future_logs.quota.set_rate(
                 settings.optional_integer(QUOTA), self._clock.monotonic_ms()
             )
 
     def close(self) -> None:
-        """Wait for the copies in progress, and start no more."""
+        """Wait for the copy steps in progress, and start no more."""
         if self._pool is not None:
             self._pool.close()
 
@@ -178,7 +178,7 @@ class LogMoves:
         return next((path for path, known in self._directory_ids.items() if known == directory_id), "")
 
     def _current_directory(self, key: TopicPartition) -> str:
-        """Return the directory of a partition's log, or else of its future replica; "" if it may be offline.
+        """Return the directory of a partition's log; else "" if one is offline; else its future replica's.
 
         The disks decide, because a remote controller learns of a move late.
         """

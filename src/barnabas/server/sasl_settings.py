@@ -53,7 +53,7 @@ _KEY_FILE_REFRESH_MS: Final = 5000
 
 @dataclass(frozen=True, slots=True)
 class MechanismSettings:
-    """The settings of one mechanism on one listener."""
+    """The settings of one SASL mechanism on one listener."""
 
     settings: Settings
     listener: str
@@ -73,7 +73,6 @@ class MechanismSettings:
         return self.settings.for_listener(f"{self.listener}.{self.mechanism}", name)
 
     def warn_of_departure(self, advice: str) -> None:
-        """Warn that Apache Kafka would reject this setup."""
         _log.warning("listener %s: Apache Kafka would not accept this setup: %s", self.listener, advice)
 
     def login_options(self) -> dict[str, str]:

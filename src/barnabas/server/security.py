@@ -41,7 +41,7 @@ class NodeSecurity:
         self._services: Services | None = None
 
     def handler(self, address: ListenerAddress, inner: ConnectionHandler) -> ConnectionHandler:
-        """Wrap `inner` in the listener's authentication handler, or raise ConfigError."""
+        """Return `inner` wrapped in the listener's SASL or TLS authentication, if any. Raises ConfigError."""
         try:
             if address.security_protocol.has_sasl:
                 from barnabas.server.sasl_settings import SaslListeners
@@ -123,7 +123,7 @@ def make_quotas(settings: Settings, image: MetadataImage, clock: Clock) -> Clien
 def restrict(
     services: Services, settings: Settings, quotas_changed: Callable[[ClientQuotas], None] = lambda _: None
 ) -> None:
-    """Install the ACL and mutation quota checks on a broker or controller, and follow quota changes."""
+    """Install the ACL and controller mutation quota checks, and update them when quotas change."""
     services.authorizer = make_authorizer(settings, services.image, services.clock)
     revision = None
 

@@ -99,7 +99,7 @@ class StartDirectories:
         refuse_missing_directory(plan, image, self._logs.directories)
 
     def prepare(self, plan: LogDirsPlan) -> None:
-        """Format the empty directories, and quarantine duplicate copies of a partition. Raises OSError."""
+        """Format the empty directories, and rename duplicate partition copies to `-stray`. Raises OSError."""
         prepare_log_dirs(
             self._disk,
             plan,

@@ -64,7 +64,6 @@ def make_transaction_coordinator(
 
 
 def transaction_topic(settings: Settings) -> TopicCreation:
-    """Return the specification of `__transaction_state`, which is created on first use."""
     return TopicCreation(
         name=TRANSACTION_TOPIC,
         num_partitions=settings.integer("transaction.state.log.num.partitions"),

@@ -2,7 +2,7 @@
 
 After a crash, the broker looks for transactions that the logs contain but the coordinator lacks
 (`coordinator/transactions/lost.py`), once all transactional ids are loaded. If it is stopped before that, it
-leaves this marker in the metadata directory, without which no startup can proceed.
+leaves this marker in the metadata directory, which every startup needs.
 
 Omitting the clean shutdown marker instead was rejected. The next startup, ours or Apache Kafka's, would
 needlessly recover every log's last segment, and so would each later one while some id cannot be loaded.
@@ -20,12 +20,12 @@ _TEXT: Final = b"the next start looks for transactions that no coordinator knows
 
 
 def is_noted(disk: Disk, directory: str) -> bool:
-    """Whether the metadata directory has the marker that makes startup check for lost transactions."""
+    """Whether the marker file exists in `directory`."""
     return disk.exists(f"{directory}/{FILE_NAME}")
 
 
 def note(disk: Disk, directory: str, *, unchecked: bool) -> None:
-    """Durably write the marker that makes startup check for lost transactions, or delete it.
+    """Durably write the marker that makes startup check for lost transactions; if not `unchecked`, delete it.
 
     A stale marker only causes an extra check. Raises OSError.
     """

@@ -62,7 +62,7 @@ class WorkerThreads:
 
     @property
     def run(self) -> Callable[[Work, Done], None]:
-        """The function that runs work in order on the general worker, then `done(error)` on the loop."""
+        """The function that queues work for the single general worker, then runs `done` on the loop."""
         return self._worker.run
 
     @property
@@ -72,7 +72,7 @@ class WorkerThreads:
 
     @property
     def run_syncs(self) -> Callable[[Work, Done], None]:
-        """The function that runs an fsync that requests wait for, on a flusher thread."""
+        """The function that runs, on a flusher thread, an fsync that requests wait for."""
         return self._flushers.run
 
     @property
