@@ -77,7 +77,7 @@ class Node:
 
 
 class LocalCluster(ExitStack):
-    """A controller and brokers on this machine. As a context manager, it stops them in reverse order.
+    """A controller and brokers on this machine. Leaving its `with` block stops the brokers first.
 
     Attributes:
         nodes, addresses: the controller first, then the brokers.

@@ -24,7 +24,7 @@ class Repository:
     login: str | None = field(default=None, repr=False)
 
     def request(self, path: str) -> Request:
-        """Return the HTTP request for a file. Redirects do not receive the login."""
+        """Return the HTTP request for a file. The login is not sent after a redirect."""
         request = Request(f"{self.url.rstrip('/')}/{path}")
         if self.login:
             request.add_unredirected_header(
