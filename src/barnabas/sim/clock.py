@@ -20,7 +20,7 @@ class ManualClock:
         return self._monotonic_us
 
     def advance_ms(self, milliseconds: int) -> None:
-        """Advance both clocks by a non-negative duration."""
+        """Advance wall and monotonic time by a non-negative duration."""
         self.advance_us(milliseconds * 1000)
 
     def advance_us(self, microseconds: int) -> None:

@@ -70,7 +70,7 @@ class _Directory:
 
 
 def _syncs(names: dict[str, _Inode | _Directory | None]) -> int:
-    """Return the total sync count of the files that a change names."""
+    """Return how often the files in a directory change have been synced, in total."""
     return sum(node.syncs for node in names.values() if isinstance(node, _Inode))
 
 
@@ -204,7 +204,7 @@ def _resize(content: bytearray, size: int) -> None:
 
 
 class MemoryDisk:
-    """A Disk in memory.
+    """An in-memory Disk that can simulate power loss and I/O errors.
 
     Args:
         clock: gives files their mtime; None leaves them all at 0.
@@ -229,7 +229,6 @@ class MemoryDisk:
             self.on_operation(what, path)
 
     def now_ms(self) -> int:
-        """Return the wall time for mtimes, or 0 without a clock."""
         return self._clock.wall_ms() if self._clock is not None else 0
 
     def keep_all(self) -> None:
@@ -370,7 +369,7 @@ class MemoryDisk:
     # Page cache ----------------------------------------------------------------------------------
 
     def evict(self, path: str) -> None:
-        """Drop a file from the page cache: a blocking read then stalls, and a nonblocking one fails."""
+        """Mark a file as not cached: a blocking read then reports "stall", a nonblocking one returns None."""
         inode = self._file(path)
         inode.cold_pages.update(_pages(0, len(inode.content)))
 
