@@ -41,7 +41,7 @@ def forbidden_pattern() -> re.Pattern[str]:
 
 @functools.cache
 def tracked(*patterns: str) -> list[Path]:
-    """Return the tracked and the untracked but not ignored files that match `patterns`."""
+    """Return the files that match `patterns` and that git does not ignore, tracked or not."""
     command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *patterns]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
     return sorted(path for name in set(done.stdout.splitlines()) if (path := ROOT / name).is_file())
@@ -105,7 +105,7 @@ def check_commands() -> list[str]:
 
 
 def check_words() -> list[str]:
-    """Check that no published file names a local path or a private registry."""
+    """Return each place where a published file names a local path or a private registry."""
     forbidden = forbidden_pattern()
     faults = []
     for path in tracked():

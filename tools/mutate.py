@@ -113,13 +113,13 @@ def compile_extension(folder: Path) -> None:
 
 
 def duration_rank(test: str) -> int:
-    """Return a sort key that puts the tests of quicker folders first."""
+    """Return a sort key: quicker folders first."""
     folders = [number for number, folder in enumerate(FOLDERS_QUICKEST_FIRST) if test.startswith(folder)]
     return folders[0] if folders else len(FOLDERS_QUICKEST_FIRST)
 
 
 def run_tests(source: Path, tests: list[str], *, timeout_s: int) -> tuple[int, str]:
-    """Run pytest against the package in `source`; return its exit status and output. A timeout fails."""
+    """Run pytest against the package in `source`; return (status, output). A timeout counts as failed."""
     environment = {**os.environ, "PYTHONPATH": str(source), "PYTHONDONTWRITEBYTECODE": "1"}
     command = [
         sys.executable, "-m", "pytest", "-x", "-q", "-p", "no:cacheprovider", "--no-header", "--tb=short",

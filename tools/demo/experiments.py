@@ -69,8 +69,6 @@ TimesOf = Callable[[TimedResponse], BrokerTimes | None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """One row of the result table."""
-
     experiment: str
     what: str
     observed: str
@@ -192,7 +190,7 @@ def _woken(producer: FetchClient, target: _Target, pace: Pace, times_of: TimesOf
 
 
 def pipelined_request(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
-    """Check that a request sent after a parked fetch ends its wait, or with `mute` does not (F33)."""
+    """Check that a request pipelined after a waiting fetch completes it, or with `mute` does not (F33)."""
     with FetchClient(port, f"{topic}-behind") as client:
         topic_id = client.create_topic(topic)
         fetch = fetch_request(topic_id, max_wait_ms=pace.pipelined_wait_ms)
@@ -339,7 +337,7 @@ def large_read(
 
 
 def trace_summary(strace: Strace) -> str:
-    """Return the megabytes that strace saw sent and read; empty without strace."""
+    """Return a text with the megabytes of sendfile and pread that strace saw; empty without strace."""
     sent = strace.bytes_by_call.get("sendfile", 0)
     reads = sum(strace.bytes_by_call.get(call, 0) for call in ("pread64", "preadv", "preadv2"))
     return f"; strace: sendfile {sent / 1e6:.1f}, pread {reads / 1e6:.3f}" if strace.available else ""

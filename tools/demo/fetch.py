@@ -85,7 +85,7 @@ def _ms(value: float | None) -> str:
 
 
 def show(found: list[tuple[str, list[Step]]], kafka: list[Step]) -> None:
-    """Print a table for each setting, with Kafka's row under ours."""
+    """Print a table for each broker setting, with Kafka's result below each of Barnabas's."""
     columns = [Column(heading=heading) for heading in ("experiment", "step", "broker", "observed")]
     columns += [Column(heading=heading, number=True) for heading in ("ms", "local ms", "remote ms")]
     for setting, steps in found:

@@ -13,7 +13,6 @@ from tools.demo.timed_fetch import FetchClient, fetch_request
 
 
 def run(directory: Path, pace: Pace) -> Iterator[Step]:
-    """Run all experiments on Apache Kafka and yield their result rows."""
     toolchain.kafka_classpath()  # raises ToolchainMissingError before anything is started
     certificates = Certificates(directory / "certificates")
     port, tls_port, controller_port = free_ports(3)

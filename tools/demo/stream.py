@@ -49,8 +49,6 @@ class Digests:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """A row of the result table."""
-
     what: str
     seconds: float
     digests: Digests | None = None
@@ -72,7 +70,7 @@ def source_lines(bytes_max: int) -> Iterator[tuple[bytes, bytes]]:
 
 
 def produce(address: str, partitions: int, bytes_max: int) -> Digests:
-    """Write with librdkafka; the partition of a file is the CRC-32 of its name."""
+    """Produce the source lines with librdkafka, partitioned by file name; return their digests."""
     from confluent_kafka import Producer
 
     producer = Producer(

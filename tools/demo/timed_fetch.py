@@ -33,7 +33,7 @@ class TimedResponse:
 
     @property
     def record_count(self) -> int:
-        """The number of records in the complete batches."""
+        """The records in complete batches."""
         batches = iter_batches(self.records, allow_partial_tail=True)
         return sum(header.records_count for _, header in batches)
 

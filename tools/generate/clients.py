@@ -235,7 +235,7 @@ class Row:
 
 
 def versions() -> dict[str, str]:
-    """Return each client's display name and version, by its name in the suite."""
+    """Return the suite's name of each client -> its display name and version."""
     go = (INTEROP / "go" / "go.mod").read_text()
     node = {
         name: version
@@ -293,7 +293,7 @@ def cases_of(results: Sequence[Path]) -> list[tuple[str, ElementTree.Element]]:
 
 
 def _feature(case: ElementTree.Element) -> str:
-    """Return the key of a test in FEATURE_TESTS, or an empty string."""
+    """Return a JUnit case's key in FEATURE_TESTS, or an empty string."""
     path = case.get("classname", "").removeprefix("tests.").replace(".", "/")
     name = f"{path}.py::{case.get('name', '').partition('[')[0]}"
     return name if name in FEATURE_TESTS else ""
@@ -319,7 +319,7 @@ def features_of(cases: list[tuple[str, ElementTree.Element]], named: dict[str, s
 
 
 def rows_of(cases: list[tuple[str, ElementTree.Element]]) -> dict[str, Row]:
-    """Return the tested features by client name."""
+    """Return client name -> its tested features."""
     rows: dict[str, Row] = {}
     for file, case in cases:
         found = {one.get("name"): one.get("value", "") for one in case.iter("property")}
