@@ -25,5 +25,5 @@ def build_batch(
 
 
 def current_batch(count: int, value_bytes: int) -> bytes:
-    """Return a batch of equal records with the current time, so that retention does not delete them."""
+    """Return a batch of `count` identical records, timestamped now so that retention keeps them."""
     return build_batch([b"v" * value_bytes] * count, timestamp=time.time_ns() // 1_000_000)

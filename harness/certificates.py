@@ -46,7 +46,6 @@ class Certificates:
         )
 
     def client_context(self, *, with_certificate: bool = False) -> ssl.SSLContext:
-        """Return a client context that trusts the CA."""
         context = ssl.create_default_context()
         self.authority.configure_trust(context)
         if with_certificate:

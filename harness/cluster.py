@@ -51,7 +51,7 @@ def eventually(find: Callable[[], Any], what: str, timeout_s: float = TIMEOUT_S)
 
 
 def topic_request(name: str, replicas: Sequence[Sequence[int]], **configs: str) -> m.CreateTopicsRequest:
-    """Return a CreateTopics request with these replicas per partition. `configs` use _ for dots."""
+    """Return a CreateTopics request with these replicas per partition. Write dots in `configs` as _."""
     topic = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=-1, replication_factor=-1)
     for number, ids in enumerate(replicas):
         assignment = m.CreateTopicsRequestCreatableReplicaAssignment(

@@ -36,7 +36,7 @@ _REFUSED = re.compile(r"^.*(?:Permission denied|PermissionError).*", re.MULTILIN
 
 @functools.cache
 def _switch_user() -> list[str]:
-    """Return the command prefix that drops root, or nothing where that is not needed or not possible."""
+    """Return the command prefix that runs as an unprivileged user; [] if not root or setpriv fails."""
     if os.geteuid():
         return []
     prefix = ["setpriv", f"--reuid={UID}", f"--regid={UID}", "--clear-groups"]

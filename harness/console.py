@@ -87,7 +87,7 @@ class Visitor:
 
 @contextmanager
 def open_browser() -> Iterator[Browser]:
-    """Headless Chromium that resolves no host names."""
+    """Yield a headless Chromium that resolves no host names."""
     path = toolchain.chromium()
     with (
         sync_playwright() as playwright,

@@ -15,7 +15,7 @@ _NUMBERED = ("index", "partition", "partition_index")
 
 
 def array_paths(key: int, version: int) -> list[Path]:
-    """Return the path to every array of a request, each array before those nested in it."""
+    """Return the field path of every array in an API's request, outer arrays first."""
 
     def below(struct: schema.StructSpec, path: Path) -> Iterator[Path]:
         for field in struct.fields:
@@ -76,7 +76,7 @@ def filled(
 
 
 def batch_of(records: bytes, count: int, codec: Codec = Codec.NONE, attributes: int = 0) -> bytes:
-    """Return a batch around encoded records, with the current time as its base timestamp."""
+    """Return a record batch of `count` already encoded records, timestamped now."""
     stored, now_ms = compress(codec, records), int(time.time() * 1000)
     length = HEADER_BYTES - LOG_OVERHEAD_BYTES + len(stored)
     rest = (codec | attributes, count - 1, now_ms, now_ms, -1, -1, -1, count)

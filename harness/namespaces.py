@@ -37,7 +37,6 @@ class Namespaces(ExitStack):
         return f"{self._subnet}.{node_id}"
 
     def prefix(self, node_id: int) -> list[str]:
-        """Return the command prefix for running in a node's namespace."""
         return ["ip", "netns", "exec", f"{self._bridge}-{node_id}"]
 
     @contextmanager

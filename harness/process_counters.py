@@ -94,7 +94,7 @@ class Strace:
         return self
 
     def _is_attached(self) -> bool:
-        """Wait until /proc shows that the process is traced."""
+        """Wait until /proc shows that the process is traced; return False on failure."""
         deadline = time.monotonic() + STRACE_TIMEOUT_S
         assert self._process is not None
         while time.monotonic() < deadline and self._process.poll() is None:

@@ -77,7 +77,7 @@ def load_rules() -> list[Rule]:
 
 @cache
 def proofs_of_rules() -> dict[str, list[str]]:
-    """Return, by rule id, the pytest node ids of the tests whose names start with it."""
+    """Return rule id -> the pytest node ids of the tests named after that rule."""
     found: dict[str, list[str]] = {}
     for path in sorted((ROOT / "tests").rglob("test_*.py")):
         owner = ""

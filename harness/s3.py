@@ -36,7 +36,7 @@ class S3:
 
     @property
     def options(self) -> dict[str, str]:
-        """obstore's configuration."""
+        """The options for obstore's S3 client."""
         return {
             "endpoint": f"http://127.0.0.1:{self.port}",
             "region": REGION,
@@ -57,7 +57,7 @@ class S3:
         }
 
     def overrides(self, prefix: str) -> dict[str, str]:
-        """Return the broker settings for tiering to `prefix` in the bucket; `program` adds credentials."""
+        """Return the broker settings, without credentials, for tiering to `prefix` in the bucket."""
         return {
             "remote.log.storage.system.enable": "true",
             "remote.log.storage.url": f"s3://{self.bucket}/{prefix}",
@@ -66,7 +66,7 @@ class S3:
         }
 
     def program(self, *arguments: str) -> list[str]:
-        """Return a Python command, by default `barnabas`, whose only AWS variables are these credentials."""
+        """Return a command that runs Python, by default `-m barnabas`, with only these AWS credentials."""
         unset = [
             f"-u{name}" for name in os.environ if name.startswith("AWS_") or name.upper().endswith("_PROXY")
         ]
@@ -119,8 +119,8 @@ class Proxy:
     Attributes:
         s3: the server, reached through the proxy.
         latency_s: added to each GET.
-        is_down: closes each connection that carries data.
-        flowing: while cleared, requests hang.
+        is_down: if set, a connection is closed as soon as it carries data.
+        flowing: an Event; requests hang while it is cleared.
     """
 
     def __init__(self, server: S3) -> None:

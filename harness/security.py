@@ -134,7 +134,7 @@ def set_quota(wire: Wire, entity: dict[str, str | None], **values: float | None)
 
 
 class IdentityProvider:
-    """Signs tokens and publishes its key in a file or, while `serving`, over HTTP.
+    """Signs OAuth tokens, and publishes its key in a file or, while `serving`, over HTTP.
 
     Attributes:
         responsive: HTTP requests hang while it is cleared.

@@ -11,7 +11,7 @@ _GROUP_RESOURCE = 32
 
 
 class ShareRequests:
-    """Builds one member's requests on one topic and counts its session epoch.
+    """Builds one share group member's requests for one topic, and tracks its share session epoch.
 
     An acknowledgement is (first offset, last offset, *types) and applies to each of `partitions`.
     """

@@ -11,7 +11,7 @@ from harness.wire import Wire
 
 
 class ThreadedBroker:
-    """A broker on a thread; `parts` go to Broker. `clean` is whether shutdown was clean, None until then."""
+    """Starts `Broker(**parts)` on a thread. `clean` is whether shutdown was clean; None while it runs."""
 
     def __init__(self, log_dirs: Path | str, *overrides: str, **parts: Any) -> None:
         defaults = [f"log.dirs={log_dirs}", "listeners=PLAINTEXT://127.0.0.1:0"]
@@ -41,7 +41,7 @@ class ThreadedBroker:
         return self.clean
 
     def ask(self, request: messages.Message, version: int) -> messages.Message:
-        """Send one request on a new connection and return the response."""
+        """Send one request on a new connection."""
         with Wire(self.port) as wire:
             return wire.ask(request, version)
 

@@ -30,7 +30,7 @@ TIERED = {"remote_storage_enable": "true", "internal_segment_bytes": "10000", "l
 def tiered_broker(
     directory: Path, s3: S3 | None = None, overrides: dict[str, str] | None = None, *arguments: str
 ) -> BarnabasBroker:
-    """Return a broker that tiers to S3 under `directory.name`, or without `s3` to `directory/store`."""
+    """Return an unstarted broker that tiers to `s3` (prefix `directory.name`), else to `directory/store`."""
     if s3 is None:
         (directory / "store").mkdir(parents=True, exist_ok=True)
         store = {
@@ -82,7 +82,7 @@ class TieredWire(Wire):
         )
 
     def scan(self, topic: str, offset: int = 0, end: int | None = None, **options: int) -> Iterator[bytes]:
-        """Yield the batches from `offset` to `end` without their first 16 bytes; retry storage errors."""
+        """Yield the batches from `offset` to `end`, each from its magic byte on; retry storage errors."""
         end, deadline = end or self.end_offset(topic), time.monotonic() + 60
         while offset < end:
             fetched = self.fetch(topic, offset, **options)

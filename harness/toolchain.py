@@ -50,7 +50,7 @@ def required() -> bool:
 
 
 def unavailable(reason: str) -> NoReturn:
-    """Skip the running test, or fail it with BARNABAS_INTEROP=required."""
+    """Skip the running test, or fail it if BARNABAS_INTEROP=required."""
     if required():
         pytest.fail(f"BARNABAS_INTEROP=required, but {reason}", pytrace=False)
     pytest.skip(reason)
@@ -80,7 +80,7 @@ def _locked(name: str) -> Iterator[None]:
 
 @functools.cache
 def java_command() -> str:
-    """Return the path of Java JAVA_MAJOR_MIN or later, or raise ToolchainMissingError."""
+    """Return the path of a `java` of at least JAVA_MAJOR_MIN, or raise ToolchainMissingError."""
     home = os.environ.get("JAVA_HOME")
     java = shutil.which("java", path=f"{home}/bin") if home else None
     java = java or shutil.which("java")
@@ -269,7 +269,6 @@ def conda_program(package: str, program: str) -> Path:
 
 
 def chromium() -> str:
-    """Return the browser's path, or raise ToolchainMissingError."""
     for name in ("chromium", "chromium-browser", "google-chrome"):
         if found := shutil.which(name):
             return found
@@ -285,7 +284,7 @@ def has_header(name: str) -> bool:
 
 
 def installed_node(folder: Path, name: str) -> Path:
-    """Install NAME.package.json's packages and the folder's scripts in the cache; return NAME.js there.
+    """Install NAME.package.json's packages and the folder's scripts into the cache; return NAME.js's path.
 
     Building native modules that have no binary takes minutes, once. Raises ToolchainMissingError.
     """

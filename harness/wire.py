@@ -88,7 +88,7 @@ class Wire:
             return None
 
     def is_readable(self, within_s: float) -> bool:
-        """Whether a response, or the end of the connection, arrives in time."""
+        """Whether a response, or the end of the connection, arrives within `within_s`."""
         readable = select.poll()
         readable.register(self.sock, select.POLLIN)
         return bool(readable.poll(within_s * 1000))
@@ -118,7 +118,7 @@ class Wire:
         return True
 
     def make_topic(self, name: str, partitions: int = 1, **configs: str) -> bytes:
-        """Create a topic and return its id. `configs` use _ for dots."""
+        """Create a topic and return its id. Write dots in `configs` as _."""
         topic = m.CreateTopicsRequestCreatableTopic(
             name=name,
             num_partitions=partitions,
@@ -137,7 +137,7 @@ class Wire:
         assert deleted.responses[0].error_code == 0, deleted
 
     def produce_values(self, topic: str, values: Iterable[bytes], partition: int = 0) -> int:
-        """Produce one batch of values and return the error code."""
+        """Produce one batch and return the error code."""
         return self.produce(topic, build_batch(values), partition).error_code
 
     def append(self, topic: str, records: bytes) -> None:
@@ -174,14 +174,12 @@ class Wire:
 
 
 def produce_request(topic: str, records: bytes, partition: int = 0, acks: int = -1) -> m.ProduceRequest:
-    """Return a Produce request for one partition, with the topic given by name."""
     data = m.ProduceRequestPartitionProduceData(index=partition, records=records)
     asked = m.ProduceRequestTopicProduceData(name=topic, partition_data=[data])
     return m.ProduceRequest(acks=acks, timeout_ms=10_000, topic_data=[asked])
 
 
 def fetch_request(topic: str, offset: int, partition: int = 0, max_bytes: int = 1 << 20) -> m.FetchRequest:
-    """Return a Fetch request for one partition, with the topic given by name."""
     part = m.FetchRequestFetchPartition(
         partition=partition, fetch_offset=offset, partition_max_bytes=max_bytes
     )
