@@ -26,13 +26,11 @@ _ENDS_US: Final = [bucket_end_us(bucket) for bucket in range(BUCKETS - 1)]  # th
 
 
 def bucket_of(duration_us: int) -> int:
-    """Return the bucket of a duration; negative ones, which no clock should give, count as zero."""
+    """Return the index of a duration's histogram bucket; 0 for a negative duration."""
     return bisect_right(_ENDS_US, duration_us)
 
 
 class DurationHistogram:
-    """A histogram of durations in microseconds."""
-
     __slots__ = ("counts", "sum_us")
 
     def __init__(self) -> None:

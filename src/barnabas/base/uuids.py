@@ -22,7 +22,7 @@ _RESERVED = frozenset(i.to_bytes(UUID_BYTES, "big") for i in range(100))
 
 
 def random_uuid(entropy: Entropy) -> bytes:
-    """Return a version-4 uuid whose text does not start with a dash, as Kafka's never does."""
+    """Return a random version-4 uuid. As in Kafka, its text never starts with a dash."""
     while True:
         raw = bytearray(entropy.random_bytes(UUID_BYTES))
         raw[6] = (raw[6] & 0x0F) | 0x40
