@@ -11,7 +11,7 @@ from typing import Protocol, runtime_checkable
 
 @runtime_checkable
 class Disconnecting(Protocol):
-    """A request's owner that can close while the request waits."""
+    """A request's owner, such as a connection, that may close while the request waits."""
 
     @property
     def is_open(self) -> bool: ...
@@ -19,7 +19,7 @@ class Disconnecting(Protocol):
 
 @runtime_checkable
 class AwaitingResponses(Protocol):
-    """A request's owner that must be closed if a response is lost."""
+    """A request's owner that counts its requests in flight and is closed if one gets no response."""
 
     requests_in_flight: int
 
@@ -41,7 +41,7 @@ def is_gone(owner: object) -> bool:
 
 
 def outlive_peer(owner: object) -> Callable[[], None] | None:
-    """Keep a request alive if the peer half-closes; return the undo function, or None if it cannot."""
+    """Keep a request alive if the peer half-closes; return the undo function, or None if unsupported."""
     if not isinstance(owner, HalfClosing):
         return None
     owner.outlive_peer()

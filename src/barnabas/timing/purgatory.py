@@ -201,14 +201,14 @@ class Purgatory:
             self._watch_entries += len(keys)
 
     def check(self, key: Hashable) -> int:
-        """Try up to `tries_max` watchers of a key now and any others later. Return how many completed now."""
+        """Try to complete up to `tries_max` operations of a key now, others later; return how many did."""
         operations = self._watchers.get(key, {})
         if len(operations) > self._tries_max:
             self.check_later(key)
         return sum([not one.is_done and one.try_complete() for one in [*islice(operations, self._tries_max)]])
 
     def check_later(self, key: Hashable) -> None:
-        """Try the watchers of a key, starting at the end of this event loop iteration.
+        """Schedule `try_complete` for a key's operations, from the end of this event loop iteration on.
 
         A key that is being checked is queued again, so no wakeup is lost.
         """
@@ -265,7 +265,7 @@ class Purgatory:
         return sum([operation.complete(reason) for operation in waiting])
 
     def owned(self, start: int = 0, stop: int | None = None) -> Iterator[DelayedOperation]:
-        """Yield the waiting operations of the owners (connections) at positions [start, stop), oldest first.
+        """Yield the waiting operations of one page of owners, `owners[start:stop]`, oldest owner first.
 
         Some may end during the iteration.
         """

@@ -32,7 +32,7 @@ def wait_for(start: Callable[[Callable[[Any], None]], object]) -> Steps[Any]:
 def gather(
     keys: Iterable[Item], start: Callable[[Item, Callable[[Any], None]], object]
 ) -> Steps[dict[Item, Any]]:
-    """Call `start(key, callback)` for each distinct key, wait for all, and return the results by key.
+    """Call `start(key, callback)` for each distinct key, wait for all, and return a dict of the results.
 
     The results keep the order of the keys.
     """
@@ -56,7 +56,7 @@ def gather(
 
 
 def next_iteration() -> Steps[None]:
-    """Suspend until the next event loop iteration, for a caller that has already worked for a while."""
+    """Suspend the calling generator until the next event loop iteration."""
     yield lambda runner, resume: runner.call_soon(partial(resume, None))
 
 
@@ -80,7 +80,7 @@ def in_thread(work: Callable[[], T]) -> Steps[T]:
 
 
 def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[list[T]]:
-    """Return `function(item)` for all items, pausing between groups. Each call must take microseconds."""
+    """Map `function` over `items`, yielding after each 256. Each call must take only microseconds."""
     results: list[T] = []
     for start in range(0, len(items), _ITEMS_PER_STEP):
         if start:
@@ -92,7 +92,7 @@ def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[
 def run_slice(
     steps: Steps[None], now_us: Callable[[], int], slice_us: int = STEP_US, steps_max: int | None = None
 ) -> bool:
-    """Run a generator for one time slice or `steps_max` steps; return whether it ended. It must not wait."""
+    """Run a generator that never waits for one time slice or `steps_max` steps; return whether it ended."""
     until_us = now_us() + slice_us
     return all(count != steps_max and now_us() < until_us for count, _ in enumerate(steps, 1))
 
@@ -116,7 +116,7 @@ def run_in_slices(
 
 
 class StepRunner:
-    """Runs generators round robin, one time slice per loop iteration. With the defaults, they run inline.
+    """Runs generators round robin, one time slice per loop iteration; without arguments, to the end at once.
 
     Args:
         call_soon: runs a call at the end of this loop iteration, or of the next if called from there.
@@ -157,7 +157,7 @@ class StepRunner:
             return
 
     def _start(self, wait: Wait, steps: Steps[None]) -> list[object]:
-        """Start a yielded wait. Return [result] if it ended at once, or [] if `steps` resumes later."""
+        """Start what `steps` waits for. Return [result] if it ended at once, or [] if it ends later."""
         ready: list[object] = []
         deliver: Callable[[object], None] = ready.append
         wait(self, lambda value: deliver(value))  # noqa: PLW0108 - rebound below

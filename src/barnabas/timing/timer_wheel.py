@@ -190,7 +190,7 @@ class TimerWheel:
         self._insert(timer)
 
     def advance(self, now_ms: int, fires_max: int | None = None) -> int:
-        """Fire expired timers by deadline, FIFO among equals, and return their number.
+        """Fire expired timers in deadline order, FIFO among equals, and return their number.
 
         Timers added by a callback wait for the next call, so one that re-arms itself cannot starve the loop.
         If a callback raises, the exception propagates and the remaining timers stay due.
@@ -258,7 +258,7 @@ class TimerWheel:
         level.buckets[deadline_ms // level.tick_ms % BUCKETS].link(timer)
 
     def _collect(self, now_ms: int) -> None:
-        """Advance to `now_ms`: queue expired timers by deadline and cascade the rest to lower wheels."""
+        """Advance to `now_ms`: queue expired timers in deadline order and move others to finer wheels."""
         self._now_ms = now_ms
         self._next_is_known = False
         taken: list[Timer] = []

@@ -40,7 +40,7 @@ class Bucket:
         self.rate = inf if rate is None else rate
 
     def credit(self, now_ms: int) -> float:
-        """Return what can be taken now; negative for a debt."""
+        """Return the tokens available now; negative for a debt."""
         if self.rate == inf:
             return inf
         earned = self.rate * (now_ms - self._updated_ms) / 1000
@@ -51,7 +51,7 @@ class Bucket:
         self._credit, self._updated_ms = self.credit(now_ms) - amount, now_ms
 
     def wait_ms(self, now_ms: int, amount: float = 0) -> int:
-        """Return the time until any debt is paid and the credit covers the amount or is at its maximum."""
+        """Return the time until the credit reaches `amount`, or its maximum if that is less."""
         if self.rate <= 0:
             return ceil(self.window_s * 1000) or (_WAIT_MS_MAX if self._credit < 0 else 0)
         missing = min(amount, self.rate * self.window_s) - self.credit(now_ms)
