@@ -54,9 +54,9 @@ class ChildProcess:
             self.close()
 
     def ask(self, message: bytes) -> Iterator[bytes]:
-        """Send a message to the child, starting it if needed, and yield its lines. The child stays alive.
+        """Send a message, starting the child if needed, and yield its output lines. It stays alive.
 
-        The caller stops at the response's last line.
+        The caller must stop iterating at the response's last line.
         """
         with self._lock:
             if self._is_killed:
@@ -155,7 +155,7 @@ def read_message() -> bytes:
 
 
 def read_messages() -> Iterator[bytes]:
-    """In the child: yield messages as they arrive, and exit when the parent does."""
+    """In the child: yield the parent's messages. The process exits when standard input closes."""
     messages: queue.SimpleQueue[bytes] = queue.SimpleQueue()
 
     def receive() -> None:
@@ -176,6 +176,5 @@ def write_line(line: bytes) -> None:
 
 
 def lower_priority(niceness: int) -> None:
-    """In the child: lower the CPU priority."""
     with suppress(OSError):  # sandboxes refuse it
         os.nice(niceness)

@@ -290,7 +290,7 @@ class ColdReads:
     # Streams
 
     def _read_ahead(self, leased: LeasedFile, stream: _Stream, read_end: int) -> None:
-        """Record a sequential reader's progress; read further once it has used half of the last step."""
+        """Record a sequential reader's position; read ahead again once half the last read-ahead is used."""
         stream.read_end = read_end
         stream.ahead_end = max(stream.ahead_end, read_end)
         if (
@@ -309,7 +309,6 @@ class ColdReads:
         self._start(ticket, partial(self._on_read_ahead_done, ticket, stream))
 
     def _find_stream(self, leased: LeasedFile, position: int, length: int) -> _Stream | None:
-        """Return the state of the sequential reader that a range continues, or None."""
         for stream in self._streams.get(leased, ()):
             if stream.read_end - BACK_BYTES_MAX <= position <= stream.ahead_end and (
                 position + length > stream.read_end
@@ -335,8 +334,6 @@ class ColdReads:
 
 
 class _PendingRead:
-    """One read for a worker thread, and the number of bytes that it loaded."""
-
     __slots__ = ("_work", "got", "leased", "length", "position")
 
     def __init__(self, leased: LeasedFile, position: int, length: int, work: Work | None = None) -> None:
@@ -347,7 +344,6 @@ class _PendingRead:
         self._work = work
 
     def bring_in(self) -> None:
-        """Load the range. Runs in a worker thread."""
         if self._work is not None:
             self._work()
             self.got = self.length

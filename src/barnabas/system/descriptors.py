@@ -56,12 +56,12 @@ def _file_ceiling() -> int:
 
 
 def _file_share() -> int:
-    """Return how many descriptors connections must leave for files."""
+    """Return how many descriptors are reserved for files and denied to connections."""
     return min(_FILE_SHARE_MAX, limit() // 8)
 
 
 def retrying(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """Return `call(...)`, retrying it while descriptors or kernel memory are short. It must be repeatable.
+    """Return `call(...)`, retrying forever if out of descriptors or kernel memory. It must be repeatable.
 
     A segment roll or a topic creation cannot be abandoned halfway, so to its caller a shortage looks like a
     slow disk. The first retry is immediate and normally succeeds.
@@ -100,7 +100,7 @@ class FileEntry:
     Attributes:
         descriptor: None while it is suspended. Keep a reference for as long as the number is in use.
         path: follows renames.
-        is_lost: the file was deleted or replaced when too many such were open, and now reads as empty.
+        is_lost: it was deleted or replaced beyond the limit in `_pin`, and now reads as empty.
     """
 
     __slots__ = ("descriptor", "flags", "is_lost", "path")
@@ -168,7 +168,7 @@ class DescriptorTable:
         os.unlink(path)
 
     def make_room_for_connection(self, listener_fd: int) -> None:
-        """Close idle files until a new connection's descriptor leaves the files their reserved share.
+        """Suspend files until a connection can be accepted without using the descriptors reserved for files.
 
         Raises:
             OSError: EMFILE, connections have used up their share; or another shortage.
@@ -187,13 +187,13 @@ class DescriptorTable:
                 self._suspend(entry)
 
     def keep_spares(self) -> None:
-        """Hold a few descriptors to give up in a shortage, when connections may hold all others."""
+        """Open a few spare descriptors, which `relieve` closes when the process runs out."""
         with self._lock:
             while len(self._spares) < _SPARES:
                 self._spares.append(Descriptor(os.open(os.devnull, os.O_RDONLY)))
 
     def relieve(self, error: OSError) -> None:
-        """Close the spare descriptors and all that can be reopened, after a shortage, and log a warning."""
+        """When out of descriptors: close the spares, suspend all files that allow it, and log a warning."""
         with self._lock:
             self._spares.clear()
             for entry in list(self._suspendable):

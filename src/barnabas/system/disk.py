@@ -45,7 +45,7 @@ class DiskFile(Protocol):
         """Return up to `length` bytes; fewer only at the end of the file."""
 
     def read_into(self, position: int, buffer: memoryview) -> int:
-        """Fill `buffer` and return how many bytes there were; fewer only at the end of the file."""
+        """Fill `buffer` and return the bytes read; fewer only at the end of the file."""
 
     def try_read_at(self, position: int, length: int) -> Buffer | None:
         """Like `read_at`, but return None instead of blocking on the disk. A miss may start loading."""
@@ -145,7 +145,7 @@ class Disk(Protocol):
 
 
 class OsFile:
-    """A file of the operating system. Reads and writes try the common case inline, then use `_call`."""
+    """A real `DiskFile`. Its calls reopen a suspended descriptor and retry during a shortage."""
 
     __slots__ = ("_can_refuse", "_entry", "_page_cache", "path")
 
@@ -374,9 +374,9 @@ def rewrite(file: DiskFile, content: bytes) -> None:
 
 
 class FileReplacements:
-    """Small files that are replaced together, so that all of them share their syncs.
+    """Replaces many small files atomically, with syncs shared among them.
 
-    Sync everything between `add` and `rename_all`, and again afterwards. After a crash, each file then has
+    The caller syncs between `add` and `rename_all`, and again afterwards. After a crash, each file then has
     either its old or its new content. `write_file_durably` does the same for one file.
     """
 

@@ -12,7 +12,7 @@ from threading import Lock
 
 
 class FileTurns:
-    """Orders the writes to one file by version number."""
+    """Serializes the writes to one file, and skips a write whose content is older than the file's."""
 
     __slots__ = ("_lock", "_number", "_written")
 

@@ -28,7 +28,7 @@ _held_lock = threading.Lock()
 
 
 def lock_file(path: str, mode: int) -> tuple[int, ExitStack] | None:
-    """Create and lock a file. Return its descriptor and an ExitStack that unlocks it; None if locked.
+    """Create and lock a file; return its descriptor and an ExitStack that unlocks it, or None if in use.
 
     Raises:
         OSError: the file cannot be opened, or no lock is available.

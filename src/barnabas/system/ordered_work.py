@@ -17,7 +17,7 @@ _WAIT_S = 0.25
 
 
 class OrderedWork(Generic[T]):
-    """Runs calls in worker threads, ahead of the caller that takes their results in order.
+    """Runs calls in parallel worker threads; the caller takes the results in the order of the calls.
 
     Args:
         calls: must not share mutable state with each other or with the caller.

@@ -196,7 +196,7 @@ class _Content:
         return self.size_own
 
     def part(self) -> None:
-        """Freeze the size before the first change, so that later growth of the underlying file is ignored."""
+        """Record the size at the first write or truncation, to ignore later growth of the underlying file."""
         if self.kept_bytes is None:
             self.kept_bytes = self.size_own = self.size()
 

@@ -121,7 +121,6 @@ class PageCache:
 
 
 def _read_through(fd: int, position: int, length: int) -> int:
-    """Load a range with plain reads, without sendfile; return the bytes read."""
     scratch = memoryview(bytearray(min(length, _BRING_IN_BYTES)))
     done = 0
     while done < length:

@@ -42,7 +42,7 @@ class WorkerPool:
 
     Args:
         deliver: runs a call on the loop's thread, from any thread.
-        may_run_inline: if no thread can be started, run work on the caller's thread, not fail with ENOMEM.
+        may_run_inline: if no thread can start, run work on the caller's thread. If False, it gets ENOMEM.
     """
 
     def __init__(
