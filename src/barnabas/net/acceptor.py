@@ -35,7 +35,7 @@ Opened = Callable[[Listener, Transport, Address, Address], None]
 
 
 class Acceptor:
-    """The listeners of one event loop.
+    """Accepts connections on one event loop's listeners, enforcing the connection limits and rates.
 
     Args:
         opened: creates a connection; closes the transport and raises OSError if it cannot be polled.
@@ -72,7 +72,6 @@ class Acceptor:
         self._set_rate(self._rate, limits.connection_creation_rate)
 
     def add(self, listener: Listener) -> None:
-        """Start accepting on a bound listener."""
         if listener.traffic.tls is not None:
             self._tls_handshakes()
         self._open_listeners[listener.fd] = listener
@@ -94,7 +93,7 @@ class Acceptor:
         self._poll_listeners()
 
     def closed(self, address: str) -> None:
-        """Stop counting a closed connection, and resume listeners that waited for it or for a descriptor."""
+        """Stop counting a closed connection, and resume listeners paused by a count or descriptor limit."""
         self.counts.release(address)
         while self._paused:
             self._paused.popitem()[1].cancel()
@@ -124,7 +123,7 @@ class Acceptor:
             self._handshakes.close_all()
 
     def _poll_listeners(self) -> None:
-        """Poll exactly those listeners that may accept a connection."""
+        """Poll only the listeners that may accept now."""
         for listener in self._open_listeners.values():
             wanted = (
                 (not self.counts.is_full or listener.is_local)
@@ -143,7 +142,6 @@ class Acceptor:
             listener.is_polled = wanted
 
     def _accept(self, listener: Listener) -> None:
-        """Accept pending connections, up to the limits."""
         now_ms = self._clock.monotonic_ms()
         for _ in range(ACCEPTS_PER_TURN_MAX):
             if (self.counts.is_full and not listener.is_local) or listener.is_full:
@@ -226,7 +224,7 @@ class Acceptor:
             self._pause(listener, error)
 
     def _drop_peer(self, address: str) -> None:
-        """Stop counting a peer that never became a connection against the connection limits."""
+        """Free the connection limit slot of a peer that was accepted but failed to connect."""
         self.counts.release(address)
         self._poll_listeners()
 

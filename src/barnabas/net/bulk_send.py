@@ -57,7 +57,7 @@ class BulkSend:
         self.is_blocked = False
 
     def run(self) -> None:
-        """Send until the socket is full, a slice is not cached or `bytes_max` is reached. Any thread.
+        """Send until the socket is full, a slice is not cached or `bytes_max` is reached. Thread-safe.
 
         Sets `sent_bytes`, and `is_blocked` if the socket is full.
         """

@@ -101,7 +101,7 @@ class ConnectionStatistics:
 
 
 class Connection:
-    """Implements `ClientConnection`, where the handler's methods are documented, on a socket.
+    """A client's socket. It implements `ClientConnection`, which documents the methods for handlers.
 
     Attributes:
         id: Kafka's local:port-remote:port-number.
@@ -182,7 +182,7 @@ class Connection:
 
     @property
     def is_busy(self) -> bool:
-        """Whether the peer waits for the broker, which does not count as idle time."""
+        """Whether a request is in flight or reading is paused. Neither counts as idle time."""
         return self.requests_in_flight > 0 or self._is_paused
 
     @property
@@ -338,7 +338,7 @@ class Connection:
     # Called by the loop
 
     def begin(self) -> None:
-        """Schedule a read if TLS has buffered input during its handshake."""
+        """After opening, schedule a read if TLS buffered request bytes during its handshake."""
         if self.transport.has_unread and self.is_open:
             self._schedule()
 
@@ -460,7 +460,7 @@ class Connection:
         self._watch(0 if self._output.queue is None else self._interest & EPOLLOUT)
 
     def _receive_rest(self, reader: FrameReader) -> None:
-        """Receive more of an incomplete request: a large one in its own memory, else in the loop's buffer."""
+        """Read more of an incomplete request, or pause if it must wait for queued.max.request.bytes."""
         budget = self._budget
         if budget is not None and (length := reader.large_frame_bytes) and not budget.reserve(self, length):
             self.pause()
@@ -581,7 +581,7 @@ class Connection:
         return EPOLLRDHUP if self._is_abandoned_without_peer() else 0
 
     def _is_abandoned_without_peer(self) -> bool:
-        """Return whether a disconnect cancels the requests in flight and those after them."""
+        """Return whether a request is in flight that a disconnect would cancel, with all later ones."""
         return self.requests_in_flight > 0 and not self.outlives_peer and not self._is_paused
 
     def _watch(self, interest: int) -> None:
@@ -595,7 +595,7 @@ class Connection:
             self._loop.advance_soon(self)
 
     def _wake(self) -> None:
-        """Restart the idle timer and schedule processing, after a wait on the broker's side."""
+        """Restart the idle timer and schedule processing, after a pause, a disk read or a threaded send."""
         self.active_ms = self._loop.now_ms
         self._schedule()
 

@@ -19,7 +19,6 @@ class ConnectionCounts:
 
     @property
     def is_full(self) -> bool:
-        """Whether max.connections is reached."""
         return self.total >= self.limits.max_connections
 
     def of(self, address: str) -> int:

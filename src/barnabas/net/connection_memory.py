@@ -14,7 +14,7 @@ TASK_BYTES_MIN = 64 * 1024
 
 
 class ConnectionMemory:
-    """The memory of one connection's buffers and requests in flight.
+    """Reports the memory of one connection's buffers and requests in flight to a `MemoryLimit`.
 
     `counted_bytes` is the size last reported to the limit.
     """
@@ -37,7 +37,7 @@ class ConnectionMemory:
             self.count()
 
     def request_done(self, requests_in_flight: int) -> None:
-        """Stop counting a completed request: an equal share of the bytes held by `requests_in_flight`."""
+        """Stop counting one completed request, estimated as the held bytes / `requests_in_flight`."""
         self._request_bytes -= self._request_bytes // requests_in_flight
         self.count(is_new=self._login_from is None)
 
@@ -52,7 +52,7 @@ class ConnectionMemory:
             self.count()
 
     def set_logging_in(self, is_logging_in: bool) -> None:
-        """Count the connection's memory against the limit for logins, or against the ordinary one again."""
+        """Move the connection's memory to the limit for unauthenticated connections, or back if False."""
         if self._connection is not None:
             self._report(0)
             self._login_from = self._connection.bytes_received if is_logging_in else None

@@ -50,7 +50,7 @@ class ConnectionOutput:
     """Frames responses and sends them in order.
 
     Args:
-        resume: called when the state OFF_LOOP ends.
+        resume: called when sending can continue after a disk read or a sender thread.
 
     Attributes:
         buffer: small responses with their lengths. Empty while there is a queue.
@@ -107,7 +107,7 @@ class ConnectionOutput:
         self._enqueue([_pack_length(sum(map(len, parts))), *parts])
 
     def call_when_sent(self, callback: Callable[[], None]) -> None:
-        """Call `callback` once no output waits, or never if `close` comes first."""
+        """Call `callback` once all output is sent, now if there is none. `close` cancels the call."""
         if self.buffer or self.queue is not None:
             self._when_sent += (callback,)
         else:
@@ -142,7 +142,7 @@ class ConnectionOutput:
                     callback()
 
     def close(self) -> int:
-        """Discard all output, now and later. Return the bytes sent by a sender thread and not yet counted."""
+        """Discard all output, now and later. Return the bytes sent that no `flush` has reported yet."""
         queue, self.queue = self.queue, None
         self.is_closed, self.buffer, self._when_sent, self._resume = True, b"", (), None
         if queue is None:
@@ -152,7 +152,6 @@ class ConnectionOutput:
         return sent
 
     def _join_head(self, parts: Sequence[Part]) -> list[Part]:
-        """Join the leading small parts, including small cached slices, into one bytes object."""
         loop, traffic = self._loop, self._traffic
         pieces, slices, staged_bytes = copy_head(
             parts, loop.staging[:JOIN_BYTES_MAX], traffic.zero_copy_min_bytes, loop.cold_reads

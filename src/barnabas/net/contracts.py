@@ -21,7 +21,7 @@ Part = bytes | bytearray | memoryview | FileSlice
 
 
 class SaslState(Protocol):
-    """A connection's login, which `handlers/authentication.py:SaslSession` implements and describes."""
+    """A connection's SASL authentication state; see `handlers/authentication.py:SaslSession`."""
 
     is_authenticated: bool
     is_permanent: bool
@@ -43,14 +43,14 @@ class SaslState(Protocol):
 
 
 class ClientConnection(Protocol):
-    """What request handlers use of a connection. The defaults suit one without a socket.
+    """A connection as request handlers see it. The default methods are for one without a socket.
 
     Attributes:
         requests_in_flight: delivered and not yet completed; more than one only after `deliver_ahead`.
         outlives_peer: between `outlive_peer` and the completion of all requests in flight. Read-only.
         context: set by ApiVersions.
         sasl: None unless the listener requires a login.
-        pipeline: None unless Produce requests wait together.
+        pipeline: orders the responses of waiting Produce requests; None without any.
         memory, traffic: None for a connection without a socket.
     """
 
@@ -113,15 +113,15 @@ class ClientConnection(Protocol):
         return False
 
     def flush(self) -> None:
-        """Send waiting responses now, instead of with those of other connections."""
+        """Send buffered responses now, instead of at the end of the loop's batch of requests."""
         return
 
     def outlive_peer(self) -> None:
-        """Keep serving after the peer's FIN, until the requests in flight are complete."""
+        """Keep the connection open if the peer half-closes, until the requests in flight are complete."""
         return
 
     def end_with_peer(self) -> None:
-        """Undo `outlive_peer`, and close soon if the peer's FIN has arrived meanwhile."""
+        """Undo `outlive_peer`, and close soon if the peer has already half-closed."""
         return
 
     def deliver_ahead(self) -> None:
@@ -156,7 +156,7 @@ class ConnectionHandler(Protocol):
     """
 
     def connection_opened(self, connection: "Connection") -> None:
-        """A connection was accepted. It may be closed here."""
+        """Called for each accepted connection; the handler may close it here."""
 
     def request_received(self, connection: "Connection", frame: memoryview) -> None:
         """Serve a request, now or later.
@@ -166,9 +166,9 @@ class ConnectionHandler(Protocol):
         """
 
     def request_waiting(self, connection: "Connection", frame: memoryview) -> None:
-        """A whole request has arrived after one in flight (F33).
+        """Called when a whole request has arrived while an earlier one is in flight (F33).
 
-        Called once per waiting request, and again after `show_waiting`. The handler may complete the request
+        Once per waiting request, and again after `show_waiting`. The handler may complete the request
         in flight or call `deliver_ahead`.
         """
 
@@ -228,10 +228,10 @@ class Transport(Protocol):
         """Return the descriptor to poll."""
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
-        """Return the bytes received; 0 at the end of the stream."""
+        """Read into `buffer` and return the byte count; 0 at the end of the stream."""
 
     def send(self, data: bytes | bytearray | memoryview, /) -> int:
-        """Return the bytes accepted."""
+        """Send, and return how many bytes the socket accepted."""
 
     def send_parts(self, parts: Sequence[bytes | bytearray | memoryview], more: bool) -> int:
         """Send several buffers; return the bytes accepted. With `more`, later bytes may share the packet."""
@@ -259,7 +259,7 @@ class ConnectionLoop(Protocol):
         login_memory: a separate limit for connections that have not logged in, so they cannot evict others.
         cold_reads: reads slices into the page cache (F44); with None, the loop waits for the disk.
         received: requests of the current batch that are yet to be delivered.
-        deferred: callbacks to run after those requests, as a set.
+        deferred: its keys are the callbacks to run after those requests.
         is_gathering: whether small responses wait for `send_gathered`.
         gathered: the connections that have such responses.
     """
@@ -291,7 +291,7 @@ class ConnectionLoop(Protocol):
         """Change the events for which a connection is polled."""
 
     def advance_soon(self, connection: "Connection") -> None:
-        """Call `advance` before the loop next waits."""
+        """Call the connection's `advance` before the loop next waits."""
 
     def forget(self, connection: "Connection") -> None:
         """Unregister a closed connection."""

@@ -13,7 +13,7 @@ POOL_BUFFERS_MAX = 16
 
 
 class FrameMemory:
-    """One event loop's pool. Buffers are allocated on demand and kept."""
+    """One event loop's pool of receive buffers for large requests, allocated on demand and never freed."""
 
     __slots__ = ("_buffers", "_lent")
 
@@ -22,7 +22,7 @@ class FrameMemory:
         self._lent: set[int] = set()  # indexes of buffers whose frame is still being received
 
     def take(self, length: int) -> int | None:
-        """Lend a buffer for `length` bytes and return its number; None if none is free or large enough."""
+        """Reserve a buffer for `length` bytes and return its index; None if none is free or large enough."""
         if length > POOLED_FRAME_BYTES_MAX:
             return None
         for number, buffer in enumerate(self._buffers):

@@ -105,7 +105,7 @@ class Handshakes:
         listener.traffic.handshaking += 1
 
     def step(self, fd: int, turn: int) -> None:
-        """Advance a handshake whose socket is ready, unless this iteration has used up its steps."""
+        """Advance the handshake of a ready socket, unless this iteration has run STEPS_PER_TURN_MAX."""
         if turn != self._iteration:
             self._iteration, self._steps = turn, 0
         if self._steps >= STEPS_PER_TURN_MAX:

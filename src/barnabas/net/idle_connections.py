@@ -17,7 +17,7 @@ class Idler(Protocol):
 
     @property
     def is_busy(self) -> bool:
-        """Whether the peer waits for the broker, which does not count as idle time."""
+        """Whether a request is in flight or reading is paused. Neither counts as idle time."""
 
 
 IdlerT = TypeVar("IdlerT", bound=Idler)
@@ -45,11 +45,11 @@ class IdleConnections(Generic[IdlerT]):
                 del self._buckets[connection.idle_bucket]
 
     def next_look_ms(self) -> int | None:
-        """Return when to call `take_idle` next, or None without connections. Looks at 18 buckets at most."""
+        """Return when to call `take_idle` next, or None without connections."""
         return (min(self._buckets) + 1) * self._width_ms if self._buckets else None
 
     def take_idle(self, now_ms: int) -> list[IdlerT]:
-        """Remove and return the connections that have timed out, oldest first."""
+        """Remove and return the connections that have timed out, longest idle first."""
         due = sorted(number for number in self._buckets if (number + 1) * self._width_ms <= now_ms)
         idle = []
         for number in due:

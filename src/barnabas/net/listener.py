@@ -131,7 +131,7 @@ class Listener:
         self._socket.close()
 
     def statistics(self) -> ListenerStatistics:
-        """Return the totals, in time proportional to the open connections."""
+        """Return the totals. Takes time proportional to the open connections."""
         traffic = self.traffic
         output = traffic.output
         live = traffic.connections

@@ -79,7 +79,7 @@ class ConnectionLimits:
         max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
         max_connections_per_ip: excess connections are closed at once.
         max_connections_per_ip_overrides: limits by address. The caller resolves host names.
-        connections_max_idle_ms: enforced up to a sixteenth late; -1 disables it.
+        connections_max_idle_ms: may be exceeded by a sixteenth; -1 disables it.
         creation_window_ms: the window of all creation rates, including those of listeners.
         queued_max_request_bytes: memory for large requests being received; 0 or less for no limit.
         memory_bytes_max: for the requests and responses of all connections; see `memory_limit`.

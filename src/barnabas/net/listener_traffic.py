@@ -56,7 +56,7 @@ class ListenerTraffic:
         self.bytes_sent = 0
 
     def retire(self, connection: "Connection") -> None:
-        """Add the counters of a closing connection to the totals."""
+        """Remove a closing connection, and add its counters to the totals."""
         self.connections.discard(connection)
         self.requests_received += connection.requests_received
         self.bytes_received += connection.bytes_received

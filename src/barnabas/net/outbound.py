@@ -22,7 +22,7 @@ _RESPONSE_BYTES_MAX: Final = 2**31 - 1
 
 
 class OutboundConnection:
-    """One attempt to connect, and the connection it leads to. Its owner sets deadlines and reconnects.
+    """A client connection that connects once. Its owner must enforce timeouts and reconnect.
 
     Args:
         on_frame: receives each response without its length.

@@ -81,7 +81,7 @@ class SliceCutError(Exception):
 
 
 class Progress(Enum):
-    """How a flush ended."""
+    """Why a flush stopped sending."""
 
     DONE = auto()
     """Everything was sent."""
@@ -214,7 +214,7 @@ class OutputQueue:
         self._reading = self._resume = None
 
     def forget_cached(self) -> None:
-        """Forget that the slice being sent was in the page cache, since it may have been evicted."""
+        """Make the next send check the page cache again, since the slice may have been evicted."""
         self._warm_end = 0
 
     def flush(self, share_bytes: int) -> tuple[Progress, int]:
@@ -299,7 +299,7 @@ class OutputQueue:
             self._resume()
 
     def end_bulk(self) -> int:
-        """End the sender thread's send, if any. Remove what it sent from the queue and return those bytes."""
+        """Wait for or cancel a sender thread's send; dequeue the bytes it sent and return their count."""
         bulk, self._bulk = self._bulk, None
         if bulk is None:
             return 0
@@ -323,7 +323,7 @@ class OutputQueue:
         return sent
 
     def _join_head(self) -> None:
-        """Replace the small slices at the head, and the parts between them, with one copy."""
+        """Replace the leading small slices, and the parts between them, with one copy in memory."""
         pieces, slices, staged_bytes = copy_head(
             self._parts, self._staging, self._zero_copy_min_bytes, self._cold_reads
         )
@@ -337,7 +337,7 @@ class OutputQueue:
                 part.release()
 
     def _send_heap(self, share_bytes: int) -> tuple[int, int]:
-        """Send the heap parts at the head. Return the bytes offered and accepted."""
+        """Send the leading in-memory parts. Return the bytes offered and accepted."""
         gathered: list[Buffer] = []
         wanted = 0
         more = False
@@ -433,7 +433,6 @@ class OutputQueue:
         self._cold_reads.read(part.leased, part.position + offset, length, self._on_slice_loaded)
 
     def _on_slice_loaded(self, error: OSError | None) -> None:
-        """Resume sending after a slice was loaded from disk, unless the queue was discarded meanwhile."""
         if self._reading is None:
             return
         self._reading = None
@@ -444,7 +443,6 @@ class OutputQueue:
             self._resume()
 
     def _raise_read_error(self) -> None:
-        """Raise and clear the error of the last disk read, if it failed."""
         error, self._read_error = self._read_error, None
         if error is not None:
             raise error

@@ -34,13 +34,13 @@ class Pipeline:
             self._requests_max = IDEMPOTENT_REQUESTS_MAX
 
     def admits(self, size_bytes: int) -> bool:
-        """Return whether another Produce request may start."""
+        """Return whether another Produce may start: all earlier ones have appended, and limits allow it."""
         count = len(self._responses)
         all_wait = self._connection.requests_in_flight <= count
         return all_wait and count < self._requests_max and count * size_bytes <= BYTES_MAX
 
     def complete(self, request: Hashable, respond: Callable[[], None]) -> None:
-        """Call `respond` once all earlier requests are complete. A request never added goes last."""
+        """Call `respond` once all earlier requests have responded. Without an `add`, it is queued last."""
         responses = self._responses
         responses[request] = respond
         for oldest, ready in list(responses.items()):

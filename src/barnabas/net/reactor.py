@@ -152,7 +152,7 @@ class Reactor:
         return tuple(self._acceptor.listeners)
 
     def limit_connections(self, limits: ConnectionLimits) -> None:
-        """Apply new connection counts and rates to future connections. Other limits do not change."""
+        """Change the connection count and rate limits, keeping open connections and the other limits."""
         self._acceptor.limit(limits)
 
     def limit_listener(
@@ -231,7 +231,6 @@ class Reactor:
             self._close_all()
 
     def run_turn(self) -> None:
-        """Run one event loop iteration."""
         connections = self._connections
         events = self._poller.poll(self._wait_s(), EVENTS_PER_TURN_MAX)
         self.now_ms = self._clock.monotonic_ms()
@@ -389,7 +388,6 @@ class Reactor:
             self._calls.append(calls.popleft())
 
     def _connection_failed(self, connection: Connection) -> None:
-        """Log an internal error raised outside the handler, and close the affected connection."""
         self.throttle.exception(log, "Closing connection %s: unexpected error", connection.id)
         connection.close("unexpected error")
 
@@ -482,7 +480,6 @@ class Reactor:
             connection.close("the broker stops and its deadline has come")
 
     def _close_all(self) -> None:
-        """Close everything, also after an exception in the loop."""
         for connection in list(self._connections.values()):
             connection.close("the event loop has ended")
         self._acceptor.close()

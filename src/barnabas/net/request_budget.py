@@ -29,7 +29,7 @@ class Sender(Protocol):
 
 
 class RequestBudget:
-    """Lets large requests reserve their memory, in order of arrival."""
+    """Grants memory to large requests in order of arrival, and closes slow senders while others wait."""
 
     def __init__(self, bytes_max: int, call_later: Callable[[int, Callable[[], None]], object]) -> None:
         self._free_bytes = bytes_max
@@ -40,7 +40,7 @@ class RequestBudget:
         self._is_checking = False
 
     def reserve(self, sender: Sender, length: int) -> bool:
-        """Reserve `length` bytes and return True; or return False and call `sender.resume` once reserved."""
+        """Reserve `length` bytes and return True, or return False and call `sender.resume` once granted."""
         if sender in self._granted:
             return True
         if self._free_bytes > 0:
@@ -53,7 +53,7 @@ class RequestBudget:
         return False
 
     def release(self, sender: Sender) -> None:
-        """End a connection's reservation or wait, and resume the waiting connections that now fit."""
+        """Free a connection's reservation or dequeue it; resume waiting ones while any budget is left."""
         self._waiting.pop(sender, None)
         self._due_bytes.pop(sender, None)
         self._free_bytes += self._granted.pop(sender, 0)

@@ -52,7 +52,7 @@ class ListenerTls:
         self._stamps = _stamps(config)
 
     def check(self, config: TlsConfig) -> None:
-        """Raise TlsConfigError if the settings or store files have changed and cannot be loaded."""
+        """Test-load changed settings or store files without using them; raise TlsConfigError if invalid."""
         if config != self.config or _stamps(config) != self._stamps:
             make_context(config)
 
@@ -70,7 +70,6 @@ class ListenerTls:
 
 
 def _stamps(config: TlsConfig) -> tuple[tuple[int, int, int] | None, ...]:
-    """Return each store file's modification time, size and inode."""
     found: list[tuple[int, int, int] | None] = []
     for path in (config.keystore.location, config.truststore.location):
         try:
@@ -181,7 +180,7 @@ def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
 
 
 def _proper_certificates(pem: str) -> bytes:
-    """Return the certificates in DER, skipping with a warning CAs without basicConstraints, as Java does."""
+    """Return the certificates in DER. Like Java, skip CAs without basicConstraints; log a warning."""
     kept = []
     for certificate in map(b64decode, re.findall("-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)", pem)):
         if is_improper_authority(certificate):

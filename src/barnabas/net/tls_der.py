@@ -14,7 +14,7 @@ class Element(NamedTuple):
     encoded: bytes
 
     def children(self, tag: int | None = None) -> list["Element"]:
-        """Return the nested elements. Raise ValueError if one is malformed or lacks the given `tag`."""
+        """Return the nested elements. Raise ValueError if one is malformed or has a tag other than `tag`."""
         return list(elements(self.content, tag))
 
     def object_id(self) -> str:
@@ -32,7 +32,7 @@ class Element(NamedTuple):
 
 
 def elements(data: bytes, tag: int | None = None) -> Iterator[Element]:
-    """Yield consecutive elements. Raise ValueError if one is malformed or lacks the given `tag`."""
+    """Yield consecutive elements. Raise ValueError if one is malformed or has a tag other than `tag`."""
     position = 0
     while position < len(data):
         start = position + 2
@@ -51,6 +51,6 @@ def elements(data: bytes, tag: int | None = None) -> Iterator[Element]:
 
 
 def sequence(data: bytes) -> list[Element]:
-    """Return the elements of the sequence that `data` consists of, or raise ValueError."""
+    """Parse `data` as exactly one DER SEQUENCE and return its elements, or raise ValueError."""
     (whole,) = elements(data, SEQUENCE)
     return whole.children()

@@ -125,7 +125,7 @@ def _trusted_pkcs12(store: StoreConfig) -> str:
 
 
 def _certificates(found: "PKCS12KeyAndCertificates") -> list[bytes]:
-    """Return every certificate in DER, starting with the key's."""
+    """Return every certificate in DER, the private key's certificate first."""
     from cryptography.hazmat.primitives.serialization import Encoding  # noqa: PLC0415 - optional
 
     entries = [entry for entry in (found.cert, *found.additional_certs) if entry is not None]
@@ -133,7 +133,6 @@ def _certificates(found: "PKCS12KeyAndCertificates") -> list[bytes]:
 
 
 def _read_pkcs12(store: StoreConfig) -> tuple[bytes, "PKCS12KeyAndCertificates"]:
-    """Return a PKCS12 file's bytes and its verified content."""
     if store.type.upper() not in ("PKCS12", "JKS"):
         raise TlsConfigError(f"{store.prefix}.type={store.type}: only PEM, PKCS12 and JKS are supported")
     if store.location is None:

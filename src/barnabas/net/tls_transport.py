@@ -100,7 +100,7 @@ class TlsTransport:
         return self._fd
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
-        """Fill the buffer while full-size TLS records keep arriving, and return the bytes received."""
+        """Read TLS records until the buffer is full or a record is short; return the byte count."""
         if self._is_shut:
             return self._socket.recv_into(buffer)  # the caller discards it
         self.wants_room = self.has_unread = False
