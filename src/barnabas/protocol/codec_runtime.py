@@ -34,7 +34,7 @@ VARINTS: tuple[bytes, ...] = tuple(bytes((n,)) for n in range(128))
 
 
 class Fault(Exception):  # noqa: N818  # never leaves this package: it becomes a DecodeError or ValueError
-    """A check in generated code failed. The message name, field and offset are added later."""
+    """A check in generated code failed. Becomes an error that names the message, field and offset."""
 
 
 class _BudgetFault(Fault):
@@ -50,7 +50,7 @@ class VersionCompiler(Protocol):
 
 
 class CodecTable(dict[int, Codec]):
-    """One message's codecs by version, compiled on first use."""
+    """Maps each version of one message to its codec, which is compiled on first use."""
 
     __slots__ = ("compiler",)
 
@@ -89,7 +89,7 @@ def read_varint(buffer: memoryview, position: int) -> tuple[int, int]:
 
 
 def read_length(buffer: memoryview, position: int) -> tuple[int, int]:
-    """Return a multi-byte compact length and the position after it. `position` is after its first byte."""
+    """Decode a multi-byte compact length that starts at `position - 1`; return it and the position after."""
     if buffer[position] < 0x80:  # two bytes, as for a small batch
         return (buffer[position - 1] & 0x7F | buffer[position] << 7) - 1, position + 1
     value, position = read_varint(buffer, position - 1)
@@ -179,7 +179,7 @@ def read_unknown_tags(
 def write_unknown_tags(
     write: Callable[[Any], object], tags: Sequence[tuple[int, bytes]], start: int, known: int
 ) -> int:
-    """Write tags[start:] below the tag `known`; return the index of the first not written."""
+    """Write the fields of sorted tags[start:] whose tag is less than `known`; return the next index."""
     while start < len(tags):
         tag, content = tags[start]
         if tag > known:
@@ -198,7 +198,7 @@ def sorted_tags(tags: list[tuple[int, bytes]] | None) -> list[tuple[int, bytes]]
 
 
 def write_only_tags(write: Callable[[Any], object], tags: list[tuple[int, bytes]]) -> None:
-    """Write the count and the unknown tagged fields of a struct that has no known ones in this version."""
+    """Write the tagged field section of a struct whose tagged fields are all unknown."""
     write(write_varint(len(tags)))
     write_unknown_tags(write, sorted_tags(tags), 0, NO_TAG)
 
@@ -260,7 +260,7 @@ ENCODE_FAULTS = (Fault, struct.error, TypeError, AttributeError, UnicodeEncodeEr
 
 
 def _where(error: BaseException, code: CodeType, paths: Sequence[str]) -> tuple[str, int | None]:
-    """Return the field and the buffer offset at which generated code raised `error`.
+    """Return the field name and the buffer offset at which generated code raised `error`.
 
     Args:
         code: the function that wraps the codec; the codec starts on its second line.
@@ -286,7 +286,7 @@ def fault_reason(error: BaseException) -> str:
 
 
 def decode_error(title: str, code: CodeType, paths: Sequence[str], error: BaseException) -> DecodeError:
-    """Return the error to raise for a fault in a decoder: message, version, field, offset, reason."""
+    """Convert a decoder's fault to a DecodeError naming the message, version, field, offset and reason."""
     field, position = _where(error, code, paths)
     at = f" at byte {position}" if position is not None else ""
     kind = TooManyEntriesError if isinstance(error, _BudgetFault) else DecodeError
@@ -294,7 +294,7 @@ def decode_error(title: str, code: CodeType, paths: Sequence[str], error: BaseEx
 
 
 def encode_error(title: str, code: CodeType, paths: Sequence[str], error: BaseException) -> ValueError:
-    """Return the error to raise for a value that its field cannot carry."""
+    """Convert an encoder's fault to a ValueError naming the message, version and field."""
     field, _ = _where(error, code, paths)
     is_null = isinstance(error, TypeError | AttributeError) and "NoneType" in str(error)
     return ValueError(f"{title} {field}: {'null where the version allows none' if is_null else error}")

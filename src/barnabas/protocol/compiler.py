@@ -63,13 +63,12 @@ class GeneratedSource:
 
 
 def _compile(lines: list[str], filename: str) -> CodeType:
-    """Return the code of the one function in these lines."""
     constants = compile("\n".join(lines), filename, "exec").co_consts
     return next(constant for constant in constants if isinstance(constant, CodeType))
 
 
 def make_classes(head: MessageHead) -> dict[str, type[Struct]]:
-    """Return the classes of a message by name: its own first, then those of its nested structs."""
+    """Generate a message's class and those of its nested structs; return a dict of them by name."""
     namespace: dict[str, Any] = {
         "__name__": MODULE,
         "Message": Message,

@@ -60,7 +60,7 @@ _ZSTD_TRUNCATED = "incomplete frame"
 
 
 class Codec(IntEnum):
-    """compression.type, by the number in a batch's attributes."""
+    """A compression type; the value is its id in a batch's attributes."""
 
     NONE = 0
     GZIP = 1
@@ -70,7 +70,7 @@ class Codec(IntEnum):
 
 
 class DecompressedTooLargeError(DecodeError):
-    """The output would exceed the limit."""
+    """The decompressed size would exceed the limit."""
 
 
 LEVEL_RANGES: dict[Codec, tuple[int, int, int]] = {
@@ -122,7 +122,7 @@ def decode(codec: Codec, data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
 
 
 def decode_quickly(codec: Codec, data: Buffer, records_count: int) -> tuple[Buffer | None, bool]:
-    """Decompress records as `decode` does, or return (None, False) if too much work for the event loop."""
+    """Like `decode`, but return (None, False) for a batch too large to decompress on the event loop."""
     if records_count > limits.INLINE_BATCH_RECORDS_MAX or (
         codec and len(data) > limits.INLINE_COMPRESSED_BYTES_MAX
     ):
@@ -141,7 +141,7 @@ def decompress(
 
 
 def decompress_quickly(codec: Codec, data: Buffer, records_count: int) -> Buffer | None:
-    """Return the decompressed records; None if too much work for the event loop, b"" if there are none."""
+    """Return the decompressed records, or None if too large for the event loop; b"" for a count of 0."""
     return decode_quickly(codec, data, records_count)[0] if records_count else b""
 
 
@@ -232,7 +232,7 @@ def _decode_lz4(data: Buffer, bytes_max: int) -> tuple[bytearray, bool]:
 
 
 def _decode_single_lz4_block(data: Buffer, bytes_max: int) -> bytearray | None:
-    """Decompress a small batch as Java and librdkafka frame it. None leaves it to the frame decoder.
+    """Fast path for one lz4 block as Java and librdkafka frame it; None if the frame decoder is needed.
 
     Setting up the frame decoder takes five times as long as decompressing a few kilobytes.
     """
@@ -253,7 +253,7 @@ def _decode_single_lz4_block(data: Buffer, bytes_max: int) -> bytearray | None:
 
 
 def _decode_zstd(data: Buffer, bytes_max: int) -> tuple[Buffer, bool]:
-    """Return all zstd frames decompressed, and whether all clients can read them: only a single frame."""
+    """Return all zstd frames decompressed, and whether there is just one, which all clients can read."""
     size_max, window, is_single, is_truncated = zstd_frames(data)
     if window > max(bytes_max, _ZSTD_WINDOW_BYTES_FREE):
         raise DecompressedTooLargeError(f"zstd window of {window} bytes, {bytes_max} are allowed")

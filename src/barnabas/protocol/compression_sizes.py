@@ -157,7 +157,7 @@ def lz4_blocks(data: Buffer) -> tuple[int, int, int, bool]:
 
 
 def lz4_unchecked_header(header: Buffer) -> bytes:
-    """Rewrite a frame header to announce no content size or content checksum, which Java ignores."""
+    """Return an lz4 frame header without its content size and content checksum flag, which Java ignores."""
     from xxhash import xxh32_intdigest  # noqa: PLC0415 - rarely needed
 
     if xxh32_intdigest(header[4:-1]) >> 8 & 0xFF != header[-1]:
@@ -176,7 +176,7 @@ class ZstdFrames(NamedTuple):
 
 
 def zstd_frames(data: Buffer) -> ZstdFrames:
-    """Describe a zstd stream from its frame and block headers, without decompressing it."""
+    """Return a zstd stream's size bound, largest window and framing, reading only its headers."""
     position = total = window_max = frames = magic = 0
     end = len(data)
     while position < end:

@@ -138,7 +138,6 @@ class DecoderSource:
             self._elements(field, target)
 
     def _elements(self, field: FieldSpec, target: str) -> None:
-        """Emit code that checks the count n and reads that many elements into a new list."""
         writer = self.writer
         size = element_minimum(field, self.version, self.flexible)
         writer.emit(

@@ -77,7 +77,6 @@ def decode_request_header(frame: memoryview) -> RequestHeader:
 
 
 def _skip_tags(frame: memoryview, position: int) -> int:
-    """Return the position after a section of tagged fields."""
     count, position = read_varint(frame, position)
     if count > HEADER_TAGS_MAX:
         raise Fault(f"{count} tagged fields, the limit is {HEADER_TAGS_MAX}")

@@ -48,7 +48,7 @@ def _needs_fresh_default(field: FieldSpec) -> bool:
 
 
 def class_source(message: MessageSpec) -> list[str]:
-    """Return the source of a message's classes, as the lines of a function that returns them by name."""
+    """Return the source lines of a function that defines a message's classes and returns them in a dict."""
     lines: list[str] = []
     for spec in message.structs:
         lines += [*_class_lines(message, spec), ""]
@@ -67,5 +67,5 @@ def codec_source(message: MessageSpec, version: int, *, decoding: bool) -> tuple
 
 
 def as_function(name: str, lines: list[str]) -> list[str]:
-    """Wrap source lines in a function that returns what they define; line n becomes line n + 1."""
+    """Wrap source lines in a function that returns its locals; line n becomes line n + 1."""
     return [f"def {name}():", *(f"    {line}" if line else "" for line in lines), "    return locals()"]

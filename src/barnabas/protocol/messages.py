@@ -50,7 +50,7 @@ class ApiSpec:
 
 
 class RecordTypes(Mapping[int, type[Message]]):
-    """Message classes by record type, each compiled on first use."""
+    """Maps each record type to its message class, which is compiled on first use."""
 
     __slots__ = ("_names",)
 
@@ -98,7 +98,7 @@ def names() -> list[str]:
 
 
 class Apis(Mapping[int, ApiSpec]):
-    """The API specifications by key, each built on first use."""
+    """Maps each API key to its ApiSpec, which is built on first use."""
 
     __slots__ = ("_names", "_specs")
 

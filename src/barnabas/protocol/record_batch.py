@@ -197,7 +197,7 @@ def crc_matches(buffer: Buffer, position: int, header: BatchHeader) -> bool:
 def iter_batches(
     buffer: Buffer, position: int = 0, end: int | None = None, *, allow_partial_tail: bool = False
 ) -> Iterator[tuple[int, BatchHeader]]:
-    """Yield (position, header) of each batch in buffer[position:end], sizes checked before use.
+    """Yield (position, header) of each batch in buffer[position:end]. Checks lengths, but not CRCs.
 
     Args:
         allow_partial_tail: stop at a truncated last batch, as in a Fetch response, instead of raising.

@@ -33,7 +33,7 @@ _AFTER_CRC = Struct(">hiqqqhii")
 
 
 def encode_records_in_python(pairs: Sequence[tuple[bytes, bytes | None]], /) -> list[bytes]:
-    """Encode (key, value) pairs as a batch's records, with offsets from 0 and the batch's timestamp."""
+    """Encode (key, value) pairs as records, with offset deltas from 0 and timestamp deltas of 0."""
     return [encode_record(0, delta, key, value) for delta, (key, value) in enumerate(pairs)]
 
 
@@ -46,7 +46,7 @@ def build_batch(
     codec: Codec,
     producer: tuple[int, int] | None,
 ) -> bytes:
-    """Return a batch of keys and values with one timestamp, as BatchBuilder would, in a fraction of the time.
+    """Return a batch of (key, value) pairs with one timestamp; much faster than BatchBuilder.
 
     Args:
         producer: the producer id and epoch of a transactional batch, whose base sequence is 0.

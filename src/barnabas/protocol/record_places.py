@@ -24,7 +24,7 @@ class RecordPlaces(NamedTuple):
     Attributes:
         first_index: within the batch.
         starts: the position of each record's length field, followed by the end of the last record.
-        valueless: the indexes of tombstones, counted from the first of these records.
+        valueless: the indexes of tombstones, relative to `first_index`.
     """
 
     first_index: int
@@ -81,7 +81,7 @@ def _ascends(deltas: Sequence[int]) -> bool:
 def locate_records_in_python(
     section: bytes, position: int, count: int, wants_keys: bool, /
 ) -> tuple[list[int], list[int], list[bytes | None], list[int]]:
-    """Return the lists of RecordPlaces for `count` records; the reference for `native/records.c`."""
+    """Return RecordPlaces' four lists for `count` records; the Python version of `native/records.c`."""
     starts, deltas, keys, valueless = [position], [], [], []
     for index in range(count):
         try:

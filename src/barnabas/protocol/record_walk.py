@@ -16,7 +16,7 @@ _INT64_MAX = (1 << 63) - 1
 
 @dataclass(slots=True)
 class RecordsSummary:
-    """The range of a batch's timestamp deltas, and its first keyless and misnumbered records.
+    """A batch's range of timestamp deltas, and the indexes of its first keyless and misnumbered records.
 
     A misnumbered record's offset delta is not its index. An index of -1 means that there is none.
     """

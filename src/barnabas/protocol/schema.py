@@ -121,7 +121,7 @@ class MessageSpec:
     structs: tuple[StructSpec, ...]
 
     def lazy_slot(self, field: FieldSpec) -> str | None:
-        """Return the slot of a field whose default is created on first read, or None for any other field.
+        """Return the slot name of a field whose default is created on first read; None for other fields.
 
         These are the tagged structs of responses. Each partition has some, and they are rarely sent.
         """
@@ -185,7 +185,7 @@ def _lines(file: str) -> list[str]:
 
 
 class Index(Mapping[str, MessageHead]):
-    """The heads of all messages by name, in the catalogue's order.
+    """Maps each message's name to its MessageHead, in the catalogue's order.
 
     A line is parsed on first use, because startup needs only forty of the three hundred.
     """
@@ -218,7 +218,7 @@ class Index(Mapping[str, MessageHead]):
         return len(self._where)
 
     def names_by_key(self, kind: str, file: str | None = None) -> dict[int, str]:
-        """Return the names of a kind's messages by API key or record type, of one file or of all."""
+        """Map each API key or record type of this `kind` to its message's name; `file` limits the search."""
         start = f"{kind} "
         found = {}
         for name, (its_file, line) in self._where.items():
@@ -344,7 +344,6 @@ class _BlockReader:
 
 
 def _blocks(file: str) -> Iterator[tuple[str, list[str]]]:
-    """Yield each message's first line and the lines below it."""
     first = ""
     lines: list[str] = []
     for line in _lines(file):
@@ -363,7 +362,7 @@ def _read_block(file: str, first: str, lines: list[str]) -> MessageSpec:
 
 
 def load_file(file: str) -> dict[str, MessageSpec]:
-    """Return the messages of one catalogue file by name."""
+    """Parse one catalogue file into a dict of message name to specification."""
     specs = (_read_block(file, first, lines) for first, lines in _blocks(file))
     return {spec.head.name: spec for spec in specs}
 

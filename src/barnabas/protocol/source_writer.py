@@ -94,7 +94,7 @@ class FixedRun:
 
 
 def minimum_size(struct: StructSpec, version: int, flexible: bool) -> int:
-    """Return a struct's minimum encoded size; at least 1, so that the bytes left limit an array's count."""
+    """Return a struct's minimum encoded size, at least 1. Decoders use it to reject impossible counts."""
     size = sum(_field_minimum(field, version, flexible) for field in untagged_fields(struct, version))
     return max(1, size + (1 if flexible else 0))
 
@@ -123,7 +123,7 @@ def untagged_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
 
 
 def tagged_fields(struct: StructSpec, version: int) -> list[FieldSpec]:
-    """Return the fields that are tagged in a version, by tag."""
+    """Return the fields that are tagged in a version, sorted by tag."""
     found = [f for f in struct.fields if version in f.versions and version in f.tagged]
     return sorted(found, key=lambda f: f.tag or 0)
 

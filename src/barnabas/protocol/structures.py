@@ -30,7 +30,7 @@ UNSET = Unset()
 
 
 def lazy_field(slot: str, make_default: Callable[[], object]) -> property:
-    """Return a field that is stored in `slot`, which holds UNSET until the field is set or first read."""
+    """Return a property stored in `slot`. If that holds UNSET, the first read calls `make_default`."""
 
     def get(struct: object) -> object:
         if getattr(struct, slot) is UNSET:
