@@ -306,7 +306,6 @@ def standalone_quorum(node_id: int, directory_id: bytes, endpoint: Endpoint) -> 
 def _format_one(
     disk: Disk, path: str, properties: MetaProperties, quorum: Quorum | None, now_ms: int
 ) -> None:
-    """Format one directory. With a quorum, also write the bootstrap snapshot."""
     disk.make_dirs(path)
     if quorum is not None:
         log_path = f"{path}/{DIRECTORY_NAME}"

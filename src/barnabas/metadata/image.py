@@ -61,7 +61,7 @@ class MetadataImage:
     """The cluster metadata as of the last replayed record.
 
     Attributes:
-        topics, topics_by_id: the same objects, by name and by id.
+        topics, topics_by_id: the same objects, keyed by name and by id.
         configs: resource -> name -> value; resources without values are absent.
         features: finalised levels, `metadata.version` among them; level 0 is absent.
         next_producer_id: first id of the next block; -1 before the first block.
@@ -180,7 +180,7 @@ class MetadataImage:
         return topic
 
     def _touched(self, topic: TopicImage, delta: MetadataDelta) -> TopicImage:
-        """Return a topic whose partitions may be changed in place: a copy, once per delta.
+        """Return a copy of a topic to modify in place. It enters the image, and is made once per delta.
 
         A thousand PartitionRecords of one topic would otherwise copy its partitions a thousand times.
         """

@@ -11,7 +11,7 @@ Key = TypeVar("Key")
 
 
 def swap_image(live: MetadataImage, loaded: MetadataImage) -> MetadataDelta:
-    """Make `live` equal to `loaded`, which is consumed; return the difference."""
+    """Move the content of `loaded` into `live`, replacing its own; return the changes as a delta."""
     delta = MetadataDelta(
         features_changed=_changed(live.features, loaded.features),
         brokers_changed=_changed(live.brokers, loaded.brokers),

@@ -59,7 +59,7 @@ class PartitionImage:
 
 
 class TopicImage:
-    """A topic; partitions by number. Replaced as a whole when anything in it changes.
+    """A topic, with partitions keyed by number. Replaced as a whole when anything in it changes.
 
     `encoded` caches the topic's bytes for Metadata responses. It is discarded with this object, so it is
     never stale. See MetadataImage.encoded_topic.
@@ -90,7 +90,7 @@ class TopicImage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Endpoint:
-    """Where a listener is reached; `security_protocol` is Kafka's number (0 PLAINTEXT, 1 SSL, 2, 3 SASL)."""
+    """Where a listener is reached; `security_protocol` is Kafka's number (0 PLAINTEXT, 1 SSL, 2-3 SASL)."""
 
     name: str
     host: str

@@ -45,7 +45,7 @@ class MetadataReplay:
         latest: the snapshot that was loaded, or else the bootstrap snapshot.
         bootstrap_records: the initial records from the bootstrap snapshot.
         quorum: the voters recorded in the log.
-        elected_voters: the voters in the last election and in quorum-state, for a static quorum.
+        elected_voters: of a static quorum, from the last leader change record or else quorum-state.
         end_offset: the offset after the last valid batch, and at least the end of `latest`.
         last_timestamp: of the last record, in ms since 1970; -1 without one.
         last_epoch: of the last batch.

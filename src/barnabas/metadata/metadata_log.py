@@ -265,7 +265,7 @@ class MetadataLog:
         return base_offset
 
     def write(self, records: Sequence[VersionedRecord]) -> int:
-        """Append records without syncing and return the first one's offset; expose them only after flush().
+        """Append without syncing and return the first offset. The caller must flush() before publishing.
 
         Startup uses this to write several times with one fsync.
         """
@@ -298,7 +298,7 @@ class MetadataLog:
             opened.finish_flush(work, work.try_run())
 
     def read(self, offset: int, max_bytes: int) -> bytes:
-        """Return batches from an offset on; the last one may be partial unless it is the first."""
+        """Return about `max_bytes` of batches from `offset`: the first is whole, the last may be partial."""
         end = self._opened.offset_metadata(self.end_offset)
         records = self._opened.read(offset, end, max_bytes, min_one_message=True).records
         if records is None:
@@ -398,7 +398,7 @@ class MetadataLog:
             raise self._directory.failed(error, f"writing a snapshot in {self._path}") from error
 
     def _clean_up(self) -> None:
-        """Delete the oldest snapshots that exceed the retention, and the log before the oldest one left."""
+        """Delete the oldest snapshots beyond the retention, and advance the log start to the oldest kept."""
         disk = self._directory.disk
         config = self._config
         now_ms = self._clock.wall_ms()

@@ -67,7 +67,7 @@ def partition_of(name: str) -> PartitionId | None:
 
 
 def stored_decisions(image: MetadataImage) -> Iterator[tuple[str, PartitionId]]:
-    """Yield the config key and the partition of each stored decision about lost records."""
+    """Yield (config key, partition) of each stored ACCEPTED_LOSS or CHOSEN_REPLICA decision."""
     for name in image.config(ConfigResourceType.BROKER, ""):
         if partition := partition_of(name):
             yield name, partition

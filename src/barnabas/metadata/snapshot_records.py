@@ -38,7 +38,7 @@ def partition_record_version(metadata_version: int) -> int:
 
 
 def register_broker_version(metadata_version: int) -> int:
-    """Return the RegisterBrokerRecord version: 1, or 2 from 3.4-IV0, 3 from 3.7-IV2, 4 from 4.3-IV0."""
+    """Return the version of RegisterBrokerRecord to write under this metadata.version."""
     return (
         1
         + (metadata_version >= 8)

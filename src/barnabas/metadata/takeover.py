@@ -99,7 +99,7 @@ def tiered_topics(image: MetadataImage) -> list[str]:
 
 
 def check_not_tiered(image: MetadataImage) -> None:
-    """Raise MetadataError if any topic is tiered. For a broker without tiered storage."""
+    """Raise MetadataError if any topic is tiered; called when the broker has no tiered storage."""
     if tiered := tiered_topics(image):
         raise MetadataError(
             f"{_listed(tiered, 'topic')} {'keeps' if len(tiered) == 1 else 'keep'} records in tiered storage "
