@@ -124,7 +124,7 @@ class ConfigContext:
 def plan_resources(
     resources: Sequence[ResourceAlteration], context: ConfigContext, *, replace_all: bool
 ) -> tuple[list[VersionedRecord], list[ResourceResult]]:
-    """Return the records of the resources that can be changed, and a result for each resource."""
+    """Return the metadata records for the valid config changes, and a result for each resource."""
     counts: dict[tuple[int, str], int] = {}
     for resource in resources:
         key = (resource.resource_type, resource.resource_name)
@@ -323,7 +323,7 @@ def _check_enforceable(values: Mapping[str, str], context: ConfigContext) -> Non
 
 
 def _brokers_after(name: str, after: Mapping[str, str], context: ConfigContext) -> BrokerConfigs:
-    """Return the broker configs with `after` as this broker's overrides; the cluster's if `name` is empty."""
+    """Return the configs with `after` as this broker's overrides, or as cluster defaults without `name`."""
     now = context.brokers
     return BrokerConfigs(
         broker=after if name else now.broker, cluster=now.cluster if name else after, static=now.static
@@ -378,7 +378,7 @@ def validate_topic_configs(
 
 
 def validate_broker_configs(values: Mapping[str, str], *, per_broker: bool) -> None:
-    """Check dynamic broker configs. Unknown names are kept, as Kafka keeps them for plugins.
+    """Validate dynamic broker configs. Unknown names are allowed, as Kafka allows them for plugins.
 
     Raises:
         ApiError: INVALID_REQUEST.
@@ -411,7 +411,6 @@ def validate_broker_configs(values: Mapping[str, str], *, per_broker: bool) -> N
 
 
 def _is_per_broker(name: str) -> bool:
-    """Return whether a config can be set only per broker, like most listener configs."""
     if name.startswith(LISTENER_PREFIX):
         definition = broker_definition(name)
         return definition is None or definition.name not in _PER_LISTENER_OF_ALL_BROKERS

@@ -118,7 +118,7 @@ class Controller:
 
     @property
     def metadata_offset(self) -> int:
-        """The offset of the last record in the image, which is the features epoch in ApiVersions."""
+        """The offset of the last record in the image. ApiVersions reports it as the features epoch."""
         return self._log.end_offset - 1
 
     @property
@@ -320,7 +320,7 @@ class Controller:
         return value
 
     def check_creations(self, partition_counts: Iterable[int]) -> None:
-        """Raise POLICY_VIOLATION if these partition counts (-1: default) add up to too many for a request."""
+        """Raise POLICY_VIOLATION if a request creates too many partitions. A count of -1 is the default."""
         default = self.default_partitions()
         if (
             sum(default if count == -1 else max(count, 1) for count in partition_counts)
@@ -345,9 +345,9 @@ class Controller:
     def delete_topics(
         self, *, names: Sequence[str] = (), ids: Sequence[bytes] = ()
     ) -> list[TopicDeletionResult]:
-        """Delete topics by name and by id; results are those of the names, then those of the ids.
+        """Delete topics; return the results for `names`, followed by those for `ids`.
 
-        A topic named both ways is not deleted and has one result.
+        A topic in both lists is not deleted and gets one INVALID_REQUEST.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -359,7 +359,7 @@ class Controller:
     def delete_topics_in_steps(
         self, names: Sequence[str], ids: Sequence[bytes]
     ) -> Steps[list[TopicDeletionResult]]:
-        """Like `delete_topics`, but with one commit and a pause for every few thousand partitions."""
+        """Like `delete_topics`, but commit and yield to the event loop every few thousand partitions."""
         doomed, results = plan_deletions(self.image, names, ids)
         topics: list[TopicImage] = []
         for topic in doomed.values():
@@ -434,7 +434,7 @@ class Controller:
     def incremental_alter_configs(
         self, resources: Sequence[ResourceAlteration], *, validate_only: bool = False
     ) -> list[ResourceResult]:
-        """Set, delete, append and subtract configs, each resource on its own (KIP-339).
+        """Set, delete, append and subtract configs; each resource succeeds or fails alone (KIP-339).
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -516,7 +516,7 @@ class Controller:
     def reassign_partitions(
         self, wanted: Sequence[Reassignment], *, may_change_factor: bool
     ) -> list[ReassignmentResult]:
-        """Reassign partitions, each on its own; results are in the order of `wanted` (KIP-455, KIP-860).
+        """Start or cancel reassignments independently; return results in order (KIP-455, KIP-860).
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.

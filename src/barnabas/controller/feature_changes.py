@@ -99,7 +99,7 @@ def _plan(
 
 
 def _refuse_metadata_downgrade(update: FeatureUpdate, current: int) -> None:
-    """Raise for a metadata.version downgrade, because the older release could not read newer records."""
+    """Refuse the downgrade, because the older release could not read newer records."""
     what = f"Unsupported metadata.version downgrade from {current} to {update.level}."
     if update.upgrade_type == UpgradeType.UNSAFE_DOWNGRADE:
         why = "Unsafe metadata downgrade is not supported in this version."

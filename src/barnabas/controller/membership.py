@@ -30,7 +30,7 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class _Session:
-    """A broker's heartbeat session. `shutdown_offset` is the metadata offset that moved its leaderships."""
+    """A broker's heartbeat session. `shutdown_offset` is where its controlled shutdown was committed."""
 
     contact_ms: int
     registration_offset: int
@@ -122,7 +122,7 @@ class Membership:
             raise ApiError(ErrorCode.INVALID_REGISTRATION)
 
     def heartbeat(self, request: messages.BrokerHeartbeatRequest) -> messages.BrokerHeartbeatResponse:
-        """Renew a broker's session; fence, unfence or shut it down as requested, and return the response."""
+        """Renew a broker's session; fence, unfence or shut down the broker as requested."""
         broker = self.registered(request.broker_id, request.broker_epoch)
         session = self._sessions.setdefault(broker.broker_id, _Session(0, broker.broker_epoch))
         session.contact_ms = self._clock.monotonic_ms()
@@ -147,7 +147,7 @@ class Membership:
         )
 
     def _hand_over(self, broker: BrokerRegistration, session: _Session) -> bool:
-        """Move a broker's leaderships away; return whether all active brokers have seen that."""
+        """Move a broker's leaderships away; return whether all active brokers have replayed that change."""
         if not broker.in_controlled_shutdown:
             if all(one.leader != broker.broker_id for _, one in all_partitions(self._image)):
                 return True

@@ -60,7 +60,7 @@ class PartitionRules:
     def plan(
         self, topic: TopicImage, wanted: PartitionImage, election: Election = Election.AS_CONFIGURED
     ) -> list[VersionedRecord]:
-        """Return a list of the one record that changes a partition to `wanted`; empty if nothing changes.
+        """Return [the record that changes a partition to `wanted`], or [] if nothing changes.
 
         The record also updates the ELR and the leader, and completes a reassignment that is ready.
         """

@@ -40,7 +40,7 @@ def candidate(broker: BrokerRegistration) -> Candidate:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Placement:
-    """The brokers that can take replicas: those of `cluster`, or else this node alone.
+    """Assigns replicas to the brokers in `cluster`, or to this node alone if that is None.
 
     Args:
         directory: the id of this node's log directory, or DIRECTORY_UNASSIGNED when there are several.

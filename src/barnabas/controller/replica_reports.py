@@ -63,7 +63,7 @@ class ReplicaReports:
         self.records += self._rules.plan(topic, replace(now, isr=isr, leader_recovery_state=state))
 
     def assign_directory(self, topic_id: bytes, number: int, directory: bytes) -> None:
-        """Plan the record that sets a replica's log directory. If that is offline, it leaves the ISR."""
+        """Add the record that sets a replica's log directory; in an offline one, it also leaves the ISR."""
         topic, now = self._find(topic_id, number)
         rules, sender = self._rules, self._sender.broker_id
         if sender not in now.replicas:

@@ -90,7 +90,7 @@ class NamedResult:
 
 
 def refuse_all(creations: Sequence[TopicCreation], why: str) -> list[TopicCreationResult]:
-    """Return POLICY_VIOLATION for every topic of a request that exceeds a limit."""
+    """Return a POLICY_VIOLATION result for every topic."""
     return [
         TopicCreationResult(name=creation.name, error=ErrorCode.POLICY_VIOLATION, message=why)
         for creation in creations
@@ -210,7 +210,7 @@ def new_partition(number: int, placement: Placement, replicas: tuple[int, ...] =
 
 
 def _assign(creation: TopicCreation, brokers: BrokerConfigs, placement: Placement) -> list[tuple[int, ...]]:
-    """Return the replicas of each partition of a new topic, given or placed; raise ApiError if invalid."""
+    """Return each new partition's replicas, assigned manually or automatically, or raise ApiError."""
     if creation.assignments:
         return _manual_assignments(creation, placement)
     factor = creation.replication_factor
@@ -343,9 +343,9 @@ def plan_partitions(
 def plan_deletions(
     image: MetadataImage, names: Sequence[str], ids: Sequence[bytes]
 ) -> tuple[dict[bytes, TopicImage], list[TopicDeletionResult]]:
-    """Return the topics to delete, by id, and the results: those of the names, then those of the ids.
+    """Return the topics to delete, keyed by id, and the results for `names` followed by those for `ids`.
 
-    A topic named both ways is not deleted and has one result.
+    A topic in both lists is not deleted and gets one INVALID_REQUEST.
     """
     results: list[TopicDeletionResult] = []
     doomed: dict[bytes, TopicImage] = {}
