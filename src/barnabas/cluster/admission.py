@@ -33,7 +33,7 @@ _NAMES_MAX: Final = 20
 
 
 class Admission:
-    """Compares a broker's log directories with the cluster's live metadata image."""
+    """Detects data loss in a broker's log directories or the controllers' metadata, before it joins."""
 
     def __init__(
         self, image: MetadataImage, node_id: int, directories: Sequence[LogDirectory], log_dirs: LogDirs
@@ -116,7 +116,7 @@ class Admission:
         return leader is not None and not leader.fenced and leader.broker_id != self._node_id
 
     def refusal(self, lost: Mapping[TopicPartition, str]) -> str | None:
-        """Return why the broker must not join if a partition in `lost` has no other live leader, or None."""
+        """Return why startup is refused; None if another live broker leads every partition in `lost`."""
         at_risk = {
             key: partition
             for key in sorted(lost)
@@ -192,7 +192,7 @@ class Admission:
 
     @cached_property
     def _renamed(self) -> set[TopicPartition | None]:
-        """Partitions that a move or a deletion has renamed, which the checkpoints may not show yet."""
+        """Partitions with a -future or -delete directory, whose checkpoint entries may be outdated."""
         return {
             parse_name(name.rpartition(".")[0])
             for one in self.formatted

@@ -38,7 +38,7 @@ class Link(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Connector:
-    """How the nodes on one listener are reached.
+    """The settings and functions for connecting to other nodes on one listener.
 
     Attributes:
         dial: opens a connection, given (address, on_frame, on_lost).
@@ -78,7 +78,7 @@ class Channel:
         return len(self._requests)
 
     def send(self, address: Address, request: Message, on_response: OnResponse, timeout_ms: int) -> None:
-        """Send a request in the newest common version. `on_response` is called once, after this returns."""
+        """Send in the newest version both sides support; call `on_response` later, with None on failure."""
         if address != self._address:
             self.reset("the node has a new address")
             self._address = address

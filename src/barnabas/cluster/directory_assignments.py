@@ -22,7 +22,7 @@ class DirectoryAssignments:
     If a report is outdated on arrival, the resulting metadata change triggers a new one.
 
     Attributes:
-        is_offline: whether this broker cannot serve a partition. That replica is reported as lost, so the
+        is_offline: returns whether a local replica is offline. It is then reported as lost, so the
             controller takes it out of the ISR and elects another.
         is_busy: whether the controller has yet to confirm a report.
     """

@@ -70,7 +70,7 @@ class IsrChanges:
     # When to propose
 
     def partition_changed(self, partition: Partition) -> None:
-        """If this broker leads after an unclean election, report it recovered, so the ISR may grow (R8)."""
+        """As leader after an unclean election, propose the state RECOVERED, so the ISR may grow (R8)."""
         known = self._image.partition(partition.topic, partition.partition)
         if known and known.leader_recovery_state and _leads(partition) and not partition.replica_set.proposed:
             self._propose(partition, partition.replica_set.isr)
@@ -99,7 +99,7 @@ class IsrChanges:
             self._propose(partition, (*replica_set.isr, follower.replica_id))
 
     def leader_failed(self, partition: Partition, reason: str) -> None:
-        """Take a failing leader replica offline, unless it is the only one in the ISR."""
+        """Take this broker's failing leader replica offline so that another can lead, if the ISR has one."""
 
         def resign() -> None:
             if _leads(partition) and len(partition.replica_set.isr) > 1:
@@ -197,7 +197,6 @@ class IsrChanges:
             self._quorum.retry(self._send)
 
     def _count(self, delta: MetadataDelta) -> None:
-        """Count and log the ISR changes of the partitions that this broker leads."""
         changes: dict[tuple[str, int], list[str]] = defaultdict(list)
         for (topic_id, number), before in delta.partitions_changed.items():
             topic = self._image.topics_by_id[topic_id]

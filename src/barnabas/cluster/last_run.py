@@ -22,7 +22,7 @@ FILE_NAME: Final = ".barnabas-last-run"
 
 
 class MetadataPosition(NamedTuple):
-    """A committed metadata record. Its timestamp (-1 if unknown) reveals another record at that offset."""
+    """A metadata record's offset and timestamp (-1 if unknown), which identify it across a log reset."""
 
     offset: int = -1
     timestamp: int = -1
@@ -76,7 +76,7 @@ class LastRunWriter:
         *,
         now_in: Iterable[LogDirectory] | None = None,
     ) -> None:
-        """Write `.barnabas-last-run` to all directories in the background, or now to those in `now_in`."""
+        """Write the file to all online directories asynchronously, or synchronously to only `now_in`."""
         run = LastRun(
             incarnations=list(map(uuid_text, incarnations)), broker_epoch=broker_epoch, position=position
         )

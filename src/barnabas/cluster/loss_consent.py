@@ -48,7 +48,7 @@ class LossConsent:
     # What a follower may discard
 
     def accepts_any_loss(self, partition: Partition) -> bool:
-        """Return whether unclean elections are allowed, or this broker or the leader accepts data loss."""
+        """Return whether unclean elections are on, or this broker or the leader has --accept-data-loss."""
         return partition.log.config.unclean_leader_election_enable or any(
             self._has_feature(one, ACCEPTS_DATA_LOSS) for one in (partition.leader_id, self._node_id)
         )
@@ -100,9 +100,9 @@ class LossConsent:
     # What is stored
 
     def partition_changed(self, partition: Partition) -> None:
-        """Record an accepted loss if this broker leads with no other in-sync replica and --accept-data-loss.
+        """Record an accepted loss if this broker has --accept-data-loss and leads as the only ISR member.
 
-        It covers replicas that return after the option is removed.
+        Followers that return after the option is removed may then still truncate.
         """
         replica_set = partition.replica_set
         is_alone = partition.is_leader and len(replica_set.isr) == 1 < len(replica_set.replicas)
@@ -110,7 +110,7 @@ class LossConsent:
             self._elections.accept((partition.topic_id, partition.partition), _all_replicas(partition))
 
     def store(self) -> None:
-        """Store new accepted losses in the metadata and delete obsolete decisions; see `_is_responsible`."""
+        """Have the controller store new accepted losses and delete obsolete decisions, if responsible."""
         if self._is_storing:
             return
         configs = [

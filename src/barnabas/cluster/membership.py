@@ -73,7 +73,7 @@ class Membership:
 
     @property
     def is_in_image(self) -> bool:
-        """Whether the metadata image has this broker's current registration, and so all that preceded it."""
+        """Whether the metadata image has been replayed up to this broker's current registration."""
         own = self._observer.image.brokers.get(self._node_id)
         return own is not None and own.broker_epoch == self.broker_epoch
 
@@ -87,7 +87,7 @@ class Membership:
         return self._quorum.clock.monotonic_ms() >= self._unfenced_until_ms
 
     def previous_session_has_ended(self) -> bool:
-        """Return whether no unfenced broker has this node id. If one has, set `obstacle`."""
+        """Return whether this node id is unregistered or fenced; if not, note the duplicate in `obstacle`."""
         before = self._observer.image.brokers.get(self._node_id)
         if before is not None and not before.fenced:
             self._note_obstacle(ErrorCode.DUPLICATE_BROKER_REGISTRATION)
@@ -186,7 +186,7 @@ class Membership:
         self._heartbeat_now()
 
     def directories_offline(self, log_dirs: Sequence[bytes]) -> None:
-        """Report failed log directories (KIP-858). If that times out, shut down so that leaders can move."""
+        """Report failed log directories (KIP-858); stop the broker if the controller does not confirm it."""
         self._offline_dirs = list(log_dirs)
         self._unreported_failure = self._unreported_failure or self._call_later(
             self._settings.integer("log.dir.failure.timeout.ms"),

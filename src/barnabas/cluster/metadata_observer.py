@@ -90,13 +90,13 @@ class MetadataObserver:
         return self.end_offset > self.expected.offset and not self._has_diverged
 
     def start(self, cluster_id: str | None) -> None:
-        """Start fetching the metadata of the cluster with this id; None accepts the controllers' id."""
+        """Start fetching the metadata of the cluster with this id; with None, adopt the controllers' id."""
         self.cluster_id = cluster_id
         request = m.DescribeClusterRequest(endpoint_type=_CONTROLLER_ENDPOINTS)
         self._send(request, self._identified, partial(self.start, cluster_id))
 
     def when_current(self, then: Callable[[], None]) -> None:
-        """Call `then` once the image has everything committed by now, or if that fails or times out."""
+        """Call `then` once the image reaches the controller's high watermark, or on failure or timeout."""
 
         def release() -> None:
             if self._waiting.pop(release, None) is not None:

@@ -53,7 +53,7 @@ class Quorum:
         return self._channels[purpose]
 
     def switch_to(self, address: Address) -> None:
-        """Make this the active controller. If it is another, requests in flight fail and `send` retries."""
+        """Send to this controller from now on. Requests in flight to another one fail, and `send` retries."""
         if address != self.address:
             self.address = address
             for channel in self._channels.values():
@@ -68,7 +68,7 @@ class Quorum:
     def send(
         self, purpose: str, request: Message, on_response: OnResponse, timeout_ms: int | None = None
     ) -> None:
-        """Send until the active controller responds; `on_response` gets None once the timeout has passed."""
+        """Send to the active controller, with retries; `on_response` gets None if the timeout passes."""
         deadline_ms = self.clock.monotonic_ms() + (timeout_ms or self._timeout_ms)
 
         def attempt() -> None:
@@ -87,7 +87,6 @@ class Quorum:
         attempt()
 
     def retry(self, attempt: Callable[[], None]) -> None:
-        """Call `attempt` after RETRY_MS."""
         self.connector.call_later(RETRY_MS, attempt)
 
     def close(self) -> None:

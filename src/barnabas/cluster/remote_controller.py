@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 
 class RemoteController:
-    """The cluster's metadata, and the changes that this broker requests on its own behalf.
+    """A broker's proxy for remote controllers: follows their metadata and sends them its own requests.
 
     Args:
         fail: stops the broker, given the reason.

@@ -53,7 +53,7 @@ class Following:
     Attributes:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: how far the log end offset is below the leader's high watermark.
-        is_restoring: its state is being downloaded from tiered storage.
+        is_restoring: the replica's state is being rebuilt from tiered storage.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
     """
@@ -71,7 +71,7 @@ class Following:
 
 
 class ReplicaFetcher:
-    """Keeps one Fetch in flight to a leader.
+    """Replicates partitions from one leader: fetches, appends, and truncates logs that diverge.
 
     Args:
         accepts_loss: whether any committed records of a partition may be truncated (R21).
@@ -305,7 +305,7 @@ class ReplicaFetcher:
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
 
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
-        """Truncate the log; raise if that discards committed records whose loss nobody accepted (R21)."""
+        """Truncate the log, unless that loses committed records without consent: then only raise (R21)."""
         partition, leader = one.partition, self._leader_id
         # Compaction can remove a whole epoch from the leader, which truncates more but loses nothing.
         lost_from = leader_end_offset if partition.log.config.compact else offset
@@ -356,10 +356,10 @@ class ReplicaFetcher:
         self._replicas.bounds_moved(one.partition)
 
     def _recover(self, one: Following, code: int) -> Steps[None]:
-        """After a fetch error, truncate, restart or restore the log so that fetching can go on (R12).
+        """Handle OFFSET_OUT_OF_RANGE by truncating or emptying the log, or start a tiered restore (R12).
 
         Raises:
-            ApiError: only a retry can help.
+            ApiError: the fetch must be retried later, also during a restore.
         """
         remote = one.partition.log.remote
         if code == ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE and remote is not None and not one.is_restoring:

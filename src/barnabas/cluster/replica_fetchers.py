@@ -16,7 +16,7 @@ from barnabas.replica.replica_manager import ReplicaManager
 
 
 class ReplicaFetchers:
-    """Up to `num.replica.fetchers` fetchers per leader. `bytes_in` counts their appends since startup."""
+    """Runs up to `num.replica.fetchers` fetchers per leader. `bytes_in` is the total bytes they appended."""
 
     def __init__(
         self,
@@ -76,7 +76,6 @@ class ReplicaFetchers:
         self._throttle.count(partition.topic, partition.partition, size_bytes)
 
     def close(self) -> None:
-        """Stop all fetchers permanently."""
         self._is_closed = True
         for fetcher in self._fetchers.values():
             fetcher.close()

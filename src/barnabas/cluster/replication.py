@@ -60,9 +60,9 @@ class Replication:
         self._consent.partition_changed(partition)
 
     def metadata_changed(self, delta: MetadataDelta) -> set[PartitionId]:
-        """Apply a metadata change; return the local replicas that `cluster recover` took offline or back.
+        """Apply a metadata change; return the partitions that `cluster recover` has just blocked or freed.
 
-        The caller must report them to the controller.
+        A blocked local replica counts as offline. The caller must report both kinds to the controller.
         """
         self.isr_changes.metadata_changed(delta)
         self._consent.store()
@@ -70,7 +70,7 @@ class Replication:
         return before ^ self._awaiting_election
 
     def _find_awaiting_election(self) -> set[PartitionId]:
-        """Return the partitions for which `cluster recover` waits to elect another broker."""
+        """Return the partitions for which `cluster recover` chose another broker that is not leader yet."""
         image, own = self.controller.image, self._replicas.local_id
         return {key for _, key in stored_decisions(image) if chosen_replica(image, key) not in (None, own)}
 

@@ -61,7 +61,7 @@ class ReplicationThrottle:
         return min(self._bucket.wait_ms(self._now_ms()), RECHECK_MS)
 
     def holds_back(self, partition: Partition, follower_id: int) -> bool:
-        """Return whether `wait_ms` is above 0."""
+        """Return whether the throttle delays this follower now."""
         return self.wait_ms(partition, follower_id) > 0
 
     def count(self, topic: str, partition: int, size_bytes: int) -> None:

@@ -20,14 +20,14 @@ from barnabas.metadata.recovery_configs import AcceptedLoss, PartitionId, partit
 
 
 class UncleanElections:
-    """Each partition's latest operator-approved unclean election, until it is stored or the ISR is full."""
+    """Remembers each partition's last approved unclean election, until a config has it or the ISR is full."""
 
     def __init__(self) -> None:
         self.latest: dict[PartitionId, AcceptedLoss] = {}
         self._registration_changes: set[tuple[int, int]] = set()
 
     def accept(self, partition: PartitionId, loss: AcceptedLoss) -> None:
-        """Record an accepted data loss that the metadata log does not show, unless a later one is known."""
+        """Put an accepted data loss in `latest`, unless the partition has one of a later leader epoch."""
         known = self.latest.get(partition)
         if known is None or known.leader_epoch <= loss.leader_epoch:
             self.latest[partition] = loss
