@@ -79,7 +79,7 @@ def test_the_spring_boot_example_passes_its_test(clone, java):
     assert "Tests run: 1, Failures: 0, Errors: 0" in clone.shell("mvn -B test", "examples/spring-boot")
 
 
-def test_jest_and_vitest_show_the_report_and_jest_files_share_a_server(clone, node, tmp_path):
+def test_jest_and_vitest_print_the_report_on_failure_and_jest_files_share_a_server(clone, node, tmp_path):
     node = clone.path / "examples/node"
     assert re.search(r"(?s)Tests: +1 passed.*Tests +1 passed", clone.shell("npm install; npm test", node))
     wrapper = tmp_path / "barnabas"
@@ -120,7 +120,7 @@ def command(request, clone, tmp_path):
 
 
 @pytest.mark.parametrize("command", ["java", "go", "go library", "node"], indirect=True)
-def test_exploration_finds_the_duplicate_and_passes_the_corrected_program(clone, command):
+def test_fault_exploration_finds_a_duplicate_record_only_without_idempotence(clone, command):
     text, folder = command
     explore = f"barnabas run --topic orders --explore -- {text}"
     output = clone.shell(f"IDEMPOTENT=false {explore}", folder, code=1)

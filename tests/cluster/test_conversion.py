@@ -77,7 +77,7 @@ def test_a_power_loss_at_any_step_never_leaves_two_controllers_and_a_rerun_compl
             return
 
 
-def test_directories_that_cannot_be_converted_are_refused():
+def test_conversion_refuses_a_locked_or_crashed_source_and_an_unusable_controller_directory_or_id():
     with Stage() as stage:
         disk = standalone(stage)
         with pytest.raises(MetadataError, match="is in use"):
@@ -102,7 +102,7 @@ def test_directories_that_cannot_be_converted_are_refused():
 @pytest.mark.interop
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("first", [BARNABAS, pytest.param(KAFKA, marks=pytest.mark.slow)])
-def test_records_offsets_and_an_open_transaction_move_to_a_new_broker(tmp_path, first):
+def test_after_conversion_records_offsets_and_an_open_transaction_can_move_to_another_broker(tmp_path, first):
     cluster = Cluster(tmp_path, [first, BARNABAS], [KAFKA])
     (controller,), old = cluster.controllers, cluster.brokers[1]
     for node in (controller, *cluster.brokers.values()):

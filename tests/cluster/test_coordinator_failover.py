@@ -90,7 +90,7 @@ def test_a_new_coordinator_ends_a_transaction_without_a_client_request(stage, co
     assert (found.last_stable_offset, len(found.aborted_transactions)) == (2, 0 if commits else 1)
 
 
-def test_offsets_whose_verification_is_overtaken_by_the_marker_are_refused(stage):
+def test_a_transactional_offset_commit_is_refused_if_the_abort_marker_overtakes_its_verification(stage):
     ids = begin(stage)
     with stage.holding(3, 2, ApiKey.ADD_PARTITIONS_TO_TXN):
         late = stage.send(2, requests.commit_in_transaction(stage.topic_id, "g", **ids))

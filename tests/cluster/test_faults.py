@@ -129,7 +129,7 @@ def test_client_guarantees_hold_through_each_fault_once(tmp_path):
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("controller", [BARNABAS, KAFKA])
-def test_all_acknowledged_records_are_recovered_after_power_failures(tmp_path, controller):
+def test_guarantees_hold_when_partitions_need_recovery_after_power_failures(tmp_path, controller):
     with Cluster(tmp_path, OURS, [controller], overrides=DURABLE) as cluster, Workload(cluster) as workload:
         faults = Faults(cluster, workload)
         for kind in ("power_loss", "unclean_election", "power_loss"):

@@ -48,7 +48,7 @@ def check(batches, refusals, partition=0, forgotten=()):
 
 
 @pytest.mark.parametrize("refusal", [GAP, Refusal(0, PRODUCER, 0, 5)])
-def test_an_epoch_bump_after_a_gap_in_any_partition_excuses_resent_duplicates(refusal):
+def test_the_checker_allows_duplicates_resent_after_a_sequence_gap_in_any_partition(refusal):
     assert check(RESENT, [refusal]).excused == {(0, 4, b"plain:2"), (0, 5, b"plain:3")}
 
 
@@ -85,7 +85,7 @@ def test_a_sequence_gap_excuses_no_other_violation(last, violation):
 
 
 @pytest.mark.parametrize("sequence", [1, 2, 4], ids=["inside a batch", "the last batch", "not stored"])
-def test_a_refused_retry_is_excused_only_for_a_stored_batch_that_is_not_the_last(sequence):
+def test_the_checker_allows_a_refused_retry_only_of_a_stored_batch_that_is_not_the_last(sequence):
     check(RESENT[:2], [], forgotten=[Refusal(0, PRODUCER, 0, 0)])
     with pytest.raises(ViolationError, match="refused without cause"):
         check(RESENT[:2], [], forgotten=[Refusal(0, PRODUCER, 0, sequence)])
@@ -180,7 +180,7 @@ def keyed(text):
         ("a0@1 a1 COMMIT@1", "a0@1 - COMMIT@1", False),
     ],
 )
-def test_only_compaction_may_make_replicas_differ(one, other, is_equal):
+def test_the_checker_lets_replicas_differ_only_in_records_that_compaction_may_remove(one, other, is_equal):
     assert (len(set(equally_compacted([keyed(one), keyed(other)]))) == 1) is is_equal
 
 

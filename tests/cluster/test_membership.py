@@ -90,7 +90,7 @@ def test_a_broker_behind_the_metadata_log_continues_from_a_snapshot(stage, monke
     assert (stage.values(3), stage.replica(3).log.config.retention_ms) == ([b"new"], 123456)
 
 
-def test_without_a_controller_data_flows_and_admin_requests_time_out(stage):
+def test_without_a_controller_produce_succeeds_and_create_topics_times_out(stage):
     stage.kill(CONTROLLER)
     stage.run_for(5000)
     assert stage.produce(b"a") == E.NONE

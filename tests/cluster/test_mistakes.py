@@ -109,7 +109,7 @@ def test_r22_the_last_leader_does_not_join_without_its_data(stage, mistake):
 
 
 @pytest.mark.parametrize("mistake", LOSSES)
-def test_r22_a_broker_without_its_data_joins_while_another_replica_leads(stage, mistake):
+def test_r22_a_broker_that_lost_its_data_rejoins_without_loss_if_another_replica_leads(stage, mistake):
     stage.kill(1)
     mistake(stage)
     stage.start(1)
@@ -194,7 +194,7 @@ def test_r22_swapped_directories_are_refused(stage):
     assert_nothing_is_lost(stage)
 
 
-def test_r22_swapped_partitions_of_one_topic_are_copied_again():
+def test_r22_a_follower_whose_partition_directories_were_swapped_replicates_both_again():
     with Stage() as stage:
         stage.create([(1, 2, 3)] * 2)
         for number, value in ((0, b"a"), (0, b"b"), (1, b"x"), (1, b"y"), (1, b"z")):
@@ -219,7 +219,7 @@ def test_the_checkpoint_of_one_topic_does_not_empty_the_log_of_another(stage):
     assert stage.disks[2].size(f"/data/{stray}/{0:020d}.log") == len(log)
 
 
-def test_r22_a_directory_that_was_full_during_one_run_is_not_outdated(stage, monkeypatch):
+def test_r22_a_directory_that_was_full_in_one_run_is_not_taken_for_a_stale_copy(stage, monkeypatch):
     def refuse(_disk, what, path):
         if path.startswith("/two/.barnabas"):
             raise OSError(errno.ENOSPC, what)
@@ -394,7 +394,7 @@ def test_a_topic_that_is_only_missing_from_a_snapshot_is_kept_as_a_stray(stage):
 
 
 @pytest.mark.parametrize("has_topic_id", [True, False], ids=["now", "as an earlier release left it"])
-def test_a_recreated_topic_does_not_adopt_an_empty_log_that_starts_later(stage, has_topic_id):
+def test_a_recreated_topic_does_not_reuse_the_old_topics_empty_log_with_a_nonzero_start(stage, has_topic_id):
     stage.ask(1, requests.delete_records(TOPIC, 2))
     stage.kill(3)
     del stage.disks[3]

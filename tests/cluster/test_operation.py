@@ -48,7 +48,7 @@ def write(cluster, topic_id, acks=-1, leader=1):
     eventually(lambda: not requests.result(cluster.brokers[leader].ask(request)).error_code, "the leader")
 
 
-def test_a_consumer_reads_from_its_rack_and_the_metrics_show_it(cluster):
+def test_a_consumer_fetches_from_the_follower_in_its_rack_and_the_metrics_show_it(cluster):
     write(cluster, cluster.create_topic("near"))
     write(cluster, cluster.create_topic("followed", [(2, 1)]), leader=2)
     with closing(
@@ -83,7 +83,7 @@ def test_explain_and_describe_name_the_follower_that_lags(cluster):
     assert re.search(r"rack-3 +unreachable.*1,3 +3:\?", described, re.DOTALL)
 
 
-def test_a_topic_is_created_on_first_use(cluster):
+def test_a_first_produce_auto_creates_its_topic(cluster):
     producer, results = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True}), []
     producer.produce("automatic", b"v", on_delivery=lambda error, _: results.append(error))
     producer.flush(TIMEOUT_S)
@@ -108,7 +108,7 @@ def test_an_invalid_config_value_is_refused_and_a_valid_one_is_described(cluster
     assert node.ask(m.DescribeConfigsRequest(resources=[resource])).results[0].configs[0].value == value
 
 
-def test_kafkas_tools_reassign_elect_and_describe_the_quorum(cluster, tmp_path):
+def test_kafkas_tools_reassign_a_partition_elect_its_leader_and_describe_the_quorum(cluster, tmp_path):
     def tool(name, *arguments):
         done = shared_tools().run(
             f"org.apache.kafka.tools.{name}", "--bootstrap-server", cluster.bootstrap, *arguments

@@ -28,7 +28,7 @@ def init(wire, **ids):
 @pytest.mark.parametrize(
     "kind", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.interop])]
 )
-def test_requests_before_the_last_marker_get_the_same_error_codes_as_on_kafka(tmp_path, kind):
+def test_transaction_requests_get_kafkas_error_codes_while_a_marker_is_pending(tmp_path, kind):
     with Cluster(tmp_path, [kind, BARNABAS]) as cluster, Wire(cluster.brokers[1].port, 60) as wire:
         cluster.create_topic(TRANSACTION_TOPIC, [[1]] * 3, cleanup_policy="compact")
         cluster.create_topic("t", [[2]])

@@ -107,7 +107,7 @@ def test_r21_loss_consent_from_an_unclean_election_outlasts_crashes_and_snapshot
     assert_continues_with(stage, b"a")
 
 
-def test_r21_consent_outlasts_a_leader_that_crashes_before_it_is_stored(stage):
+def test_r21_followers_truncate_after_an_unclean_election_whose_leader_crashed_before_storing_consent(stage):
     leave_behind(stage)
     with stage.holding(3, CONTROLLER, ApiKey.INCREMENTAL_ALTER_CONFIGS):
         stage.ask(3, UNCLEAN_ELECTION)
@@ -121,7 +121,7 @@ def test_r21_consent_outlasts_a_leader_that_crashes_before_it_is_stored(stage):
     assert_continues_with(stage, b"a")
 
 
-def test_r21_consent_holds_under_a_later_leader(stage):
+def test_r21_loss_consent_lets_followers_truncate_under_a_later_leader_too(stage):
     elect_uncleanly(stage)
     start(stage, 2)
     write(stage, b"c")
@@ -132,7 +132,7 @@ def test_r21_consent_holds_under_a_later_leader(stage):
     assert_continues_with(stage, b"a", b"c")
 
 
-def test_r21_an_unclean_election_of_the_last_leader_is_consent_too(stage):
+def test_r21_an_unclean_election_of_the_last_leader_lets_followers_discard_what_it_lost(stage):
     older = stage.backup(1)
     write(stage, b"b")
     crash(stage, 3, 2, 1)
@@ -154,7 +154,7 @@ def test_r21_automatically_reelecting_the_last_leader_is_no_consent_to_lose_reco
 
 
 @pytest.mark.parametrize("is_still_allowed", [True, False])
-def test_r21_the_controllers_unclean_election_setting_is_consent_after_a_snapshot(stage, is_still_allowed):
+def test_r21_followers_truncate_after_an_automatic_unclean_election_and_a_snapshot(stage, is_still_allowed):
     restart_controller(stage, **ALLOW_UNCLEAN)
     leave_behind(stage)
     assert stage.state.leader == 3
@@ -165,7 +165,7 @@ def test_r21_the_controllers_unclean_election_setting_is_consent_after_a_snapsho
     assert_continues_with(stage, b"a")
 
 
-def test_r21_the_controllers_unclean_election_setting_accepts_the_last_leaders_loss(stage):
+def test_r21_enabling_unclean_elections_on_the_controller_lets_followers_discard_lost_records(stage):
     lose_power(stage)
     restart_controller(stage, **ALLOW_UNCLEAN)
     assert_continues_with(stage, b"a")
@@ -280,7 +280,7 @@ def test_the_consent_for_a_deleted_topic_is_deleted(stage):
     stage.run_until(lambda: not list(stored_decisions(stage.image)))
 
 
-def test_another_broker_stores_the_consent_for_a_leader_that_cannot(stage):
+def test_another_broker_stores_the_loss_consent_if_the_leader_lacks_the_feature(stage):
     stage.start(4)
     with mock.patch("barnabas.cluster.membership.STORES_CONSENT", "another.feature"):
         elect_uncleanly(stage)
@@ -336,7 +336,7 @@ def test_r24_recovery_keeps_the_log_of_the_broker_that_the_operator_chooses(stag
 @pytest.mark.parametrize(
     ("since", "values"), [([b"x"], [b"a", b"b", b"c"]), ([b"x", b"y", b"z"], [b"a", b"x", b"y", b"z"])]
 )
-def test_r24_the_choice_of_log_also_counts_records_committed_after_the_loss(stage, since, values):
+def test_r24_recovery_counts_records_committed_after_the_loss_when_it_chooses_a_log(stage, since, values):
     lose_power(stage, second=())
     stage.wait_for_isr(1, 2)
     write(stage, *since)
@@ -382,7 +382,7 @@ def test_r24_a_replica_that_is_down_is_waited_for(stage):
     assert_continues_with(stage, b"a", b"b", b"c")
 
 
-def test_r24_a_partition_without_a_leader_continues_without_a_lost_broker(stage):
+def test_r24_recovery_gives_a_leaderless_partition_a_leader_when_the_lost_broker_is_excluded(stage):
     stage.stop(2)
     write(stage, b"b")
     crash(stage, 3, 1)
@@ -420,7 +420,7 @@ def test_r24_a_follower_that_is_stuck_for_another_reason_is_left_alone(stage):
         assert (step(), len(recovery.incomplete), stage.state.leader) == ([], 1, 1)
 
 
-def test_choices_rank_by_committed_records_discarded_and_count_shared_records_once():
+def test_recovery_choices_are_ranked_by_discarded_committed_records_counting_shared_ones_once():
     def log(high_watermark, end_offset):
         return ReplicaLog(start_offset=0, high_watermark=high_watermark, end_offset=end_offset)
 

@@ -90,7 +90,7 @@ def test_r2_a_follower_that_is_always_one_batch_behind_stays_in_sync(stage):
 
 
 @pytest.mark.parametrize("obstacle", [None, "below the HW", "before the epoch", "shutting down"])
-def test_r3_a_follower_below_the_hw_or_epoch_start_or_shutting_down_is_not_proposed(outsider, obstacle):
+def test_r3_a_follower_below_the_hw_or_epoch_start_or_shutting_down_cannot_join_the_isr(outsider, obstacle):
     leader, brokers = outsider.replica(1), outsider.services(1).image.brokers
     with outsider.holding(2, 1), outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION):
         outsider.produce(b"c", acks=1)
@@ -101,7 +101,7 @@ def test_r3_a_follower_below_the_hw_or_epoch_start_or_shutting_down_is_not_propo
         assert leader.replica_set.proposed == (() if obstacle else (1, 2, 3))
 
 
-def test_r4_a_lagging_follower_does_not_replace_a_pending_proposal(outsider):
+def test_r4_no_isr_shrink_is_proposed_while_an_expansion_is_pending(outsider):
     with outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION), outsider.holding(2, 1):
         fetch_as_3(outsider, 2)
         outsider.produce(b"c", acks=1)
@@ -110,7 +110,7 @@ def test_r4_a_lagging_follower_does_not_replace_a_pending_proposal(outsider):
         assert outsider.replica(1).replica_set.proposed == (1, 2, 3)
 
 
-def test_r4_a_replica_counts_until_its_removal_is_confirmed(outsider):
+def test_r4_a_lagging_replica_holds_the_high_watermark_until_the_isr_shrink_is_confirmed(outsider):
     with outsider.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION), outsider.holding(2, 1):
         outsider.produce(b"c", acks=1)
         outsider.run_for(4 * LAG_MS)
@@ -176,7 +176,7 @@ def test_r9_a_follower_discards_a_high_watermark_fetched_before_it_truncated(sta
     assert follower.high_watermark == 2
 
 
-def test_r9_a_failing_partition_delays_no_other(stage, monkeypatch):
+def test_r9_a_partition_that_fails_to_replicate_does_not_delay_the_others(stage, monkeypatch):
     append = Partition.append_as_follower
 
     def fail_one_topic(partition, records):
@@ -198,7 +198,7 @@ def test_r10_a_followers_high_watermark_stops_at_its_log_end(stage):
     assert stage.replica(2).high_watermark == 1
 
 
-def test_r11_a_follower_truncates_at_the_earlier_end_of_the_epoch(stage):
+def test_r11_a_follower_truncates_at_the_lower_of_its_own_and_the_leaders_epoch_end(stage):
     follower = stage.replica(2)
     follower.log.append([build_batch([b"x"] * 9)], leader_epoch=2)
     assert [follower.divergence(0, leader_end) for leader_end in (0, 5)] == [0, 1]
@@ -226,7 +226,7 @@ def test_r12_a_follower_with_an_unknown_epoch_truncates_to_the_leaders_end(stage
     assert stage.values(2) == [b"a"]
 
 
-def test_r12_an_empty_follower_takes_a_batch_that_spans_its_start(stage):
+def test_r12_a_follower_restarted_at_the_leaders_log_start_accepts_a_batch_that_spans_it(stage):
     stage.stop(2)
     stage.produce(b"b")
     stage.produce(b"x", b"y")

@@ -39,7 +39,7 @@ def drop_from_isr(stage):
     assert stage.state.isr == (1, 2)
 
 
-def test_r2_r6_a_confirmed_shrink_releases_the_high_watermark_kafka_13091(stage):
+def test_r2_r6_the_high_watermark_advances_once_an_isr_shrink_is_confirmed_kafka_13091(stage):
     with stage.holding(3, 1):
         began_ms = stage.now_ms
         with stage.holding(1, CONTROLLER, ApiKey.ALTER_PARTITION):
@@ -63,7 +63,7 @@ def test_r2_a_long_idle_time_does_not_count_as_lag(stage):
     assert stage.state.partition_epoch == 0
 
 
-def test_r4_r5_a_proposal_outlives_repeated_metadata_and_a_lost_response_kafka_12686(stage):
+def test_r4_r5_an_isr_proposal_holds_the_hw_despite_a_metadata_reload_and_a_lost_response_kafka_12686(stage):
     with stage.holding(3, 1):
         drop_from_isr(stage)
         with stage.holding(CONTROLLER, 1, ApiKey.FETCH):
@@ -96,7 +96,7 @@ def test_r3_a_fenced_replica_stays_out_of_the_isr_kafka_13916(stage):
     stage.wait_for_isr(1, 2, 3)
 
 
-def test_r3_a_fetch_from_before_a_wipe_does_not_expand_the_isr_kafka_14617(stage):
+def test_r3_a_fetch_with_the_broker_epoch_from_before_a_disk_wipe_does_not_expand_the_isr_kafka_14617(stage):
     old_epoch = stage.image.brokers[3].broker_epoch
     stage.kill(3)
     del stage.disks[3]
@@ -111,7 +111,7 @@ def test_r3_a_fetch_from_before_a_wipe_does_not_expand_the_isr_kafka_14617(stage
     assert stage.state.directories[2] == stage.image.brokers[3].log_dirs[0]
 
 
-def test_r3_r7_below_min_isr_the_frozen_high_watermark_does_not_expand_the_isr_kafka_19996(stage):
+def test_r3_r7_below_min_isr_a_follower_at_the_frozen_hw_does_not_join_the_isr_kafka_19996(stage):
     with stage.holding(2, 1), stage.holding(3, 1):
         stage.produce(b"b", acks=1)
         stage.wait_for_isr(1)
@@ -252,7 +252,7 @@ def test_a_truncation_replays_producer_state_in_steps(stage, monkeypatch):
 
 
 @pytest.mark.parametrize("offset", [2500, 2501, 2502, 2503, 2506])
-def test_a_truncation_loads_no_producer_in_the_step_that_cuts(stage, monkeypatch, offset):
+def test_a_truncation_loads_producer_state_in_bounded_steps_before_it_cuts(stage, monkeypatch, offset):
     """The segments begin at 0, 2501 and 2505. The result is the state that a restart would load."""
     log = stage.replica(2).log
     for number in range(2507):
@@ -286,7 +286,7 @@ def test_a_truncation_loads_no_producer_in_the_step_that_cuts(stage, monkeypatch
     assert state() == found
 
 
-def test_the_gaps_of_a_compacted_leader_survive_a_follower_crash(stage):
+def test_a_follower_keeps_compacted_batches_with_offset_gaps_after_a_crash(stage):
     follower = stage.replica(2)
     follower.log.config = replace(follower.log.config, segment_bytes=50)  # smaller than a batch
     follower.append_as_follower(

@@ -51,7 +51,7 @@ def assert_retries_succeed(cluster, leader, first=0):
     assert [sequence for sequence in stored(leader) if sequence != -1] == [*range(5)]
 
 
-def test_five_unacknowledged_batches_are_recognised_after_a_kill(tmp_path):
+def test_retries_of_five_unacknowledged_batches_are_deduplicated_after_a_kill(tmp_path):
     with Cluster(tmp_path, [BARNABAS] * 2) as cluster:
         leader, follower = cluster.brokers.values()
         cluster.create_topic(TOPIC, [(1, 2)], min_insync_replicas="2", **SNAPSHOT_PER_BATCH)
@@ -66,7 +66,7 @@ def test_five_unacknowledged_batches_are_recognised_after_a_kill(tmp_path):
         assert_retries_succeed(cluster, leader)
 
 
-def test_five_batches_are_recognised_by_a_replica_that_has_truncated(tmp_path):
+def test_retries_of_five_batches_are_deduplicated_by_a_replica_that_has_truncated(tmp_path):
     with Cluster(tmp_path, [BARNABAS] * 2) as cluster:
         first, second = cluster.brokers.values()
         cluster.create_topic(TOPIC, [(1, 2)], **SNAPSHOT_PER_BATCH)
@@ -87,7 +87,7 @@ def test_five_batches_are_recognised_by_a_replica_that_has_truncated(tmp_path):
 
 @pytest.mark.interop
 @pytest.mark.slow
-def test_unacknowledged_batches_are_recognised_by_a_restarted_kafka_broker(tmp_path):
+def test_retries_of_unacknowledged_batches_are_deduplicated_by_a_restarted_kafka_follower(tmp_path):
     with Cluster(tmp_path, [BARNABAS, KAFKA, BARNABAS], [KAFKA]) as cluster:
         leader, kafka, slow = cluster.brokers.values()
         cluster.create_topic(TOPIC, **SNAPSHOT_PER_BATCH)
@@ -115,7 +115,7 @@ def test_unacknowledged_batches_are_recognised_by_a_restarted_kafka_broker(tmp_p
     [(KAFKA, KAFKA), (BARNABAS, KAFKA), (BARNABAS, BARNABAS)],
     ids=["kafka", "mixed", "ours"],
 )
-def test_only_a_restarted_kafka_broker_forgets_a_batch_that_timed_out(tmp_path, first, others):
+def test_after_a_restart_only_kafka_refuses_the_retry_of_a_timed_out_batch(tmp_path, first, others):
     """After a timeout any leader appends the connection's next batch, so two are unacknowledged."""
     patient = {"broker.session.timeout.ms": "15000", "replica.lag.time.max.ms": "30000"}
     with (
@@ -162,7 +162,7 @@ def test_only_a_restarted_kafka_broker_forgets_a_batch_that_timed_out(tmp_path, 
 @pytest.mark.interop
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
-def test_a_java_producer_continues_with_a_new_leader_before_it_retries(tmp_path, kind):
+def test_a_java_producer_loses_nothing_retrying_old_batches_after_sending_to_a_new_leader(tmp_path, kind):
     """Kafka stops it with a gap. Barnabas has stored all five batches, and recognizes them much later."""
     with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
         frozen, _, slow = cluster.brokers.values()

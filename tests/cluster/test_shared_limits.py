@@ -120,7 +120,7 @@ def test_librdkafka_stores_a_duplicate_when_a_gap_makes_it_bump_its_epoch(tmp_pa
         history.check(logs, None)
 
 
-def test_one_replica_of_an_internal_topic_compacts_what_the_other_keeps(tmp_path, kind):
+def test_internal_topic_replicas_that_roll_at_different_offsets_differ_only_by_compaction(tmp_path, kind):
     """A replica that has copied a compacted log rolls its next segment at another offset than the leader."""
     overrides = {
         "offsets.topic.num.partitions": "1",
@@ -200,7 +200,7 @@ def test_only_a_barnabas_follower_with_a_checkpoint_keeps_a_record_that_the_last
         assert values_of(follower.log_bytes(TOPIC, 0)) == [b"a", b"b"][: 1 + keeps]
 
 
-def test_a_coordinator_that_has_not_seen_its_replacement_rejects_a_newer_producer(tmp_path, kind):
+def test_an_isolated_deposed_coordinator_gives_a_new_producer_invalid_producer_id_mapping(tmp_path, kind):
     overrides = {"transaction.state.log.num.partitions": "1"}
     with Cluster(tmp_path, [kind] * 3, [KAFKA], overrides=overrides) as cluster:
         insist(cluster.live[0], requests.find_coordinator("txn", 1))

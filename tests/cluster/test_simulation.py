@@ -56,7 +56,7 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("rule", BROKEN)
-def test_the_checker_notices_a_broken_rule(rule, monkeypatch):
+def test_the_checker_reports_a_violation_when_a_replication_rule_is_patched_out(rule, monkeypatch):
     *patch, violation = BROKEN[rule]
     monkeypatch.setattr(*patch)
     monkeypatch.setattr(Replication, "_accepts_loss", lambda *_: True)  # or R21 would prevent the loss

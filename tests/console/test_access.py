@@ -153,7 +153,7 @@ def test_the_console_refuses_to_start_where_it_would_weaken_security(tmp_path, s
         pass
 
 
-def test_a_test_broker_with_tls_keeps_its_console_across_a_crash():
+def test_a_tls_test_brokers_console_still_works_after_a_kill_and_restart():
     with KafkaBroker(console=True, security="SASL_SSL", topics=["t"]) as kafka:
         kafka.kill()
         kafka.restart()

@@ -168,7 +168,7 @@ def test_the_console_creates_a_topic_produces_and_tails_records_with_markup_and_
     expect(column(page, "Records", 4)).to_have_text([data.hex(" ")])
 
 
-def test_a_parked_fetch_shows_what_it_waits_for(page, broker):
+def test_the_fetches_page_shows_what_a_parked_fetch_waits_for(page, broker):
     with Wire(broker.port, TIMEOUT_S) as wire:
         wire.make_topic("payments", internal_segment_bytes="1024", segment_ms=str(10**15))
         for _ in range(5):

@@ -166,7 +166,7 @@ def test_the_console_shows_a_killed_broker_as_fenced_and_still_lists_all_records
         ("/new-topic", {"topic": "t"}, 400, "already exists"),
     ],
 )
-def test_bad_input_is_explained(get, path, form, status, message):
+def test_bad_input_gets_an_error_status_and_message(get, path, form, status, message):
     found, text = get(path, form)
     assert found == status
     assert message in re.search('id="error".*', text)[0]

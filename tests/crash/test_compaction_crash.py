@@ -314,7 +314,7 @@ def test_after_power_loss_each_key_has_its_newest_value(seed: int) -> None:
     run(seed)
 
 
-def test_the_seeded_runs_reach_compaction() -> None:
+def test_the_seeded_crash_runs_include_compactions() -> None:
     assert sum(run(seed) for seed in range(10)) > 10
 
 

@@ -185,7 +185,7 @@ def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("seed", range(CI_SEEDS))
-def test_after_power_loss_the_log_is_a_prefix_with_all_that_was_flushed(
+def test_after_power_loss_the_log_is_a_prefix_of_the_appends_and_has_every_flushed_one(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     run(seed, monkeypatch)

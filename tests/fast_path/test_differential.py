@@ -9,7 +9,7 @@ SEEDS = [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.slow) for
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_both_paths_give_the_same_results(seed, tmp_path):
+def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requests(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
     assert paths["Produce"][""] > 10
     assert paths["Fetch"][""] > 50

@@ -98,7 +98,7 @@ def test_a_fast_path_produce_reopens_a_closed_or_suspended_segment_file(tmp_path
 
 
 @pytest.mark.parametrize(("at", "byte"), [(8, 0x80), (11, 0), (16, 1), (23, 0x80)])
-def test_a_replicated_batch_with_a_corrupt_successor_is_left_to_python(at, byte):
+def test_the_fast_path_declines_a_fetched_batch_that_is_followed_by_a_corrupt_one(at, byte):
     """The successor has a negative or too small length, another magic, or a negative offset delta."""
     with running() as broker:
         steady = Steady(broker)

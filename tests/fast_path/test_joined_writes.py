@@ -84,7 +84,7 @@ def test_a_malformed_request_closes_only_its_own_connection(tmp_path):
         assert malformed.startswith("closed")
 
 
-def test_requests_that_fit_a_segment_only_one_by_one_roll_it(tmp_path):
+def test_simultaneous_produces_that_together_exceed_a_segment_are_split_across_segments(tmp_path):
     with running(tmp_path, segment_bytes=4000) as broker:
         request = Steady(broker).produce_request(value=bytes(1500))
         assert produce_together(broker, [request] * 5) == [(0, offset) for offset in range(1, 6)]

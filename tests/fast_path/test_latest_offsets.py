@@ -54,13 +54,13 @@ def test_a_request_served_in_chunks_returns_every_partition_in_order(client):
     assert partitions[0].offset == 2
 
 
-def test_ten_thousand_partitions_are_encoded_once(client, monkeypatch):
+def test_the_latest_offsets_of_ten_thousand_partitions_are_encoded_in_one_call(client, monkeypatch):
     encoded = calls_of(monkeypatch, api_02_list_offsets, "_encode_latest")
     client.ask(latest_offsets_request(["t"], range(10_000), replica_id=-1), 7)
     assert len(encoded) == 1
 
 
-def test_only_follower_and_newly_elected_partitions_take_the_general_lookup(client, monkeypatch):
+def test_only_followers_and_newly_elected_leaders_use_the_general_offset_lookup(client, monkeypatch):
     looked_up = calls_of(monkeypatch, api_02_list_offsets, "latest_offset")
     client.ask(latest_offsets_request(["t"], range(5), replica_id=-1), 7)
     assert [partition.partition for partition, *_ in looked_up] == [1, 3]

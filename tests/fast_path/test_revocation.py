@@ -104,7 +104,7 @@ def test_the_fast_path_declines_a_followers_first_append_after_a_truncation(stea
     assert not steady.replicate(), "the cut must be synced before the next append"
 
 
-def test_restarting_a_followers_log_at_another_offset_revokes_its_grant(steady):
+def test_restarting_a_followers_log_at_another_offset_revokes_its_fast_path_grant(steady):
     follow(steady)
     steady.partition.restart_at(10)
     assert steady.partition.log.watch.grant is None, "it refers to a deleted segment"

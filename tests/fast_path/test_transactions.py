@@ -165,14 +165,14 @@ def test_a_batch_retried_while_it_awaits_admission_is_appended_once(steady, coor
         ({"producer_epoch": -1, "base_sequence": 0}, ErrorCode.INVALID_PRODUCER_EPOCH),
     ],
 )
-def test_an_admitted_batch_needs_the_right_epoch_and_sequence(steady, coordinator, changes, code):
+def test_an_admitted_batch_is_refused_for_a_wrong_epoch_or_sequence(steady, coordinator, changes, code):
     coordinator.is_prompt = lambda: True
     steady.end_transaction(1, **PRODUCER)
     assert produce(steady, **changes) == [code] * 2
     assert end_offsets(steady) == [3, 3]
 
 
-def test_an_admitted_batch_needs_valid_records(steady, coordinator):
+def test_an_admitted_batch_is_refused_for_invalid_records(steady, coordinator):
     steady.broker.configure("t", "cleanup.policy", "compact")
     steady.end_transaction(1, **PRODUCER)
     results = start(steady)

@@ -192,7 +192,7 @@ def test_a_non_compact_string_with_an_invalid_length_raises_decode_error(data: b
         messages.HeartbeatRequest.decode(data, 0)
 
 
-def test_a_tagged_field_must_fill_its_size() -> None:
+def test_a_tagged_field_with_a_wrong_declared_size_raises_decode_error() -> None:
     # finalized_features_epoch (tag 1) is 8 bytes.
     start = bytes(2) + b"\1" + bytes(4)
     for size in (7, 9):

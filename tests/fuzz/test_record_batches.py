@@ -26,7 +26,7 @@ def with_right_crc(batch: bytearray) -> bytes:
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_mutated_batches_give_a_declared_error_or_records(codec: Codec) -> None:
+def test_a_mutated_batch_passes_validation_only_if_it_parses_and_uses_bounded_memory(codec: Codec) -> None:
     draw = random.Random(SEED)
     original = build(random_records(SEED, 40, header_count=1), codec)
     accepted = 0
@@ -58,7 +58,7 @@ def test_mutated_batches_give_a_declared_error_or_records(codec: Codec) -> None:
     assert accepted < ROUNDS
 
 
-def test_random_bytes_give_a_declared_error() -> None:
+def test_random_bytes_fail_parsing_with_decode_error_and_validation_with_api_error() -> None:
     draw = random.Random(SEED)
     for _ in range(ROUNDS):
         data = draw.randbytes(draw.randrange(200))

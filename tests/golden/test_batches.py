@@ -56,7 +56,7 @@ def test_kafkas_batches_are_read_in_every_codec(codec: Codec) -> None:
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_every_codec_passes_validation_untouched(codec: Codec) -> None:
+def test_kafkas_batches_pass_validation_unchanged_in_every_codec(codec: Codec) -> None:
     batch = golden(codec.name.lower())
     _, parts = validate_produced_records(batch, ValidationRules(), api_version=12, now_ms=BASE_TIMESTAMP)
     assert b"".join(parts) == batch

@@ -18,7 +18,7 @@ def test_a_log_is_cleaned_as_apache_kafka_did(cases: dict[int, Case], seed: int)
 
 @pytest.mark.parametrize(("verdicts_max", "waiting_max"), [(0, 1), (40, 20), (1 << 20, 1), (1 << 20, 20)])
 @pytest.mark.parametrize("seed", GOLDEN_SEEDS[:8])
-def test_the_result_is_the_same_with_small_memory_limits(
+def test_a_log_is_cleaned_as_kafka_did_also_with_small_memory_limits(
     cases: dict[int, Case],
     seed: int,
     verdicts_max: int,

@@ -70,7 +70,7 @@ def test_every_version_of_the_scripted_apis_was_captured() -> None:
 
 
 @pytest.mark.parametrize("client", ["java", "librdkafka", "kafka-python"])
-def test_f3_clients_fetch_with_the_defaults_that_our_tests_use(client: str) -> None:
+def test_f3_real_clients_send_the_same_default_fetch_wait_and_byte_limits(client: str) -> None:
     fetches = [one for one in EXCHANGES if one.client == client and one.key == messages.FetchRequest.api_key]
     assert fetches
     for exchange in fetches:

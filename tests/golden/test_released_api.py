@@ -59,14 +59,14 @@ def test_an_old_import_path_gives_the_same_module_as_the_new_one():
     assert pickle.loads(b"cbarnabas.cli.client.producer\nProducer\n.") is producer.Producer
 
 
-def test_the_released_logger_logs(caplog):
+def test_the_released_logger_class_still_logs_through_the_logging_module(caplog):
     from barnabas.base.logger import Logger
 
     Logger("released").warning("%s is %d", "x", 3)
     assert caplog.record_tuples == [("released", logging.WARNING, "x is 3")]
 
 
-def test_the_released_replica_manager_serves_fetches(monkeypatch):
+def test_the_released_replica_manager_class_still_parks_and_completes_a_fetch(monkeypatch):
     from barnabas.replica.manager import ReplicaManager
 
     monkeypatch.setattr(replica_setup, "ReplicaManager", ReplicaManager)

@@ -45,7 +45,7 @@ def test_responses_match_the_recording(suite, name, played):
 
 
 @every_suite
-def test_every_allowed_difference_is_needed(suite, played):
+def test_every_allowed_difference_from_kafka_occurs_in_some_scenario(suite, played):
     unequal = [
         pair
         for name, ours in played(suite).items()

@@ -62,7 +62,7 @@ def test_no_dependency_needs_a_compiler(platform, python, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("python", PYTHONS)
 @pytest.mark.parametrize(("source", "native"), [("wheel", True), ("git", True), ("git", False)])
-def test_an_installed_broker_serves_1200_partitions_across_a_kill_with_1024_descriptors(
+def test_an_installed_broker_with_1024_descriptors_keeps_1200_partitions_across_a_kill(
     source, native, python, wheel, tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)

@@ -120,7 +120,9 @@ def test_an_abandoned_transaction_is_listed_then_times_out_and_unblocks_consumer
 @pytest.mark.slow
 @pytest.mark.java
 @pytest.mark.timeout(180)
-def test_apache_kafkas_tool_sees_an_abandoned_transaction(broker: BarnabasBroker, abandoned: float) -> None:
+def test_kafka_transactions_lists_an_abandoned_transaction_as_ongoing_and_then_aborted(
+    broker: BarnabasBroker, abandoned: float
+) -> None:
     line = java(KAFKA_TOOL, "--bootstrap-server", broker.bootstrap, "list")
 
     def state() -> str:

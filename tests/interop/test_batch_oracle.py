@@ -121,7 +121,7 @@ def _verdict(batch: bytes) -> str:
 
 
 @pytest.mark.parametrize("count", [4000, pytest.param(100_000, marks=pytest.mark.slow)])
-def test_we_read_every_framing_that_kafka_reads(tmp_path: Path, count: int) -> None:
+def test_we_read_every_compression_framing_that_kafka_reads(tmp_path: Path, count: int) -> None:
     """We accept more only where Java's result depends on its buffers, and recompress those at Produce."""
     batches = [one.batch() for one in FRAMINGS] + list(generated_batches(seed=1, count=count))
     (tmp_path / "batches").write_bytes(b"".join(batches))

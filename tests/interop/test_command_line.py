@@ -125,7 +125,7 @@ def test_a_group_config_is_set_and_configs_list_shows_the_topic_broker_and_group
 
 
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
-def test_lines_come_back_in_order_for_each_key(run: Run, topic: str, codec: str) -> None:
+def test_produced_lines_are_consumed_in_order_for_each_key(run: Run, topic: str, codec: str) -> None:
     lines = [b"key%d:line %d \xff" % (number % 7, number) for number in range(5000)]
     run("produce", topic, "-k", ":", "-z", codec, stdin=b"\n".join(lines))
     out = run(
@@ -262,7 +262,7 @@ def test_a_connection_failure_is_reported_before_the_timeout(tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("line", ["topics create \udcff", "topics create t -p 99999999999 --timeout inf"])
-def test_an_argument_that_the_protocol_cannot_carry_prints_one_line(run: Run, line: str) -> None:
+def test_an_argument_that_the_protocol_cannot_encode_fails_with_a_one_line_error(run: Run, line: str) -> None:
     (message,) = run(*line.split(), code=1).stderr.splitlines()
     assert message.startswith(b"barnabas: invalid argument: ")
 

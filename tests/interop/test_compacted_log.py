@@ -49,7 +49,7 @@ def compacted(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBrok
         yield broker
 
 
-def test_the_console_consumer_reads_across_the_gaps_to_the_end(
+def test_the_console_consumer_reads_each_keys_newest_value_from_a_compacted_log(
     compacted: BarnabasBroker, tools: KafkaTools
 ) -> None:
     said = tools.run(

@@ -89,7 +89,7 @@ def damage(data: Path) -> range:
 
 
 @pytest.mark.slow
-def test_both_brokers_read_a_directory_that_the_doctor_repaired(tmp_path: Path) -> None:
+def test_kafka_and_barnabas_read_a_directory_that_the_doctor_repaired(tmp_path: Path) -> None:
     data = tmp_path / "data"
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1"})
     writer = Writer()

@@ -84,7 +84,7 @@ def test_setting_and_deleting_a_topics_max_message_bytes_takes_effect(admin: Adm
 
 
 @pytest.mark.parametrize("broker_name", ["", "1"], ids=["cluster", "broker"])
-def test_a_brokers_default_reaches_topics_without_their_own(admin: Admin, broker_name: str) -> None:
+def test_a_broker_config_applies_only_to_topics_without_an_override(admin: Admin, broker_name: str) -> None:
     inheriting, own = f"inheriting-{broker_name}", f"own-{broker_name}"
     admin.create(inheriting)
     admin.create(own)

@@ -30,7 +30,7 @@ def sessions(broker: BarnabasBroker) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("name", USES_SESSIONS)
-def test_f34_f37_all_records_arrive_with_sessions_where_the_client_has_them(
+def test_f34_f37_each_client_gets_all_records_and_uses_fetch_sessions_if_it_supports_them(
     name: str,
     barnabas: BarnabasBroker,
     client_named: Callable[[str], Client],

@@ -54,7 +54,7 @@ def group_type(broker: BarnabasBroker | ApacheKafka, name: str) -> ConsumerGroup
         pytest.param("java", "java-848", marks=[pytest.mark.java, pytest.mark.slow]),
     ],
 )
-def test_a_group_changes_its_protocol_and_back_under_load(
+def test_a_group_migrates_to_the_consumer_protocol_and_back_under_load_without_loss(
     classic: str, consumer: str, broker: BarnabasBroker | ApacheKafka, tmp_path: Path
 ) -> None:
     KINDS[classic].command()

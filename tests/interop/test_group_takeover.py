@@ -78,7 +78,7 @@ def judge(data: Path) -> None:
     dump_log(*segments, extra=("--offsets-decoder",))
 
 
-def test_groups_move_to_apache_kafka_and_back(tmp_path: Path, tools: KafkaTools) -> None:
+def test_groups_survive_a_move_to_apache_kafka_and_back(tmp_path: Path, tools: KafkaTools) -> None:
     data = tmp_path / "data"
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1"})
     ours.start()
@@ -111,7 +111,7 @@ def test_groups_move_to_apache_kafka_and_back(tmp_path: Path, tools: KafkaTools)
     judge(data)
 
 
-def test_groups_move_from_apache_kafka_to_barnabas(tmp_path: Path, tools: KafkaTools) -> None:
+def test_groups_survive_a_move_from_apache_kafka_to_barnabas(tmp_path: Path, tools: KafkaTools) -> None:
     data = tmp_path / "data"
     with running(tmp_path / "kafka", data_dir=data) as theirs:
         make_topics(theirs)

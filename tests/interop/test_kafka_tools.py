@@ -77,7 +77,7 @@ def test_topics_are_described_and_listed(tool: Tool, topic: str) -> None:
     assert "does not exist" in tool(".TopicCommand", "--describe", "--topic", "missing", status=1).err
 
 
-def test_partitions_are_added(tool: Tool, topic: str) -> None:
+def test_kafka_topics_adds_partitions_and_cannot_remove_them(tool: Tool, topic: str) -> None:
     tool(".TopicCommand", "--alter", "--topic", topic, "--partitions", "4")
     assert "PartitionCount: 4" in tool(".TopicCommand", "--describe", "--topic", topic).out
     refused = tool(".TopicCommand", "--alter", "--topic", topic, "--partitions", "2", status=1)
@@ -189,7 +189,7 @@ def test_a_preferred_election_changes_nothing_and_no_reassignment_is_listed(tool
     assert "No partition reassignments found." in listed.out
 
 
-def test_records_are_deleted(tool: Tool, topic: str, tmp_path: Path) -> None:
+def test_kafka_delete_records_moves_the_log_start_to_the_end(tool: Tool, topic: str, tmp_path: Path) -> None:
     wanted = tmp_path / "delete.json"
     parts = [{"topic": topic, "partition": number, "offset": -1} for number in range(4)]
     wanted.write_text(json.dumps({"version": 1, "partitions": parts}))
@@ -219,6 +219,6 @@ def test_the_producer_performance_tool_sends_all_its_records(tool: Tool, topic: 
     assert said.out.splitlines()[-1].startswith("20000 records sent, ")
 
 
-def test_topics_are_deleted(tool: Tool, topic: str) -> None:
+def test_kafka_topics_deletes_a_topic(tool: Tool, topic: str) -> None:
     tool(".TopicCommand", "--delete", "--topic", topic)
     assert "does not exist" in tool(".TopicCommand", "--describe", "--topic", topic, status=1).err

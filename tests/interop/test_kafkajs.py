@@ -76,7 +76,7 @@ def test_kafkajs_reads_what_others_write(
     compare(expected, kafkajs.consume(bootstrap, topic, len(records), start))
 
 
-def test_kafkajs_reads_from_the_middle(
+def test_kafkajs_consumes_from_a_given_offset(
     kafkajs: KafkajsClient, bootstrap: str, make_topic: Callable[..., str]
 ) -> None:
     topic = make_topic("kafkajs-middle")

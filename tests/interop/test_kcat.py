@@ -46,7 +46,7 @@ def _text_records(count: int) -> list[Record]:
 
 
 @pytest.mark.parametrize("codec", CODECS)
-def test_kcat_shows_every_field(
+def test_kcat_prints_every_field_of_records_that_librdkafka_wrote(
     codec: str,
     bootstrap: str,
     slow: bool,

@@ -54,7 +54,7 @@ def consumed(bootstrap: str, partition: int, count: int) -> list[bytes]:
 
 
 @pytest.mark.java
-def test_kafkas_tools_move_a_partition_within_a_quota(
+def test_kafkas_tools_move_a_partition_between_log_directories_with_a_throttle(
     broker: BarnabasBroker | ApacheKafka, tools: KafkaTools, tmp_path: Path
 ) -> None:
     create(broker, 1)

@@ -35,7 +35,7 @@ asyncio.run(main())
         ("aiokafka", "0.11.0", "async-timeout==5.0.1", AIOKAFKA),
     ],
 )
-def test_a_zstd_topic_is_read(name, version, dependency, program, bootstrap, make_topic):
+def test_old_python_clients_read_a_zstd_topic(name, version, dependency, program, bootstrap, make_topic):
     packages = toolchain.installed_python(f"{name}=={version}", dependency)
     topic = make_topic("old-zstd", 1, {"compression.type": "zstd"})
     runner(bootstrap)("produce", topic, stdin=b"tea\nmilk\nsugar\n")

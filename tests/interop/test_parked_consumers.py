@@ -14,7 +14,7 @@ AT_ONCE_MS = 5_000
 
 
 @pytest.mark.parametrize("client", parked.NAMES)
-def test_f25_f33_a_second_topics_record_arrives_and_close_returns_at_once(
+def test_f25_f33_a_parked_fetch_delays_neither_a_record_of_another_topic_nor_close(
     client: str, barnabas: BarnabasBroker
 ) -> None:
     topics = [f"parked-{client}-1", f"parked-{client}-2"]

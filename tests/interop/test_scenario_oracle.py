@@ -15,7 +15,7 @@ def played(tmp_path_factory):
 
 
 @pytest.mark.parametrize(("suite", "name"), SCENARIOS.values(), ids=list(SCENARIOS))
-def test_kafka_matches_the_recording_and_barnabas(suite, name, played):
+def test_live_kafka_responds_like_the_recording_and_barnabas_like_live_kafka(suite, name, played):
     theirs = played(suite, on_kafka=True)[name].result()
     try:
         suite.assert_same(name, suite.recording[name], theirs, suite.volatile)

@@ -131,7 +131,7 @@ def brokers(tmp_path: Path) -> Iterator[tuple[BarnabasBroker, ApacheKafka, list[
     theirs.kill()
 
 
-def test_killed_brokers_take_over_from_each_other_under_load(
+def test_no_record_is_lost_when_kafka_and_barnabas_are_killed_in_turn_on_one_directory(
     brokers: tuple[BarnabasBroker, ApacheKafka, list[Path]],
 ) -> None:
     seed = secrets.randbelow(2**32)

@@ -85,7 +85,9 @@ def test_a_console_gets_the_same_results_as_from_apache_kafka(
     assert ours[section] == theirs[section]
 
 
-def test_every_section_is_compared(both: tuple[dict[str, list[str]], dict[str, list[str]]]) -> None:
+def test_the_comparison_has_every_console_section_from_both_brokers(
+    both: tuple[dict[str, list[str]], dict[str, list[str]]],
+) -> None:
     assert set(both[0]) == set(both[1]) == set(SECTIONS)
     assert len(both[1]["broker configs"]) > 300
     assert len(both[1]["messages"]) == 2 + 20

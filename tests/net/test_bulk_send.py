@@ -164,7 +164,7 @@ def test_an_unreadable_file_is_reported_as_a_slice_failure_and_a_reset_is_not(se
     assert server.errors == [("unreadable", errno.EBADF)]
 
 
-def test_a_cold_slice_waits_for_a_reader_thread_while_warm_ones_go_out(server, tmp_path):
+def test_an_uncached_slice_waits_for_a_reader_thread_while_cached_ones_are_sent(server, tmp_path):
     with closing(OsDisk().open(str(tmp_path / "cold"), create=True)) as cold:
         cold.truncate(MIB)  # a hole is not in the page cache until it is read
         if not PageCache().has_cachestat or cold.is_cached(0, MIB):

@@ -19,7 +19,7 @@ from tests.net.running import Handler, Running, client_of, echo
 MIB = 1024 * 1024
 
 
-def test_max_connections_leaves_the_next_in_the_backlog_until_one_closes() -> None:
+def test_at_max_connections_a_new_connection_waits_in_the_backlog_until_one_closes() -> None:
     for limits, own in ((ConnectionLimits(max_connections=2), {}), (None, {"max_connections": 2})):
         running = Running(limits=limits)
         handler = Handler(echo)
@@ -38,7 +38,7 @@ def test_max_connections_leaves_the_next_in_the_backlog_until_one_closes() -> No
             assert third.receive() == b"3"
 
 
-def test_max_connections_per_ip_closes_the_next_at_once() -> None:
+def test_a_connection_above_max_connections_per_ip_is_closed_at_once() -> None:
     running = Running(limits=ConnectionLimits(max_connections_per_ip=1))
     listener = running.listen(Handler(echo))
     with running, client_of(listener) as first:

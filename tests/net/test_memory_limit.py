@@ -61,7 +61,7 @@ def test_the_oldest_pending_tls_handshakes_are_closed_at_the_handshake_limit(tmp
         assert listener.traffic.handshaking == 2
 
 
-def test_slow_pipelined_requests_are_spread_over_iterations():
+def test_slow_pipelined_requests_are_spread_over_event_loop_iterations():
     running, turns = Running(), []
 
     def slow(connection, frame):

@@ -169,7 +169,7 @@ class BackgroundLoad:
         assert cut.topics[0].partitions[0].error_code == 0, cut
 
 
-def test_f40_every_response_arrives_complete_and_in_order_in_every_mode(
+def test_f40_slow_peers_get_every_response_complete_and_in_order_in_every_fetch_mode(
     modes: Modes, rng: random.Random, slow: bool
 ) -> None:
     """Pipelined, stalled, half-closed and reset, under appends, and while segments in flight are deleted."""
@@ -234,7 +234,7 @@ def test_f44_a_client_that_half_closes_gets_the_fetch_that_waited_for_the_disk(
             assert wire.hung_up()
 
 
-def test_a_client_that_half_closes_gets_the_metadata_that_took_several_iterations(tmp_path: Path) -> None:
+def test_a_half_closed_client_gets_a_metadata_response_built_over_several_iterations(tmp_path: Path) -> None:
     names = [m.MetadataRequestMetadataRequestTopic(name=f"t{number}") for number in range(15_000)]
     with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as wire:
         wire.send(m.MetadataRequest(topics=names, allow_auto_topic_creation=False), 9)

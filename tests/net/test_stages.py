@@ -58,7 +58,7 @@ def stepped(clients: int, answer: Callable[[Connection, bytes], None] | None = e
         yield made
 
 
-def test_requests_of_a_stage_are_handled_before_the_first_response_is_sent() -> None:
+def test_a_group_of_ready_connections_is_read_then_handled_and_only_then_sent_responses() -> None:
     reads: list[int] = []
     sends: list[int] = []
 
@@ -77,7 +77,7 @@ def test_requests_of_a_stage_are_handled_before_the_first_response_is_sent() -> 
             assert client.receive() == b"%d" % number
 
 
-def test_a_connection_closed_earlier_in_the_stage_is_not_handled() -> None:
+def test_a_request_already_read_is_dropped_if_an_earlier_handler_closes_its_connection() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         if frame == b"closes":
             made.handler.opened[1].close("by the first")
@@ -112,7 +112,7 @@ def test_a_response_is_sent_even_if_its_handler_then_closes_or_raises() -> None:
         assert [connection.is_open for connection in made.handler.opened] == [False, False, False, True]
 
 
-def test_a_small_response_does_not_wait_for_a_large_one() -> None:
+def test_a_held_small_response_is_sent_before_another_connections_large_one() -> None:
     large = bytes(8_000_000)
     sends: list[int] = []
 

@@ -124,7 +124,7 @@ def test_a_declared_map_entry_message_is_treated_as_a_map():
     )
 
 
-def test_a_map_entry_stays_declared_only_where_it_affects_javas_message_indexes():
+def test_a_declared_map_entry_is_kept_in_the_schema_only_if_it_affects_javas_message_indexes():
     api, implied = Memory(), proto(f"{MAP} message Paid {{}}")
     declared = proto(f"repeated TagsEntry tags = 1; {ENTRY} message Paid {{}}")
     descriptor = parse("PROTOBUF", implied).formatted()
@@ -182,7 +182,7 @@ def test_an_avro_schema_with_inlined_types_finds_the_version_registered_with_ref
         ("PROTOBUF", JAVA_MAP, proto(f"{MAP} int32 b = 2;"), proto("Absent a = 1;")),
     ],
 )
-def test_a_stored_schema_with_defects_is_found_and_can_evolve(kind, old, new, worse):
+def test_a_stored_schema_that_fails_validation_can_be_looked_up_and_get_new_versions(kind, old, new, worse):
     api = Memory([stored("s", 1, 7, old, schemaType=kind)])
     respelled = f"{old}\n" if kind == "PROTOBUF" else json.dumps(old, indent=1, sort_keys=True)
     assert api("POST", "/subjects/s", {"schema": respelled, "schemaType": kind})["id"] == 7

@@ -173,7 +173,7 @@ def test_normalization_gives_equivalent_schemas_one_id():
     assert api.add("s0", spellings[1]) == 2
 
 
-def test_metadata_and_rules_are_stored_inherited_and_found():
+def test_metadata_and_rules_are_inherited_by_new_versions_and_metadata_is_searchable():
     api, rules = Memory(), {"domainRules": [{"name": "r", "kind": "CONDITION", "expr": "true"}]}
     api("PUT", "/config/s", {"compatibilityGroup": "major"})
     assert api.add("s", V1, metadata={"properties": {"major": "1"}}, ruleSet=rules) == api.add("s", V1) == 1

@@ -41,6 +41,6 @@ def test_acls_allow_their_operations_and_the_implied_ones_unless_denied(rules, a
 
 
 @pytest.mark.parametrize(("denied", "allowed"), [("a*", False), ("*", False), ("abc*", True), ("a", True)])
-def test_writing_to_any_topic_needs_a_permission_that_no_denial_covers(denied, allowed):
+def test_write_on_at_least_one_topic_is_allowed_only_if_no_deny_acl_covers_the_allow_acl(denied, allowed):
     client = access("u allow write topic ab*", f"u deny write topic {denied}")
     assert client.allows(Operation.WRITE, Resource.TOPIC, None) == allowed

@@ -162,7 +162,7 @@ def test_allow_everyone_if_no_acl_found_applies_only_to_topics_without_acls_also
 
 
 @pytest.mark.parametrize("field", ["resource_type", "resource_pattern_type", "operation", "permission_type"])
-def test_an_acl_with_a_filter_only_value_is_rejected(logins, field):
+def test_creating_an_acl_with_the_filter_value_any_is_an_invalid_request(logins, field):
     request = acl_request("bob allow read topic a")
     setattr(request.creations[0], field, 1)
     assert logins.admin.ask(request, 3).results[0].error_code == ErrorCode.INVALID_REQUEST

@@ -51,7 +51,7 @@ def table(tmp_path_factory):
         yield found
 
 
-def test_every_setup_is_recorded(table):
+def test_every_login_setup_has_recorded_kafka_results(table):
     assert list(table[1]) == list(RECORDED)
 
 

@@ -54,13 +54,13 @@ def test_quota_entities_take_precedence_in_kafkas_order():
 
 
 @pytest.mark.parametrize(("kinds", "count"), [(["user"], 2), (["client-id"], 3), (["user", "client-id"], 6)])
-def test_clients_share_a_quota_at_the_level_of_its_entity(kinds, count):
+def test_clients_share_a_quota_if_they_match_in_its_entitys_user_or_client_id(kinds, count):
     quotas = quotas_with((1, dict.fromkeys(kinds)))
     assert len({quotas.of(f"User:{user}", client)[PRODUCE] for user in "uv" for client in "abc"}) == count
 
 
 @pytest.mark.parametrize("size", [1000, 100_000, 1_000_000])
-def test_a_greedy_client_gets_its_rate_over_a_minute(size):
+def test_a_client_that_sends_as_fast_as_allowed_averages_its_quota_over_a_minute(size):
     bucket, now_ms, total = Window().bucket(1e6, 0), 0, 0
     while now_ms < 60_000:
         bucket.take(size, now_ms)
@@ -113,7 +113,7 @@ def test_small_fetches_do_not_starve_a_large_one_that_shares_their_quota(tmp_pat
         assert sum(received.values()) == pytest.approx(40_000, rel=0.1)
 
 
-def test_time_on_a_worker_thread_counts_as_request_time(secured, monkeypatch):
+def test_time_on_a_worker_thread_counts_against_the_request_quota(secured, monkeypatch):
     def slow(*args, **options):
         secured.clock.skipped_ms += 100_000
         return decode(*args, **options)

@@ -135,7 +135,7 @@ def test_an_expired_session_can_only_be_renewed_by_the_same_user(tmp_path):
             log_in(switching, "bob")
 
 
-def test_a_token_that_expired_within_the_clock_skew_is_never_served(tmp_path):
+def test_an_expired_token_gets_no_request_served_even_within_the_allowed_clock_skew(tmp_path):
     provider = IdentityProvider(tmp_path)
     settings = sasl_listener("SASL_PLAINTEXT", provider=provider)
     with Secured(tmp_path, settings | {"sasl.oauthbearer.clock.skew.seconds": "3600"}) as broker:

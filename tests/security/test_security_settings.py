@@ -106,7 +106,7 @@ def test_java_options_that_restrict_certificates_are_refused(option):
         listener_tls(settings, settings.listeners[0])
 
 
-def test_a_token_endpoint_is_verified_with_the_modules_trust_store(tmp_path):
+def test_a_token_endpoints_certificate_is_verified_with_the_jaas_modules_trust_store(tmp_path):
     class Provider(BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))

@@ -65,7 +65,7 @@ def slow_validation(secured, monkeypatch):
     go_on.set()
 
 
-def test_connections_that_never_log_in_evict_only_each_other(tmp_path, monkeypatch):
+def test_unauthenticated_connections_over_their_memory_limit_evict_no_logged_in_one(tmp_path, monkeypatch):
     monkeypatch.setattr("barnabas.net.reactor.LOGIN_MEMORY_BYTES_MAX", 10_000_000)
     with Secured(tmp_path, NO_LOGIN_DEADLINE) as secured:
         secured.admin.make_topic("a")
@@ -91,7 +91,7 @@ def test_the_number_of_requests_before_a_login_is_limited(tmp_path):
         assert wire.hung_up()
 
 
-def test_parked_fetches_count_as_connection_memory(tmp_path):
+def test_parked_fetches_count_towards_the_connection_memory_limit(tmp_path):
     small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
     with Secured(tmp_path, small) as secured:
         secured.admin.make_topic("a")
@@ -103,7 +103,7 @@ def test_parked_fetches_count_as_connection_memory(tmp_path):
         assert secured.admin.ask(fetch_request("a", 0), 12).error_code == 0
 
 
-def test_eviction_frees_requests_that_wait_for_a_worker_thread(tmp_path, monkeypatch):
+def test_evicting_a_connection_frees_its_requests_that_wait_for_a_worker_thread(tmp_path, monkeypatch):
     started, frames, go_on = [], [], threading.Event()
     validate = api_00_produce.validate_produced_records
 
@@ -390,7 +390,7 @@ def test_transactional_offsets_count_against_the_state_limit_until_aborted_or_de
         assert used_bytes() == 0
 
 
-def test_members_with_large_subscriptions_can_wait_for_a_rebalance_together(tmp_path):
+def test_ten_pending_joins_with_large_subscriptions_are_not_evicted_by_the_memory_limit(tmp_path):
     small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
     with Secured(tmp_path, small | {"group.initial.rebalance.delay.ms": "60000"}) as secured:
         secured.admin.ask(m.FindCoordinatorRequest(), 3)

@@ -75,7 +75,7 @@ def test_e1_a_fetch_returns_at_once_with_enough_bytes_and_otherwise_waits_for_re
     assert woken.observed.startswith("1 records, HW 11")
 
 
-def test_e1_and_f33_a_request_completes_the_parked_fetch_before_it_unless_the_mode_is_mute(
+def test_e1_and_f33_a_pipelined_request_completes_a_parked_fetch_early_except_in_mute_mode(
     broker: BarnabasBroker, pace: Pace
 ) -> None:
     mute = "mute" in str(broker.directory)

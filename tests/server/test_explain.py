@@ -232,7 +232,7 @@ def test_the_command_queries_the_broker_at_a_bootstrap_address(broker: BarnabasB
     assert document["answer"]["records"]["length"] > 0
 
 
-def test_the_sessions_of_a_running_broker_are_listed(broker: BarnabasBroker) -> None:
+def test_explain_sessions_lists_a_running_brokers_fetch_sessions(broker: BarnabasBroker) -> None:
     with Wire(broker.port, client_id="keeps a session") as client:
         request = messages.FetchRequest(
             max_wait_ms=0, min_bytes=0, max_bytes=1000, session_id=0, session_epoch=0

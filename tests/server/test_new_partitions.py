@@ -48,7 +48,7 @@ def description(wire, name):
 
 
 @pytest.mark.parametrize("describe", [metadata, description])
-def test_only_usable_partitions_have_a_leader(wire, describe):
+def test_while_a_large_topic_is_being_opened_only_its_open_partitions_show_a_leader(wire, describe):
     for _ in range(2):  # the second response must not come from a cache
         led = [one.partition_index for one in describe(wire, "large") if one.leader_id != -1]
         assert wire.produce_values("large", [b"v"], led[-1]) == 0

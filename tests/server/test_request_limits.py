@@ -53,7 +53,7 @@ def offset_at(wire, topic, timestamp, partition=0):
     return response.topics[0].partitions[0]
 
 
-def test_other_produces_overtake_a_huge_batch_in_validation_and_its_max_timestamp_is_found(broker, wire):
+def test_produces_overtake_a_huge_batch_in_validation_and_list_offsets_finds_its_max_timestamp(broker, wire):
     wire.make_topic("huge", compression_type="gzip", max_message_bytes="2000000")
     count = 200_000
     batch = batch_of(EMPTY * (count - 1) + encode_record(60_000, 0, None, None), count)
@@ -103,7 +103,7 @@ def test_max_decompressed_message_bytes_limits_each_compressed_record(wire, code
     assert offset_at(wire, topic, -3).error_code == searched
 
 
-def test_a_wide_fetch_session_shares_one_byte_limit_and_misses_no_append(broker, wire):
+def test_a_fetch_session_of_many_partitions_misses_no_append_and_a_wide_fetch_obeys_max_bytes(broker, wire):
     def with_records(response):
         return [
             one.partition_index for topic in response.responses for one in topic.partitions if one.records

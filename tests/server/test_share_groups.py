@@ -136,7 +136,7 @@ def test_share_state_and_members_survive_pruning_of_the_state_topic_and_a_kill(t
 
 
 @pytest.mark.parametrize("chosen", range(3))
-def test_resetting_one_partition_to_offset_0_makes_the_others_start_at_0_too(either, chosen):
+def test_resetting_one_partition_of_a_new_share_group_to_0_makes_the_others_start_at_0(either, chosen):
     name = f"partial-{chosen}"
     with connect(either) as wire:
         member = ShareRequests(name, "worker", wire.make_topic(name, 3))
@@ -225,7 +225,7 @@ def test_a_share_consumer_receives_all_records_of_segments_outside_the_page_cach
         drain(wire, member, 300)
 
 
-def test_a_share_session_keeps_1000_unknown_partitions_and_an_oversized_offset_query_is_refused(broker):
+def test_a_share_session_keeps_at_most_1000_unknown_partitions_and_a_huge_offset_query_is_refused(broker):
     with connect(broker) as wire:
         member = queue(wire, "bounded")
         requests = member.fetch(partitions=range(1, 5001)), member.fetch(partitions=[])

@@ -381,7 +381,7 @@ def test_inactive_features_fenced_brokers_and_finished_migrations_do_not_prevent
         assert set(broker.topic_ids()) == {"topic"}
 
 
-def test_message_formats_are_checked_only_after_another_broker_used_the_directory(data: Path) -> None:
+def test_the_check_for_old_message_formats_is_skipped_if_barnabas_last_used_the_directory(data: Path) -> None:
     with ThreadedBroker(data):
         pass
     put_old_segment(data, 1)

@@ -85,7 +85,7 @@ def test_clean(kafka_session_broker, application, number):
 """
 
 
-def test_the_session_broker_resets_after_each_test(tmp_path):
+def test_the_session_scoped_broker_is_reset_after_each_test(tmp_path):
     (tmp_path / "test_user.py").write_text(RESET_TESTS)
     done = run_pytest(tmp_path)
     assert (done.returncode, "2 passed" in done.stdout) == (0, True), done.stdout
@@ -177,7 +177,7 @@ def test_run_exports_the_client_settings():
         assert text in done.stdout
 
 
-def test_serve_applies_a_seed_once(tmp_path, monkeypatch):
+def test_restarting_serve_with_the_same_seed_file_does_not_apply_it_again(tmp_path, monkeypatch):
     def barnabas(*arguments):
         return CliRunner().invoke(root, [*arguments, "-b", served.bootstrap])
 

@@ -146,7 +146,7 @@ def test_a_restart_fault_keeps_the_records_the_other_fault_rules_and_the_advance
         kafka.restart()
 
 
-def test_a_restart_rule_moves_the_leader():
+def test_a_restart_fault_on_the_leader_moves_leadership_and_stores_the_record_once():
     with KafkaCluster(2, topics="a") as cluster:
         leader = cluster.leader("a")
         leader.faults.restart("Produce", times=1)
@@ -159,7 +159,7 @@ def test_a_restart_rule_moves_the_leader():
 
 
 @pytest.mark.timeout(400)
-def test_exploration_under_xdist_handles_hanging_exempt_failing_and_unrepeatable_tests(tmp_path):
+def test_exploration_under_xdist_blames_a_hang_and_skips_exempt_failing_and_unrepeatable_tests(tmp_path):
     (tmp_path / "test_user.py").write_text(AWKWARD_TESTS)
     options = ["--kafka-explore-budget=1", "--kafka-explore-timeout=2000", "-p", "xdist.plugin", "-n", "1"]
     done, broken = explore(tmp_path, *options)
@@ -194,7 +194,7 @@ def test_indirect(application):
 """
 
 
-def test_the_replay_line_works_when_the_test_has_no_broker_argument(tmp_path):
+def test_the_printed_replay_command_reproduces_the_failure_of_a_test_without_a_broker_argument(tmp_path):
     (tmp_path / "test_user.py").write_text(SENDING + INDIRECT_TEST)
     done, _ = explore(tmp_path, "--kafka-explore-budget=1")
     finding = done.stdout.partition("= FAILURES =")[0]

@@ -57,7 +57,7 @@ def test_no_source_file_hard_codes_pip_install():
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("install", ["pipx install", "uv tool install"])
-def test_the_hint_works_in_a_tool_environment(tmp_path, install):
+def test_the_missing_extra_hint_installs_the_extra_under_pipx_and_uv_tool(tmp_path, install):
     subprocess.check_call([sys.executable, "-m", "venv", tmp_path / "installer"])
     subprocess.check_call([tmp_path / "installer/bin/pip", "install", "--quiet", install.split()[0]])
     variables = {name: str(tmp_path / "bin") for name in ("PIPX_BIN_DIR", "UV_TOOL_BIN_DIR", "PIPX_MAN_DIR")}

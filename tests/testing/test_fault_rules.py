@@ -124,7 +124,7 @@ def test_a_client_sees_a_fetch_error_and_recovers(broker):
     consumer.close()
 
 
-def test_throttling_holds_the_next_request(broker, wire):
+def test_a_throttle_fault_delays_the_next_request_by_its_throttle_time(broker, wire):
     broker.faults.throttle("Produce", 300, times=1)
     assert wire.ask(produce_request("a", BATCH), 9).throttle_time_ms == 300_000
     wire.send(produce_request("a", BATCH), 9)
@@ -133,7 +133,7 @@ def test_throttling_holds_the_next_request(broker, wire):
     assert wire.receive().responses[0].partition_responses[0].base_offset == 1
 
 
-def test_faults_and_quotas_apply_together(broker, wire):
+def test_a_fault_rule_hits_a_throttled_request_only_after_its_quota_delay(broker, wire):
     with Cluster([("127.0.0.1", broker.brokers[0].port)]) as client:
         alter_quotas(client, (("client-id", "wire"),), {"producer_byte_rate": 100})
     rule = broker.faults.drop_response("Produce", after=1)

@@ -63,7 +63,7 @@ def run_python(code, **variables):
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-def test_brokers_work_whatever_the_hosts_descriptors_and_signal_handlers():
+def test_brokers_work_in_a_host_process_with_unusual_descriptors_and_signal_handlers():
     run_python(UNUSUAL_STATE % USES_A_BROKER)
 
 
@@ -114,7 +114,7 @@ sys.stdin.read()
 """
 
 
-def test_brokers_end_with_the_process_that_started_them_while_its_forks_live():
+def test_a_broker_exits_with_the_process_that_started_it_even_if_forks_of_that_process_live():
     def remains():
         try:
             os.kill(int(broker), 0)

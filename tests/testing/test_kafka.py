@@ -33,7 +33,7 @@ def test_records_survive_kill_and_restart(broker):
         ]
 
 
-def test_pause_keeps_connections(broker):
+def test_a_paused_broker_keeps_its_connections_and_responds_after_it_resumes(broker):
     with Wire(broker.brokers[0].port) as wire:
         with broker.pause():
             wire.send(m.ApiVersionsRequest(), 0)

@@ -54,7 +54,7 @@ def wait_until_gone(pids):
     [USES_THE_VARIABLE, pytest.param(STARTS_ITS_OWN, marks=pytest.mark.slow)],
     ids=["variable", "test server"],
 )
-def test_a_finding_is_shown_with_a_command_that_replays_it(tmp_path, program):
+def test_an_exploration_failure_is_shown_with_a_command_that_replays_it(tmp_path, program):
     (tmp_path / "my app.py").write_text(program)
     options = "--topic orders:1 --override log.retention.ms=-1 --report"
     done = shell(tmp_path, f"barnabas run {options} --explore --explore-budget 2 python 'my app.py' bug")

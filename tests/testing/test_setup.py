@@ -196,7 +196,7 @@ def test_an_invalid_argument_is_named_in_the_error():
         assert k.records("a") == []
 
 
-def test_wait_until_consumed_sees_share_groups(broker):
+def test_wait_until_consumed_supports_share_groups(broker):
     broker.produce("a", "1", "2")
     with broker._client() as client:
         alter(client, ConfigResourceType.GROUP, "g", "share.auto.offset.reset", "earliest")

@@ -53,7 +53,7 @@ def test_serve_with_strict_sets_connections_parked_fetch_to_mute():
     assert ["connections.parked.fetch", "mute"] in [line.split()[:2] for line in printed.splitlines()]
 
 
-def test_a_request_waits_behind_a_parked_fetch(kafka, wire):
+def test_in_strict_mode_a_pipelined_request_does_not_complete_a_parked_fetch(kafka, wire):
     request = fetch_request("a", 0)
     request.max_wait_ms = 600_000
     wire.send(request, 12)

@@ -190,7 +190,7 @@ def test_topic_config_changes_that_conflict_with_tiering_are_refused(wire, chang
     wire.delete_topic(topic)
 
 
-def test_tools_report_both_tiers(broker, wire):
+def test_topics_describe_explain_and_metrics_report_the_local_and_remote_tiers(broker, wire):
     fill(wire, "tools")
     describe = ("topics", "describe", "tools", "--bootstrap-server", broker.bootstrap)
     (row,) = json.loads(cli(*describe, "--output", "json").stdout)[0]["partitions"]
@@ -210,7 +210,7 @@ def test_tools_report_both_tiers(broker, wire):
     assert values["barnabas_log_local_start_offset"] == 18
 
 
-def test_tools_report_an_unavailable_store(tmp_path):
+def test_explain_topics_describe_and_consume_report_an_unavailable_remote_store(tmp_path):
     with tiered_broker(tmp_path) as broker:
         with connect(broker) as wire:
             fill(wire, "t")
@@ -270,7 +270,7 @@ def test_corrupt_and_missing_objects_are_errors_until_they_are_restored(tmp_path
     assert cli(*doctor).exit_code == 0
 
 
-def test_remote_records_survive_a_startup_without_tiering_an_empty_store_and_a_repair(tmp_path):
+def test_remote_records_survive_startups_without_tiering_or_with_an_empty_store_and_a_doctor_repair(tmp_path):
     with tiered_broker(tmp_path) as broker, connect(broker) as wire:
         fill(wire, "t")
     with (

@@ -17,7 +17,7 @@ from harness.wire import produce_request
     ("controller", "value_bytes", "per_segment", "moves"),
     [(BARNABAS, 2000, 3, 2), pytest.param(KAFKA, 500_000, 50, 49, marks=pytest.mark.slow)],
 )
-def test_new_replicas_copy_only_the_tail_and_serve_everything(
+def test_new_replicas_copy_only_the_local_tier_and_serve_remote_offsets_too(
     tmp_path, s3, controller, value_bytes, per_segment, moves
 ):
     cluster = Cluster(tmp_path, [BARNABAS] * 2, [controller], overrides=PROMPT | s3.overrides(tmp_path.name))

@@ -44,7 +44,7 @@ def delete_topic(wire, name):
     assert wire.ask(request, 6).responses[0].error_code == 0
 
 
-def test_objects_are_deleted_only_with_a_topic_whose_deletion_was_seen(tmp_path):
+def test_a_deleted_topics_remote_objects_are_removed_but_an_unknown_topics_are_kept(tmp_path):
     metadata = tmp_path / "data/__cluster_metadata-0"
     with tiered_broker(tmp_path):
         pass

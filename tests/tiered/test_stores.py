@@ -44,7 +44,7 @@ def test_one_of_several_exclusive_writers_wins(store):
         assert b"".join(pool.map(write, [b"a", b"b", b"c", b"d"])) == store.get("a/key")
 
 
-def test_a_prefix_is_not_taken_for_a_manifest(store):
+def test_a_key_prefix_named_like_a_manifest_is_ignored(store):
     objects = PartitionObjects(store, "p/")
     objects.commit(Manifest(1))
     store.put(f"p/manifests/{2:020d}.json/part", b"")

@@ -36,7 +36,7 @@ def test_a_mismatch_is_shown_as_a_line_diff(tmp_path: Path) -> None:
     assert "  + a <- Heartbeat UNKNOWN_MEMBER_ID" in wrong
 
 
-def test_the_minimum_number_of_scenarios_is_found() -> None:
+def test_at_least_the_minimum_number_of_scenario_files_is_found() -> None:
     assert len(SCENARIOS) >= SCENARIOS_MIN
 
 

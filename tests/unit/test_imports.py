@@ -43,7 +43,7 @@ def imported(path):
 
 
 @pytest.mark.parametrize("folder", ["tests", "tools", "benchmarks", "harness"])
-def test_no_import_of_a_sibling_folder_a_test_file_or_an_old_path(folder):
+def test_no_file_imports_another_top_level_folder_a_test_module_or_a_deprecated_path(folder):
     paths = [*({"tests", "tools", "benchmarks"} - {folder}), *(f"barnabas.{old}" for old in OLD_PATHS)]
     forbidden = re.compile(rf"({'|'.join(map(re.escape, paths))}|tests\b.*\.(test_\w+|conftest))\b")
     wrong = [

@@ -30,7 +30,7 @@ def test_no_test_names_an_unknown_rule() -> None:
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.name)
-def test_a_rule_has_tests_and_mutations_that_apply(rule: Rule) -> None:
+def test_every_rule_lists_existing_tests_and_mutations_that_match_the_source(rule: Rule) -> None:
     assert rule.tests
     assert rule.breaks
     for test in rule.tests:
@@ -42,7 +42,7 @@ def test_a_rule_has_tests_and_mutations_that_apply(rule: Rule) -> None:
             ast.parse(text)  # a mutation that does not parse would fail any test
 
 
-def test_each_destructive_operation_and_each_total_has_a_rule() -> None:
+def test_each_documented_destructive_operation_and_total_limit_has_a_rule() -> None:
     totals = (
         (ROOT / "docs/reference/limits.md").read_text().partition("## Totals")[2].partition("### Eviction")[0]
     )

@@ -19,7 +19,7 @@ def prepared_for(*arguments):
         ("console", ["Prometheus", "Chromium and axe-core"]),
     ],
 )
-def test_chosen_tests_get_only_their_toolchains(path, names):
+def test_a_test_path_prepares_only_the_toolchains_that_it_needs(path, names):
     assert prepared_for(f"{TESTS}/{path}", "-k", "x" * 5000) == names
 
 

@@ -116,8 +116,8 @@ CONSUMER_GROUPS = "kafka-consumer-groups"
 TOOLS = {
     "test_creating_an_existing_topic_fails_unless_if_not_exists_is_given": ("kafka-topics", "create"),
     "test_topics_are_described_and_listed": ("kafka-topics", "describe, list"),
-    "test_partitions_are_added": ("kafka-topics", "alter"),
-    "test_topics_are_deleted": ("kafka-topics", "delete"),
+    "test_kafka_topics_adds_partitions_and_cannot_remove_them": ("kafka-topics", "alter"),
+    "test_kafka_topics_deletes_a_topic": ("kafka-topics", "delete"),
     "test_produced_records_are_consumed_from_a_partition": (
         "kafka-console-producer, kafka-console-consumer, kafka-get-offsets",
         "records with keys, read from a given partition",
@@ -132,7 +132,7 @@ TOOLS = {
         "groups, subscriptions",
     ),
     "test_kafka_log_dirs_describes_a_topics_replicas_and_their_sizes": ("kafka-log-dirs", "describe"),
-    "test_kafkas_tools_move_a_partition_within_a_quota": (
+    "test_kafkas_tools_move_a_partition_between_log_directories_with_a_throttle": (
         "kafka-log-dirs, kafka-reassign-partitions",
         "a partition moved between log directories, throttled; verify",
     ),
@@ -149,7 +149,7 @@ TOOLS = {
         "kafka-leader-election, kafka-reassign-partitions",
         "preferred election, list",
     ),
-    "test_records_are_deleted": ("kafka-delete-records", "to the end"),
+    "test_kafka_delete_records_moves_the_log_start_to_the_end": ("kafka-delete-records", "to the end"),
     "test_the_verifiable_producer_gets_all_its_records_acknowledged": (
         "kafka-verifiable-producer",
         "200 records, all acknowledged",

@@ -73,7 +73,7 @@ def test_a_report_row_shows_rates_spread_and_whether_the_target_is_met(tmp_path,
         ([9] * 6, 0.5, False),
     ],
 )
-def test_warm_up_is_flat_only_with_enough_steady_rates_and_little_jit_activity(rates, jit_share, flat):
+def test_warm_up_is_finished_only_after_enough_steady_rates_and_little_jit_activity(rates, jit_share, flat):
     assert is_flat(rates, jit_share) == flat
 
 
@@ -82,7 +82,7 @@ def test_without_a_warm_up_the_target_is_reported_as_not_measured(tmp_path):
     assert "| Empty fetch † | 9 ±0% | 1 ±0% | ≥ 1.5: not measured |" in report
 
 
-def test_publishing_replaces_only_what_was_measured(tmp_path):
+def test_publishing_replaces_only_the_measured_sections_of_the_benchmarks_page(tmp_path):
     titles = [one.title for one in (WORKLOADS | PROGRAMS).values()]
     published = (ROOT / "docs" / "benchmarks.md").read_text()
     _, report = compare(tmp_path, {OURS: [9, 9, 9], PEER: [1, 1, 1]})
@@ -109,7 +109,7 @@ def test_former_broker_and_workload_names_are_accepted_as_options(capsys):
 
 
 @pytest.mark.parametrize("name", HEADLINE)
-def test_hot_path_runs_and_rejects_errors(name):
+def test_the_hot_path_benchmark_runs_and_fails_on_an_error_response(name):
     with hot_path.prepared(HEADLINE[name]) as (broker, request):
         assert hot_path.repeat(broker, request, 2) > 0
         with pytest.raises(BenchmarkError, match=r"error codes \[100\]"):

@@ -103,7 +103,7 @@ def test_an_unreachable_broker_is_reported_without_a_traceback_and_exits_with_1(
     assert "Traceback" not in result.output
 
 
-def test_main_exits_with_clicks_code(capsys: pytest.CaptureFixture[str]) -> None:
+def test_main_exits_with_2_when_an_option_lacks_its_argument(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["serve", "--data-dir"])
     assert ended.value.code == 2

@@ -42,7 +42,7 @@ def test_each_value_names_the_file_variable_option_or_default_that_it_came_from(
     assert value_and_source(found["node.id"]) == ("1", "default of this broker")
 
 
-def test_the_value_and_source_of_log_dirs(home: Path) -> None:
+def test_print_config_shows_which_option_or_default_set_log_dirs(home: Path) -> None:
     assert value_and_source(shown()["log.dirs"]) == (str(home / "home/barnabas"), "default of this broker")
     assert value_and_source(shown("--data-dir", "/d")["log.dirs"]) == ("/d", "--data-dir")
     assert shown("--ephemeral")["log.dirs"]["source"] == "--ephemeral"
@@ -84,7 +84,7 @@ def test_output_without_print_config_is_a_usage_error() -> None:
     assert "--output goes with --print-config" in result.output
 
 
-def test_each_key_has_a_status():
+def test_each_key_is_shown_as_applied_no_effect_or_refused():
     found = shown("--override", "zookeeper.connect=z:2181")
     names = ("num.partitions", "num.io.threads", "create.topic.policy.class.name", "zookeeper.connect")
     assert [found[name]["status"] for name in names] == ["applied", "no effect", "refused", "no effect"]

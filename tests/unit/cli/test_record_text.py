@@ -150,7 +150,7 @@ documents = st.recursive(
 
 @seed(1)
 @given(st.sampled_from(["key", "headers", "partition", "timestamp_ms", "other"]), documents, documents)
-def test_a_json_value_keeps_its_text_whatever_precedes_it(field, before, inner):
+def test_the_value_field_of_a_json_line_is_kept_verbatim_whatever_field_precedes_it(field, before, inner):
     value = f"[1.10,  {json.dumps(inner)}]"
     with contextlib.nullcontext() if field == "other" else contextlib.suppress(InputError):
         line = f'{{"{field}":{json.dumps(before)} , "value" : {value} }}'

@@ -95,7 +95,7 @@ def test_an_ephemeral_directory_is_gone_at_the_end(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_without_a_directory_the_data_home_is_used(
+def test_the_data_directory_defaults_to_one_under_xdg_data_home(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, broker: type[FakeBroker]
 ) -> None:
     monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path))

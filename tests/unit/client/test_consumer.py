@@ -118,7 +118,7 @@ def test_records_before_the_position_are_skipped() -> None:
     assert consumer.positions == {0: 4}
 
 
-def test_a_split_last_batch_is_left_for_the_next_fetch() -> None:
+def test_a_truncated_last_batch_is_left_for_the_next_fetch() -> None:
     whole = batch(0, b"a") + batch(1, b"b")
     consumer = consumer_of(whole[:-5])
     assert offsets(consumer) == [0]

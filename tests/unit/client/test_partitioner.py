@@ -16,6 +16,6 @@ JAVA = {
 
 
 @pytest.mark.parametrize("key", JAVA)
-def test_keys_go_where_java_sends_them(key: bytes) -> None:
+def test_keys_map_to_the_same_partitions_as_in_the_java_client(key: bytes) -> None:
     assert murmur2(key) == JAVA[key] % (1 << 32)
     assert partition_of(key, 7) == (JAVA[key] & 0x7FFFFFFF) % 7

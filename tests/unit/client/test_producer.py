@@ -129,7 +129,7 @@ def test_all_records_are_delivered_in_order_per_partition() -> None:
     assert producer.delivered == 40
 
 
-def test_batches_carry_producer_and_rising_sequences() -> None:
+def test_batches_carry_the_producer_id_epoch_and_consecutive_sequences() -> None:
     producer, cluster = producer_over(accept)
     send_numbers(producer, 6)
     headers = [parse_header(batch) for partition, batch in cluster.accepted if partition == 0]

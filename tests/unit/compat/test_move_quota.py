@@ -4,7 +4,7 @@ from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_moves.quota import DELAY_MS_MAX, MoveQuota
 
 
-def test_the_delay_shrinks_with_time_and_the_rate_can_change() -> None:
+def test_the_move_quotas_delay_shrinks_as_time_passes_and_ends_when_the_rate_is_unset() -> None:
     clock = ManualClock()
     quota = MoveQuota(clock)
     quota.spend(1 << 30)

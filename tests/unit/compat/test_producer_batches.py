@@ -5,7 +5,7 @@ from collections import deque
 from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState
 
 
-def test_changes_of_the_deque_reach_the_producer():
+def test_changing_the_released_batches_deque_updates_the_producer_state():
     state = ProducerState(7)
     sent = [BatchMetadata(number, 100 + number, 0, 0) for number in range(7)]
     for batch in sent:

@@ -8,7 +8,7 @@ from barnabas.storage.compaction.throttle import SLEEP_MS_MAX, Throttle
 from tests.support.compaction_setup import CompactedLog, LogMaker
 
 
-def test_bytes_flow_at_the_rate_that_is_set() -> None:
+def test_the_throttle_sleeps_to_hold_the_configured_byte_rate() -> None:
     clock = ManualClock()
     throttle = Throttle(1000.0, clock, clock.advance_ms, lambda: None)
     for _ in range(100):
@@ -18,7 +18,7 @@ def test_bytes_flow_at_the_rate_that_is_set() -> None:
     assert throttle.slept_ms == clock.monotonic_ms() - 1000
 
 
-def test_nothing_sleeps_below_the_rate_or_without_one() -> None:
+def test_the_throttle_does_not_sleep_below_its_rate_or_when_unlimited() -> None:
     clock = ManualClock()
     for rate in (1000.0, float("inf")):
         throttle = Throttle(rate, clock, clock.advance_ms, lambda: None)

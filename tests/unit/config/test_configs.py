@@ -164,7 +164,7 @@ def test_replication_quotas_are_described_only_when_set() -> None:
         validate_broker_configs({name: "-1"}, per_broker=False)
 
 
-def test_a_listeners_config_falls_back_to_the_brokers() -> None:
+def test_a_listener_config_lists_the_broker_wide_config_as_a_synonym() -> None:
     own = "listener.name.plaintext.max.connections"
     (entry,) = [
         e for e in describe_broker(BrokerConfigs(broker={own: "5"}, cluster={}, static={})) if e.name == own
@@ -175,7 +175,7 @@ def test_a_listeners_config_falls_back_to_the_brokers() -> None:
     ]
 
 
-def test_a_listeners_connection_limit_may_be_cluster_wide_but_not_its_keystore() -> None:
+def test_a_listeners_connection_limit_may_be_set_cluster_wide_but_its_keystore_may_not() -> None:
     validate_broker_configs({"listener.name.plaintext.max.connections": "5"}, per_broker=False)
     with pytest.raises(ApiError, match="broker id must be specified"):
         validate_broker_configs({"listener.name.plaintext.ssl.keystore.location": "x"}, per_broker=False)

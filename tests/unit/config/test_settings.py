@@ -69,7 +69,7 @@ def test_variables_name_keys_as_in_kafkas_image(variable, key):
     assert variable_to_key(variable) == key
 
 
-def test_launcher_variables_are_not_treated_as_settings(caplog):
+def test_kafka_heap_opts_and_kafka_home_are_not_treated_as_settings(caplog):
     settings = _load(environ={"KAFKA_HEAP_OPTS": "-Xmx1G", "KAFKA_HOME": "/opt", "HOME": "/root"})
     assert (settings.statuses(), caplog.messages) == ({}, [])
 

@@ -313,7 +313,7 @@ def test_a_metadata_log_fetch_checks_epochs_and_waits_for_records_or_max_wait(cl
     assert next(read_records(woken[0].records, where="response")).offset == end
 
 
-def test_a_new_observer_loads_the_snapshot(cluster):
+def test_a_metadata_fetch_from_offset_0_names_a_snapshot_that_can_be_fetched_in_chunks(cluster):
     cluster.controller.log.write_snapshot(cluster.image)
     named = cluster.fetch(0, 0)[0].snapshot_id
     wanted = m.FetchSnapshotRequestPartitionSnapshot(current_leader_epoch=1, snapshot_id=named)

@@ -257,7 +257,7 @@ def test_config_changes_return_kafkas_error_codes_and_messages(
     assert (result.error, result.message) == (error, message)
 
 
-def test_append_and_subtract_start_from_the_default() -> None:
+def test_append_and_subtract_on_an_unset_config_start_from_its_default_value() -> None:
     controller = Node().start()
     controller.create_topics([TopicCreation(name="t")])
 

@@ -32,7 +32,7 @@ def is_homogeneous(members: Mapping[str, MemberSpec]) -> bool:
 
 @pytest.mark.parametrize("name", ASSIGNORS)
 @pytest.mark.parametrize("seed", range(40))
-def test_every_partition_goes_to_one_subscriber(name: str, seed: int) -> None:
+def test_every_partition_is_assigned_to_exactly_one_subscriber(name: str, seed: int) -> None:
     draw = random.Random(seed)
     counts = {bytes([number]) * 16: draw.randint(1, 9) for number in range(draw.randint(1, 5))}
     members: dict[str, MemberSpec] = {}

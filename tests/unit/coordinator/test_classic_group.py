@@ -77,7 +77,7 @@ def test_commits_succeed_in_preparing_rebalance_but_not_in_completing_rebalance(
     assert commit_error(driver.group, follower, 2, is_transactional=True) is ErrorCode.NONE
 
 
-def test_a_transaction_without_a_member_may_commit(driver: ClassicDriver) -> None:
+def test_a_transactional_offset_commit_needs_no_member_id(driver: ClassicDriver) -> None:
     driver.stable(1)
     assert commit_error(driver.group, is_transactional=True) is ErrorCode.NONE
 
@@ -134,7 +134,7 @@ def test_non_consumer_groups_subscribe_to_no_topics(driver: ClassicDriver) -> No
     assert not connect.is_subscribed_to("any")
 
 
-def test_offsets_expire_from_when_the_group_became_empty(driver: ClassicDriver) -> None:
+def test_offset_retention_counts_from_when_the_group_became_empty(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1, protocols=[("range", subscription("a"))])
     assert driver.group.offsets_expire_since_ms(COMMIT_MS) == COMMIT_MS, (
         "if nobody subscribes, from the commit"
@@ -145,7 +145,7 @@ def test_offsets_expire_from_when_the_group_became_empty(driver: ClassicDriver) 
     assert driver.group.offsets_expire_since_ms(COMMIT_MS) == driver.clock.wall_ms()
 
 
-def test_offsets_without_members_expire_from_their_commit(driver: ClassicDriver) -> None:
+def test_a_simple_groups_offset_retention_counts_from_the_commit(driver: ClassicDriver) -> None:
     group = driver.classic.make_empty("simple")
     assert group.offsets_expire_since_ms(COMMIT_MS) == COMMIT_MS
     assert isinstance(group, ClassicGroup)

@@ -69,7 +69,7 @@ def test_a_new_group_is_rolled_back_when_its_append_fails(driver: ClassicDriver,
     assert driver.join().error is ErrorCode.MEMBER_ID_REQUIRED
 
 
-def test_a_member_id_for_a_missing_group_is_unknown(driver: ClassicDriver) -> None:
+def test_joining_a_missing_group_with_a_member_id_gets_unknown_member_id(driver: ClassicDriver) -> None:
     answer = driver.join("somebody")
     assert answer.error is ErrorCode.UNKNOWN_MEMBER_ID
     assert answer.response.member_id == "somebody"
@@ -179,7 +179,7 @@ def test_an_unchanged_follower_rejoins_without_a_rebalance(driver: ClassicDriver
     assert leader in driver.group.members
 
 
-def test_the_leader_joining_again_rebalances(driver: ClassicDriver) -> None:
+def test_a_rejoin_of_the_leader_starts_a_rebalance(driver: ClassicDriver) -> None:
     leader, _ = driver.stable(2)
     assert driver.join(leader).is_waiting
     assert driver.group.state is ClassicGroupState.PREPARING_REBALANCE
@@ -225,7 +225,7 @@ def test_a_group_at_group_max_size_rejects_new_members_but_accepts_rejoins(drive
     assert driver.join(names[1]).error is ErrorCode.NONE
 
 
-def test_group_max_size_keeps_the_first_members_to_rejoin(driver: ClassicDriver) -> None:
+def test_after_group_max_size_is_lowered_the_last_member_to_rejoin_is_removed(driver: ClassicDriver) -> None:
     names = driver.stable(2)
     driver.configure(group_max_size=1)
     assert driver.join(names[0]).is_waiting

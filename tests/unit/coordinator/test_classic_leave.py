@@ -18,7 +18,7 @@ def errors(answer: object) -> list[ErrorCode]:
     return [ErrorCode(member.error_code) for member in answer.response.members]  # type: ignore[attr-defined]
 
 
-def test_a_member_that_leaves_is_gone_at_once(driver: ClassicDriver) -> None:
+def test_a_leaving_member_is_removed_at_once_and_the_group_rebalances(driver: ClassicDriver) -> None:
     left, stays = driver.stable(2)
     answer = driver.leave(left)
     assert errors(answer) == [ErrorCode.NONE]
@@ -96,7 +96,7 @@ def test_a_wrong_static_member_identity_is_rejected(
     assert "i" in driver.group.static_members
 
 
-def test_an_empty_member_id_without_an_instance_id_is_unknown(driver: ClassicDriver) -> None:
+def test_leaving_with_neither_member_id_nor_instance_id_gets_unknown_member_id(driver: ClassicDriver) -> None:
     driver.stable(1)
     assert errors(driver.leave("")) == [ErrorCode.UNKNOWN_MEMBER_ID]
 

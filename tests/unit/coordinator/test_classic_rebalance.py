@@ -110,7 +110,7 @@ def test_a_failed_append_of_the_empty_group_record_is_retried(driver: ClassicDri
     assert driver.group.generation_id == 2
 
 
-def test_a_member_may_join_a_group_that_could_not_be_written_as_empty(driver: ClassicDriver) -> None:
+def test_a_member_can_join_after_the_append_of_the_empty_group_record_failed(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.refuses = ErrorCode.NOT_COORDINATOR
     driver.leave(name)

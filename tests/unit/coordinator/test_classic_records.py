@@ -17,7 +17,7 @@ def driver() -> ClassicDriver:
     return made
 
 
-def test_a_stable_group_survives_a_restart_whole(driver: ClassicDriver) -> None:
+def test_a_stable_group_keeps_generation_and_assignments_across_a_restart(driver: ClassicDriver) -> None:
     names = driver.stable(3, protocols=[("range", subscription("t"))])
     before = driver.group
     driver.restart()
@@ -66,7 +66,7 @@ def test_an_empty_group_keeps_its_generation_and_state_timestamp_across_a_restar
     assert driver.group.protocol_type == "consumer"
 
 
-def test_a_group_that_nobody_ever_joined_survives_as_empty(driver: ClassicDriver) -> None:
+def test_a_group_whose_first_join_never_completed_is_empty_after_a_restart(driver: ClassicDriver) -> None:
     driver.join()
     driver.restart()
     assert driver.group.state is ClassicGroupState.EMPTY
@@ -100,7 +100,7 @@ def test_records_of_every_version_are_read(driver: ClassicDriver, version: int) 
     assert driver.heartbeat("m1") is ErrorCode.NONE
 
 
-def test_a_leader_that_is_no_member_is_replaced(driver: ClassicDriver) -> None:
+def test_loading_replaces_a_stored_leader_that_is_not_a_member(driver: ClassicDriver) -> None:
     value = messages.GroupMetadataValue(
         protocol_type="consumer",
         generation=1,
@@ -137,7 +137,7 @@ def test_a_tombstone_fails_pending_requests_with_rebalance_in_progress(driver: C
     assert len(driver.timers) == 0
 
 
-def test_a_group_built_from_a_record_can_rebalance_after_resume(driver: ClassicDriver) -> None:
+def test_a_group_replayed_from_a_record_can_rebalance_once_it_is_resumed(driver: ClassicDriver) -> None:
     value = messages.GroupMetadataValue(
         protocol_type="consumer",
         generation=5,

@@ -34,13 +34,13 @@ def test_a_follower_gets_its_assignment_when_the_leader_syncs(driver: ClassicDri
     assert driver.group.state is ClassicGroupState.STABLE
 
 
-def test_a_sync_after_the_leaders_completes_immediately(driver: ClassicDriver) -> None:
+def test_a_followers_sync_after_the_leaders_sync_completes_immediately(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     driver.sync(leader, {follower: b"yours"})
     assert driver.sync(follower).response.assignment == b"yours"
 
 
-def test_members_the_leader_left_out_get_nothing(driver: ClassicDriver) -> None:
+def test_a_member_that_the_leader_left_out_gets_an_empty_assignment(driver: ClassicDriver) -> None:
     leader, follower = completing(driver)
     assert driver.sync(leader, {leader: b"all"}).error is ErrorCode.NONE
     late = driver.sync(follower)

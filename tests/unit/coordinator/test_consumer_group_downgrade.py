@@ -60,7 +60,7 @@ def test_a_sync_during_an_uncommitted_downgrade_gets_rebalance_in_progress_and_n
     assert (answer.error_code, bytes(answer.assignment)) == (ErrorCode.REBALANCE_IN_PROGRESS, b"")
 
 
-def test_a_downgraded_groups_timers_run_before_its_records_are_committed(
+def test_members_of_a_downgraded_group_expire_even_if_the_downgrade_is_uncommitted(
     members: Classic,
 ) -> None:
     reconciling(members)
@@ -83,7 +83,7 @@ def test_a_group_downgraded_while_reconciling_still_rebalances_after_a_crash(mem
     assert members.classic_beat(old, 1) == ErrorCode.ILLEGAL_GENERATION
 
 
-def test_a_generation_that_follows_a_downgrade_is_stable_after_a_restart(members: Classic) -> None:
+def test_a_classic_group_formed_after_a_downgrade_is_stable_after_a_restart(members: Classic) -> None:
     members.form_classic()
     members.join("consumer")
     members.beat("consumer", -1)
@@ -93,7 +93,7 @@ def test_a_generation_that_follows_a_downgrade_is_stable_after_a_restart(members
     assert members.classic_group.state is ClassicGroupState.STABLE
 
 
-def test_a_static_member_rejoining_as_classic_while_reconciling_downgrades_into_a_rebalance(
+def test_a_static_member_rejoining_as_classic_mid_reconciliation_causes_a_downgrade_and_rebalance(
     members: Classic,
 ) -> None:
     old = members.form_classic()

@@ -56,7 +56,7 @@ def test_a_classic_member_revokes_partitions_by_rejoining(members: Classic) -> N
     assert members.given(members.beat("new", 2, owned={})) == {"t": [3, 4, 5]}
 
 
-def test_an_upgrade_fails_pending_joins_only_with_rebalance_in_progress(members: Classic) -> None:
+def test_an_upgrade_fails_a_pending_join_with_rebalance_in_progress(members: Classic) -> None:
     old = members.form_classic()
     waiting = HostConnection("waiting")
     members.host.send(waiting, Classic.join_request(old, session_timeout_ms=SESSION_MS), 9)
@@ -201,7 +201,7 @@ def test_the_last_consumer_rejoining_as_a_static_classic_member_downgrades_the_g
 # Classic members in a consumer group
 
 
-def test_a_classic_member_joins_a_consumer_group_without_waiting(members: Classic) -> None:
+def test_a_classic_join_to_a_consumer_group_does_not_wait_for_other_members(members: Classic) -> None:
     members.join("new")
     asked = members.join_classic()
     assert asked.error_code == ErrorCode.MEMBER_ID_REQUIRED
@@ -215,7 +215,7 @@ def test_a_classic_member_joins_a_consumer_group_without_waiting(members: Classi
     assert members.sync_partitions(joined.member_id, 3) == [3, 4, 5]
 
 
-def test_before_version_4_a_classic_member_joins_a_consumer_group_without_an_id(members: Classic) -> None:
+def test_a_classic_join_to_a_consumer_group_before_v4_skips_member_id_required(members: Classic) -> None:
     members.join("new")
     assert members.join_classic(version=3).error_code == 0
 
@@ -346,7 +346,7 @@ def test_a_classic_group_that_never_had_a_generation_can_become_a_consumer_group
     assert len(members.sync_partitions(member_id, members.group.members[member_id].member_epoch)) == 3
 
 
-def test_a_classic_members_rejoin_timeout_starts_at_rebalance_in_progress(
+def test_a_classic_members_rejoin_timeout_starts_when_its_heartbeat_gets_rebalance_in_progress(
     members: Classic,
 ) -> None:
     old = members.form_classic()

@@ -38,7 +38,7 @@ def test_a_stable_member_at_the_target_epoch_is_unchanged() -> None:
     assert reconcile(before, goal(5, {T: {0}}), {T: [0]}) is before
 
 
-def test_free_partitions_are_taken_with_the_epoch_of_the_target() -> None:
+def test_unowned_partitions_are_assigned_at_once_with_the_target_epoch() -> None:
     after = reconcile(member(assigned={T: {0: 2}}), goal(6, {T: {0, 1}}), {T: [0]})
     assert after.assigned == {T: {0: 2, 1: 6}}
     assert (after.state, after.member_epoch, after.previous_member_epoch) == (MemberState.STABLE, 6, 5)
@@ -70,7 +70,7 @@ def test_an_acknowledged_revocation_advances_the_member_epoch() -> None:
     assert (after.state, after.member_epoch, after.pending_revocation) == (MemberState.STABLE, 6, {})
 
 
-def test_partitions_that_others_hold_are_waited_for() -> None:
+def test_a_partition_that_another_member_owns_is_assigned_only_after_its_release() -> None:
     after = reconcile(member(), goal(6, {T: {0, 1}}, held={(T, 1): 4}), {})
     assert (after.state, after.assigned) == (MemberState.UNRELEASED_PARTITIONS, {T: {0: 6}})
     still = reconcile(after, goal(6, {T: {0, 1}}, held={(T, 0): 6, (T, 1): 4}), {T: [0]})

@@ -33,7 +33,7 @@ def test_an_expression_must_match_the_whole_name() -> None:
     assert resolution.found == {"a.": {"ab"}, "(?i)B|c": {"b", "c"}}
 
 
-def test_many_names_are_matched_in_steps() -> None:
+def test_a_regex_is_matched_against_a_bounded_number_of_topic_names_per_step() -> None:
     names = [f"t{number}" for number in range(NAMES_PER_STEP + 1)]
     resolution = RegexResolution(["t.*"], names)
     assert not resolution.step()
@@ -107,7 +107,7 @@ def test_topic_names_and_regex_matches_are_combined(members: Members) -> None:
     assert members.settle("a")["a"] == {"orders-1": [0], "orders-2": [0], "other": [0]}
 
 
-def test_a_second_member_with_the_same_expression_need_not_wait(members: Members) -> None:
+def test_a_second_member_with_the_same_regex_reuses_its_resolved_topics(members: Members) -> None:
     join(members, "a", "orders-.*")
     members.host.advance_ms(0)
     members.settle("a")
@@ -145,7 +145,7 @@ def test_a_regex_resolution_writes_nothing_after_its_only_subscriber_left(member
     assert not members.written()
 
 
-def test_resolved_topics_survive_a_restart_and_are_resolved_again(members: Members) -> None:
+def test_a_regexs_resolved_topics_survive_a_restart_and_are_refreshed_later(members: Members) -> None:
     join(members, "a", "orders-.*")
     members.host.advance_ms(0)
     members.settle("a")
@@ -159,7 +159,7 @@ def test_resolved_topics_survive_a_restart_and_are_resolved_again(members: Membe
     assert members.written() == ["ConsumerGroupRegularExpression"]
 
 
-def test_an_expression_that_others_still_use_is_kept(members: Members) -> None:
+def test_a_regex_is_kept_when_one_of_its_two_subscribers_leaves(members: Members) -> None:
     for member_id in ("a", "b"):
         join(members, member_id, "orders-.*")
     members.host.advance_ms(0)

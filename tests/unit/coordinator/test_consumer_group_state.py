@@ -123,7 +123,7 @@ def test_only_an_empty_group_may_be_deleted(group: ConsumerGroup) -> None:
     ConsumerGroup("g").check_delete()
 
 
-def test_topics_subscribed_to_by_name_or_expression_are_known(group: ConsumerGroup) -> None:
+def test_a_group_counts_as_subscribed_to_topics_matched_by_name_or_regex(group: ConsumerGroup) -> None:
     group.set_regex("u.*", ResolvedRegex(topics=frozenset({"u1", "t"})))
     assert group.is_subscribed_to("t")
     assert group.is_subscribed_to("u1")
@@ -133,7 +133,7 @@ def test_topics_subscribed_to_by_name_or_expression_are_known(group: ConsumerGro
     assert sorted(group.subscriptions.topics) == ["t"]
 
 
-def test_the_state_follows_epochs_and_members(group: ConsumerGroup) -> None:
+def test_the_group_state_is_derived_from_its_epochs_and_members(group: ConsumerGroup) -> None:
     assert ConsumerGroup("g").state is ConsumerGroupState.EMPTY
     group.set_group_epoch(6, 0)
     assert group.state is ConsumerGroupState.ASSIGNING
@@ -154,7 +154,7 @@ def test_assigning_a_partition_that_another_member_holds_at_the_same_epoch_raise
         group.update_member(ConsumerGroupMember(member_id="c", member_epoch=5, assigned={T: {0: 5}}))
 
 
-def test_removing_all_members_clears_the_indexes(group: ConsumerGroup) -> None:
+def test_removing_all_members_clears_subscriptions_and_partition_owners(group: ConsumerGroup) -> None:
     for member_id in ("a", "b"):
         group.remove_member(member_id)
     assert not list(group.subscriptions.topics)

@@ -40,7 +40,7 @@ def test_an_unchanged_heartbeat_writes_no_records(members: Members) -> None:
     assert not members.written()
 
 
-def test_a_full_heartbeat_gets_the_assignment(members: Members) -> None:
+def test_a_heartbeat_with_all_fields_gets_the_assignment_even_if_it_is_unchanged(members: Members) -> None:
     members.join("a")
     members.written()
     response = members.beat(
@@ -98,7 +98,7 @@ def test_an_emptied_group_assigns_to_its_next_member_immediately(members: Member
     assert members.given(members.join("b")) == {"t": [0, 1, 2, 3, 4, 5]}
 
 
-def test_targets_are_computed_once_in_an_interval_however_many_join() -> None:
+def test_the_target_assignment_is_computed_at_most_once_per_assignment_interval() -> None:
     members = Members(group_consumer_assignment_interval_ms=1000)
     members.join("a")
     joined = members.join("b")
@@ -372,7 +372,7 @@ def test_with_group_version_0_heartbeat_and_describe_get_unsupported_version(mem
     assert described.error_code == ErrorCode.UNSUPPORTED_VERSION
 
 
-def test_members_with_the_same_topics_share_them_evenly_not_topic_by_topic() -> None:
+def test_two_members_of_two_equal_topics_each_get_one_whole_topic() -> None:
     members = Members({"t": 2, "u": 2})
     members.join("a", "t", "u")
     members.join("b", "t", "u")
@@ -406,7 +406,7 @@ def test_a_static_member_that_leaves_temporarily_while_revoking_is_not_fenced(me
     assert "a" in members.group.members
 
 
-def test_rejoining_before_the_leave_is_committed_keeps_the_session_timer(members: Members) -> None:
+def test_a_member_that_rejoins_before_its_leave_is_committed_still_expires(members: Members) -> None:
     members.join("a")
     members.host.commit_delay_ms = lambda: 1_000
     leaving = HostConnection("leaving")

@@ -9,7 +9,7 @@ from barnabas.replica.partition_state import PartitionState
 from tests.support.transaction_setup import FIRST_PRODUCER_ID, OFFSETS, P0, P1, Transactions, producer
 
 
-def test_a_transaction_of_a_lost_transactional_id_is_aborted() -> None:
+def test_a_transaction_whose_coordinator_state_was_lost_in_a_power_failure_is_aborted() -> None:
     world = Transactions()
     world.produce(world.begun(P0))
     world.lose_power(keep=0)
@@ -43,7 +43,7 @@ def test_a_transaction_that_lost_one_of_its_partitions_is_aborted_as_a_whole() -
     assert world.end(who).error == "PRODUCER_FENCED"
 
 
-def test_an_epoch_found_in_a_partition_log_is_not_reissued() -> None:
+def test_a_producer_epoch_found_in_a_partition_log_is_not_reissued_after_power_loss() -> None:
     """Otherwise the new producer's records would be dropped as duplicates."""
     world = Transactions()
     who = world.begun(P0)
@@ -109,7 +109,7 @@ def test_unknown_transactions_are_not_aborted_after_a_clean_shutdown() -> None:
     assert world.markers() == []
 
 
-def test_a_resumed_commit_does_not_commit_the_next_lost_transaction() -> None:
+def test_a_commit_resumed_after_power_loss_does_not_commit_the_next_transactions_records() -> None:
     """The second transaction's data survives, but not its start record or the first one's completion."""
     world = Transactions()
     who = world.begun(P0)

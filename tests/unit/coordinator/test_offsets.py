@@ -505,7 +505,7 @@ def test_deleting_a_topic_deletes_its_offsets() -> None:
     assert list(groups.shard(G).offsets.committed.by_group[G]) == ["kept"]
 
 
-def test_offsets_of_a_newer_topic_of_the_same_name_stay() -> None:
+def test_deleting_a_topic_keeps_offsets_with_the_same_name_and_another_topic_id() -> None:
     groups = Groups()
     groups.create_topic(T, T_ID, 2)
     commit(groups, {0: 1}, topic_id=OTHER_ID)
@@ -514,7 +514,7 @@ def test_offsets_of_a_newer_topic_of_the_same_name_stay() -> None:
     assert fetched(groups) == {0: 1}
 
 
-def test_all_offsets_of_a_group_have_tombstones() -> None:
+def test_a_groups_tombstones_delete_its_committed_and_pending_offsets() -> None:
     groups = Groups()
     commit(groups, {0: 1, 1: 2})
     txn_commit(groups, 5)

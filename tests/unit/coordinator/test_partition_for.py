@@ -27,5 +27,5 @@ def test_a_key_whose_hash_is_the_minimum_int32_maps_to_partition_0() -> None:
 
 
 @given(st.text(), st.integers(1, 10_000))
-def test_every_key_has_a_partition(key: str, count: int) -> None:
+def test_any_key_maps_to_a_partition_within_the_partition_count(key: str, count: int) -> None:
     assert 0 <= partition_for(key, count) < count

@@ -58,7 +58,7 @@ def test_an_outcomes_records_form_one_batch_with_one_timestamp() -> None:
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-def test_batches_are_compressed_as_the_config_says(codec: Codec) -> None:
+def test_batches_are_compressed_with_the_configured_codec(codec: Codec) -> None:
     toy = ToyCoordinator(codec=codec)
     toy.put("a", "1" * 1000)
     data = toy.log("a").read(0, toy.log("a").log_end_offset_metadata, 1 << 20).records.read()
@@ -156,7 +156,7 @@ def test_a_failing_reply_callback_does_not_block_queued_operations() -> None:
     assert later[0].reply == "2"
 
 
-def test_keys_of_different_partitions_have_different_shards() -> None:
+def test_keys_are_spread_over_one_shard_per_partition() -> None:
     toy = ToyCoordinator()
     for key in "abcdefgh":
         toy.put(key, key)

@@ -241,7 +241,7 @@ def test_an_internal_error_while_loading_fails_the_shard(
     assert toy.runtime.statistics().shards["Failed"] == 1
 
 
-def test_transactions_are_replayed_with_their_producer_and_their_end() -> None:
+def test_loading_replays_transactional_records_and_markers_with_their_producer_id() -> None:
     toy = ToyCoordinator()
     pair = encoded(toy, "a", "1")
     append_raw(
@@ -275,7 +275,7 @@ def test_a_transactional_write_is_one_batch_with_the_producer_id_and_epoch() -> 
 
 
 @pytest.mark.parametrize("committed", [True, False])
-def test_a_transaction_is_ended_by_a_marker_in_the_log(committed: bool) -> None:
+def test_ending_a_transaction_writes_a_marker_that_is_replayed_after_a_restart(committed: bool) -> None:
     toy = ToyCoordinator()
     toy.put("a", "1", producer=(7, 3))
     ended: list[Any] = []

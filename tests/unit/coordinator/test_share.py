@@ -39,7 +39,7 @@ def assign(subscriptions, partitions, before):
     return assign_simple(members, partitions)
 
 
-def test_equal_subscribers_get_even_and_stable_shares():
+def test_members_with_equal_subscriptions_get_balanced_assignments_that_stay_on_a_rerun():
     rng = random.Random(2)
     targets = {}
     for _ in range(500):

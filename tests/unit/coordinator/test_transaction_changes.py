@@ -51,7 +51,7 @@ def end(found: TransactionMetadata, who: tuple[int, int], *, commit: bool, versi
 
 
 @pytest.mark.parametrize("state", [S.EMPTY, S.COMPLETE_COMMIT, S.COMPLETE_ABORT])
-def test_a_new_producer_gets_the_next_epoch(state: S) -> None:
+def test_initializing_an_existing_transactional_id_bumps_its_epoch_and_resets_it_to_empty(state: S) -> None:
     changed = next_producer(metadata(state))
     assert (changed.producer_id, changed.producer_epoch, changed.last_producer_epoch) == (7, 4, -1)
     assert changed.state is S.EMPTY
@@ -112,7 +112,7 @@ def test_before_kip_890_end_txn_is_invalid_when_empty_and_accepted_when_ongoing(
 
 
 @pytest.mark.parametrize("commit", [True, False])
-def test_before_kip_890_end_txn_is_concurrent_when_prepared_and_must_match_the_result_when_complete(
+def test_before_kip_890_end_txn_gets_concurrent_if_prepared_and_must_repeat_the_result_if_complete(
     *, commit: bool
 ) -> None:
     prepare = S.PREPARE_COMMIT if commit else S.PREPARE_ABORT
@@ -125,13 +125,13 @@ def test_before_kip_890_end_txn_is_concurrent_when_prepared_and_must_match_the_r
 
 @pytest.mark.parametrize("version", [0, 2])
 @pytest.mark.parametrize("state", [S.EMPTY, S.ONGOING, S.COMPLETE_COMMIT])
-def test_only_the_current_producer_ends_a_transaction(state: S, version: int) -> None:
+def test_end_txn_with_another_producer_id_or_epoch_is_rejected(state: S, version: int) -> None:
     assert end(metadata(state), (8, 3), commit=True, version=version) == "INVALID_PRODUCER_ID_MAPPING"
     assert end(metadata(state), (7, 1), commit=True, version=version) == "PRODUCER_FENCED"
     assert end(metadata(state), (7, 4), commit=True, version=version) == "PRODUCER_FENCED"
 
 
-def test_an_older_clients_transaction_keeps_the_epoch() -> None:
+def test_before_kip_890_a_commit_keeps_the_producer_epoch() -> None:
     decided = changes.prepared(
         metadata(S.ONGOING), commit=True, client_version=0, now_ms=NOW, new_producer_id=count().__next__
     )
@@ -216,7 +216,7 @@ def test_an_abort_without_partitions_goes_straight_to_prepare_abort() -> None:
 
 
 @pytest.mark.parametrize(("version", "last"), [(2, 3), (1, -1), (0, -1)])
-def test_fencing_raises_the_epoch_once(version: int, last: int) -> None:
+def test_fencing_prepares_an_abort_and_bumps_the_epoch_by_one(version: int, last: int) -> None:
     decided = changes.fenced(
         metadata(S.ONGOING), server_version=version, now_ms=NOW, new_producer_id=count().__next__
     )
@@ -225,7 +225,7 @@ def test_fencing_raises_the_epoch_once(version: int, last: int) -> None:
 
 
 @pytest.mark.parametrize("version", [0, 2])
-def test_fencing_never_leaves_the_range_of_epochs(version: int) -> None:
+def test_fencing_at_the_maximum_epoch_does_not_overflow_it(version: int) -> None:
     decided = changes.fenced(
         metadata(S.ONGOING, producer_epoch=PRODUCER_EPOCH_MAX),
         server_version=version,

@@ -105,7 +105,7 @@ def test_the_last_producer_epoch_is_not_persisted_as_in_apache_kafka() -> None:
 # Partitions
 
 
-def test_the_first_partitions_begin_a_transaction() -> None:
+def test_adding_the_first_partition_starts_the_transaction_and_sets_its_start_time() -> None:
     transactions = Transactions()
     who = transactions.init().reply
     assert transactions.add(who, [P0]).reply is ErrorCode.NONE
@@ -184,7 +184,7 @@ def test_every_partition_gets_its_marker_and_the_transaction_is_complete(
     assert transactions.metadata().partitions == frozenset()
 
 
-def test_a_marker_is_neither_validated_nor_parsed_for_each_partition(monkeypatch) -> None:
+def test_a_marker_is_not_validated_and_is_parsed_at_most_once_for_all_partitions(monkeypatch) -> None:
     transactions = Transactions()
     who = transactions.begun(P0, P1)
     validated = calls_of(monkeypatch, partition, "validate_produced_records")
@@ -350,7 +350,7 @@ def test_unused_transactional_ids_expire() -> None:
     assert transactions.ids_known() == set()
 
 
-def test_ids_of_every_partition_are_known_again_after_a_restart() -> None:
+def test_transactional_ids_of_every_state_partition_are_loaded_after_a_crash() -> None:
     transactions = Transactions()
     names = {f"id-{number}" for number in range(12)}
     for name in names:

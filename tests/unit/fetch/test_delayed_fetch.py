@@ -146,7 +146,7 @@ def test_f27_case_b_losing_the_replica_completes_the_fetch_with_not_leader() -> 
     assert broker.logs.deleted == [("events", 0)]
 
 
-def test_f27_case_c_a_deleted_topic_completes_at_once() -> None:
+def test_f27_case_c_deleting_the_topic_completes_the_fetch_with_unknown_topic_or_partition() -> None:
     broker = Broker()
     broker.append()
     outcomes = parked(broker)
@@ -184,7 +184,7 @@ def test_f27_case_d_a_failed_log_directory_completes_the_fetch_with_a_storage_er
     assert broker.manager.statistics().offline_partition_count == 1
 
 
-def test_f27_case_e_a_new_leader_epoch_fences() -> None:
+def test_f27_case_e_a_new_leader_epoch_completes_the_fetch_with_fenced_leader_epoch() -> None:
     broker = Broker()
     outcomes = parked(broker, current_leader_epoch=0)
     broker.replay(broker.partition_record(0, leader_epoch=1, partition_epoch=1))
@@ -220,7 +220,7 @@ def test_f27_case_f_the_fetch_completes_when_the_high_watermark_moves_to_a_newer
     assert outcome.records_bytes == 2 * BATCH_BYTES, "a fetch never crosses a segment (F23)"
 
 
-def test_f27_equal_offsets_on_different_segments_after_a_roll_do_not_trigger_case_f() -> None:
+def test_f27_a_roll_without_new_records_does_not_complete_a_fetch_parked_at_the_log_end() -> None:
     broker = Broker()
     broker.append()
     outcomes = parked(broker, 1)
@@ -262,7 +262,7 @@ def test_f27_case_h_a_log_that_diverges_while_parked_completes_with_the_divergin
     assert outcome.results[0].records is None
 
 
-def test_f29_the_last_stable_offset_wakes_read_committed() -> None:
+def test_f29_a_read_committed_fetch_wakes_when_the_last_stable_offset_advances() -> None:
     broker = Broker()
     committed = broker.fetch(ask(0), isolation=FetchIsolation.TXN_COMMITTED, max_wait_ms=5_000)
     uncommitted = broker.fetch(ask(0))

@@ -165,7 +165,7 @@ def test_f38_an_old_active_session_is_evicted_only_by_a_larger_one():
     assert first not in opener.ids
 
 
-def test_f38_a_sessions_age_is_evaluated_only_when_it_is_used():
+def test_f38_a_session_becomes_old_enough_for_eviction_by_size_only_when_it_is_next_used():
     opener = Opener(1)
     first = opener.open()
     opener.now_ms = AGE_MS
@@ -176,7 +176,7 @@ def test_f38_a_sessions_age_is_evaluated_only_when_it_is_used():
     assert opener.open(size=9)
 
 
-def test_f38_the_smallest_old_session_by_last_used_size_is_evicted():
+def test_f38_the_old_session_that_was_smallest_at_its_last_use_is_evicted():
     opener = Opener(3)
     small, grown, other = opener.open(1), opener.open(2), opener.open(4)
     opener.now_ms = AGE_MS + 1

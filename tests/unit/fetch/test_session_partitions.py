@@ -59,7 +59,7 @@ def test_f37_a_partition_moved_to_the_end_is_read_last(broker: Broker, reader: R
     assert reader.reads() == [0, 2, 1]
 
 
-def test_f37_changing_the_isolation_level_reads_all_partitions(reader: Reader) -> None:
+def test_f37_after_the_isolation_level_changes_the_next_fetch_reads_all_partitions(reader: Reader) -> None:
     reader.isolation = FetchIsolation.TXN_COMMITTED
     assert reader.reads() == [0, 1, 2, 3, 4]
     assert reader.reads() == []
@@ -223,7 +223,7 @@ def test_f31_a_disconnect_frees_the_fetch_and_keeps_the_session(broker: Broker, 
     assert reader.reads() == [2]
 
 
-def test_a_discarded_partition_is_not_watched(broker: Broker, reader: Reader) -> None:
+def test_a_partition_removed_from_a_session_is_no_longer_watched(broker: Broker, reader: Reader) -> None:
     assert reader.session.discard(reader.asked[2])
     assert not reader.session.discard(reader.asked[2])
     assert quiet_of(broker, 2) == []
@@ -232,7 +232,7 @@ def test_a_discarded_partition_is_not_watched(broker: Broker, reader: Reader) ->
     assert reader.reads() == []
 
 
-def test_skipped_reads_count_as_fetches(broker: Broker, reader: Reader) -> None:
+def test_skipped_unchanged_partitions_still_count_in_the_fetch_metric(broker: Broker, reader: Reader) -> None:
     plain = Reader(broker)
     before = [partition.fetches for partition in broker.manager.partitions]
     for _ in range(3):
@@ -255,7 +255,7 @@ def crowd(broker: Broker) -> list[Reader]:
     return made
 
 
-def test_f29_many_sessions_are_marked_over_several_iterations(broker: Broker, crowd: list[Reader]) -> None:
+def test_f29_an_append_notifies_sessions_over_several_iterations(broker: Broker, crowd: list[Reader]) -> None:
     waiting = [reader.fetch(max_wait_ms=500) for reader in crowd]
     broker.append(3, settle=False)
     assert sum(reader.session.marks for reader in crowd) == 0
@@ -267,7 +267,7 @@ def test_f29_many_sessions_are_marked_over_several_iterations(broker: Broker, cr
         outcome.release()
 
 
-def test_f37_a_session_that_fetches_before_it_is_marked_still_sees_the_changes(
+def test_f37_a_session_that_fetches_before_it_is_notified_of_an_append_still_reads_it(
     broker: Broker, crowd: list[Reader]
 ) -> None:
     for number in (1, 3, 3):
@@ -282,7 +282,9 @@ def test_f37_a_session_that_fetches_before_it_is_marked_still_sees_the_changes(
     assert crowd[8].reads() == [3]
 
 
-def test_skipped_reads_are_counted_while_marking_is_in_progress(broker: Broker, crowd: list[Reader]) -> None:
+def test_the_fetch_metric_stays_exact_while_sessions_are_being_notified_of_an_append(
+    broker: Broker, crowd: list[Reader]
+) -> None:
     def counts() -> list[int]:
         return [broker.partition(number).fetches for number in (1, 3)]
 

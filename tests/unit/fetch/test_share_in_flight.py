@@ -49,7 +49,7 @@ def random_log(rng):
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_random_deliveries_finish_every_record_and_never_lock_one_for_two_members(seed):
+def test_random_share_deliveries_complete_every_record_and_never_lock_one_for_two_members(seed):
     rng = random.Random(seed)
     log, live, end = random_log(rng)
     aborted = {offset for offsets in log for offset in offsets} - live

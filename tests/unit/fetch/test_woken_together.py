@@ -134,7 +134,7 @@ def test_f33_forcing_one_fetch_to_complete_does_not_wake_identical_ones() -> Non
     assert waiting == [[], []]
 
 
-def test_f27_only_fetches_parked_on_an_older_segment_complete_with_case_f() -> None:
+def test_f27_after_a_roll_only_fetches_parked_on_the_old_segment_complete_with_case_f() -> None:
     broker = Broker()
     broker.append()
     how: dict[str, Any] = {"isolation": FetchIsolation.LOG_END, "replica_id": -3, "min_bytes": BATCH_BYTES}
@@ -213,14 +213,14 @@ def test_f12_followers_and_consumers_wake_together() -> None:
     assert [outcome.records_bytes for (outcome,) in followers + consumers] == [BATCH_BYTES] * 4
 
 
-def test_f6_a_fetch_of_several_partitions_gets_all_of_them() -> None:
+def test_f6_a_woken_fetch_returns_a_result_for_each_of_its_partitions() -> None:
     broker = Broker(2)
     waiting = [broker.fetch(ask(0, 0))] + [broker.fetch(ask(0, 0), ask(0, 1)) for _ in range(2)]
     broker.append()
     assert [len(outcome.results) for (outcome,) in waiting] == [1, 2, 2]
 
 
-def test_f17_aborted_transactions_come_with_the_records() -> None:
+def test_f17_fetches_woken_together_all_get_the_aborted_transactions() -> None:
     broker = Broker()
     partition = broker.partition()
     committed = FetchIsolation.TXN_COMMITTED

@@ -111,7 +111,7 @@ def test_a_topic_config_reports_its_source(peer, version):
     assert found == {"retention.ms": ("60000", 1), "segment.ms": ("604800000", 5)}
 
 
-def test_synonyms_and_documentation_only_when_asked_for(peer):
+def test_describe_configs_returns_synonyms_and_documentation_only_on_request(peer):
     peer.send(_alter(BROKER, "", ("log.retention.ms", 0, "7")), 1)
     plain = peer.send(_describe((TOPIC, "alpha"), keys=["retention.ms"]), 4).results[0].configs[0]
     assert (plain.value, plain.synonyms, plain.documentation) == ("7", [], None)
@@ -180,7 +180,7 @@ def own_logger():
     logging.getLogger(name).setLevel(logging.NOTSET)
 
 
-def test_kip412_loggers_can_be_seen_set_and_reset(peer, own_logger):
+def test_kip412_a_loggers_level_can_be_described_set_and_reset(peer, own_logger):
     def level():
         request = _describe((LOGGER, "1"), keys=[own_logger])
         return peer.send(request, 4).results[0].configs[0].value
@@ -332,7 +332,7 @@ def test_kip966_eligible_leader_replicas_are_reported(peer, services):
     assert (told.eligible_leader_replicas, told.last_known_elr) == ([1], [2])
 
 
-def test_describe_producers_needs_the_partition_leader(peer, services):
+def test_describe_producers_on_a_follower_gets_not_leader_or_follower(peer, services):
     services.replicas.partitions.get("alpha", 0).leader_id = 2
     topic = m.DescribeProducersRequestTopicRequest(name="alpha", partition_indexes=[0, 1])
     parts = peer.send(m.DescribeProducersRequest(topics=[topic]), 0).topics[0].partitions
@@ -353,7 +353,7 @@ def test_describe_quorum_reports_this_node_as_leader_and_only_voter(peer, servic
         assert any(voter.replica_directory_id)
 
 
-def test_features_change_all_or_none(peer, services):
+def test_update_features_applies_all_updates_or_none(peer, services):
     def update(*levels, validate_only=False):
         keys = [
             m.UpdateFeaturesRequestFeatureUpdateKey(feature=name, max_version_level=level, upgrade_type=2)
@@ -414,7 +414,7 @@ def test_a_reassignment_can_be_cancelled(peer, services):
     assert services.image.partition("alpha", 0).replicas == (1,)
 
 
-def test_only_another_broker_can_be_unregistered(peer, services):
+def test_a_broker_can_unregister_another_broker_but_not_itself(peer, services):
     replay(services.image, m.RegisterBrokerRecord(broker_id=2, broker_epoch=7))
     assert peer.send(m.UnregisterBrokerRequest(broker_id=2), 0).error_code == 0
     assert set(services.image.brokers) == {1}

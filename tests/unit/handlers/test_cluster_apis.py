@@ -140,7 +140,7 @@ def test_describe_cluster_returns_the_cluster_id_controller_and_broker(peer, ver
     ("endpoint_type", "code"),
     [(2, ErrorCode.MISMATCHED_ENDPOINT_TYPE), (9, ErrorCode.UNSUPPORTED_ENDPOINT_TYPE)],
 )
-def test_kip919_only_brokers_can_be_described(peer, endpoint_type, code):
+def test_kip919_describe_cluster_rejects_controller_and_unknown_endpoint_types(peer, endpoint_type, code):
     response = peer.send(messages.DescribeClusterRequest(endpoint_type=endpoint_type), 1)
     assert response.error_code == code
 

@@ -65,7 +65,9 @@ def end_waits(broker):
 
 @pytest.mark.parametrize("version", [4, 12, 17])
 @pytest.mark.parametrize("offset", [60, BATCHES], ids=["disk wait", "long poll"])
-def test_a_fetch_whose_response_fails_gets_an_error_response(broker, peer, monkeypatch, offset, version):
+def test_an_encoding_error_in_a_delayed_fetch_returns_unknown_server_error(
+    broker, peer, monkeypatch, offset, version
+):
     before = leases(broker)
     assert peer.send(fetch(offset), version) is None
     monkeypatch.setattr(fetch_request, "write_response", broken)
@@ -78,7 +80,7 @@ def test_a_fetch_whose_response_fails_gets_an_error_response(broker, peer, monke
     assert leases(broker)[: len(before)] == before
 
 
-def test_the_session_of_a_failed_response_is_closed(broker, peer, monkeypatch):
+def test_an_internal_error_while_building_a_fetch_response_closes_its_session(broker, peer, monkeypatch):
     session_id = peer.send(fetch(BATCHES, min_bytes=0, session_epoch=0), 17).session_id
     assert peer.send(fetch(BATCHES, session_id=session_id, session_epoch=1), 17) is None
     with monkeypatch.context() as patch:
@@ -111,14 +113,14 @@ def test_an_internal_error_before_a_delayed_fetch_responds_closes_the_connection
     assert leases(broker)[: len(before)] == before
 
 
-def test_a_fetch_that_cannot_park_after_a_disk_wait_is_disconnected(broker, peer, monkeypatch):
+def test_an_internal_error_while_parking_after_a_disk_wait_closes_the_connection(broker, peer, monkeypatch):
     assert peer.send(fetch(60, min_bytes=1 << 20), 17) is None
     monkeypatch.setattr(broker.fetches, "park", broken)
     end_waits(broker)
     assert peer.connection.closed is not None
 
 
-def test_a_large_fetch_that_fails_after_its_wakeup_is_disconnected(broker, monkeypatch):
+def test_an_internal_error_in_a_woken_fetch_of_many_partitions_closes_the_connection(broker, monkeypatch):
     connection = WaitingConnection()
     broker.manager.steps.call_soon = broker.soon.append
     assert broker.fetch(*[ask(BATCHES)] * (INLINE_FETCH_PARTITIONS_MAX + 1), owner=connection) == []
@@ -129,7 +131,7 @@ def test_a_large_fetch_that_fails_after_its_wakeup_is_disconnected(broker, monke
     assert connection.closed is not None
 
 
-def test_list_offsets_that_fails_after_a_disk_wait_is_disconnected(broker):
+def test_an_internal_error_in_list_offsets_after_a_disk_wait_closes_the_connection(broker):
     connection = WaitingConnection()
     broker.manager.steps.call_soon = broker.soon.append
     request = ListOffsetsPartition(topic=TOPIC, partition=0, timestamp=0)
@@ -139,7 +141,7 @@ def test_list_offsets_that_fails_after_a_disk_wait_is_disconnected(broker):
     assert connection.closed is not None
 
 
-def test_any_lookup_that_fails_after_a_disk_wait_is_disconnected(broker, monkeypatch):
+def test_an_internal_error_in_any_retry_after_a_disk_wait_closes_the_connection(broker, monkeypatch):
     connection, lookups = WaitingConnection(), type(broker.manager.cold_lookups)
     try_later = lookups.try_later
     monkeypatch.setattr(
@@ -159,7 +161,7 @@ class BrokenOperation(DelayedOperation):
 
 @pytest.mark.parametrize("owner", [WaitingConnection, object])
 @pytest.mark.parametrize("expires", [False, True])
-def test_any_delayed_operation_that_fails_is_disconnected(broker, expires, owner):
+def test_an_internal_error_in_any_delayed_operation_closes_the_connection(broker, expires, owner):
     operation, connection = BrokenOperation(10**15), owner()
     broker.manager.fetch_purgatory.try_complete_else_watch(operation, ["key"], connection)
     with pytest.raises(InjectedError):

@@ -89,7 +89,7 @@ def test_native_and_generated_encoders_give_the_same_fetch_response(
     assert plain == message
 
 
-def test_f8_only_consecutive_partitions_share_a_topic_and_failures_come_last(peer, replicas):
+def test_f8_consecutive_partitions_share_a_topic_entry_and_unknown_topics_come_last(peer, replicas):
     replicas.fetch_outcome = _outcome(_result(), _result(error_code=ErrorCode.OFFSET_OUT_OF_RANGE))
     request = _fetch(
         _topic("nope", 0), _topic("events", 0), _topic("events", 1), _topic("nope", 1), version=12
@@ -103,7 +103,7 @@ def test_f8_only_consecutive_partitions_share_a_topic_and_failures_come_last(pee
     ]
 
 
-def test_f8_unknown_topic_ids_precede_unknown_partitions(peer, replicas):
+def test_f8_a_consumers_response_lists_unknown_topic_ids_before_unknown_partitions(peer, replicas):
     replicas.fetch_outcome = _outcome(_result())
     request = _fetch(_topic("", 9, 0), _topic("", 4, topic_id=UNKNOWN_ID), version=13)
     response = peer.send(request, 13)
@@ -212,7 +212,7 @@ def test_f16_the_diverging_epoch_is_returned(peer, replicas):
     assert (data.diverging_epoch.epoch, data.diverging_epoch.end_offset) == (2, 40)
 
 
-def test_kip951_an_error_names_the_leader(peer, replicas):
+def test_kip951_not_leader_or_follower_comes_with_the_current_leader_and_its_endpoint(peer, replicas):
     error = _result(error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER, leader_id=1, leader_epoch=4)
     replicas.fetch_outcome = _outcome(error)
     response = peer.send(_fetch(_topic("events", 0), version=16), 16)
@@ -275,7 +275,7 @@ def test_p1_acks_0_closes_the_connection_on_an_unknown_topic(peer, replicas):
     assert peer.connection.closed == "produce with acks=0 failed: UNKNOWN_TOPIC_OR_PARTITION"
 
 
-def test_produce_to_unknown_topics_fails_only_there(peer, replicas):
+def test_a_produce_fails_only_for_its_unknown_topics(peer, replicas):
     replicas.append_outcome = _appended(AppendPartitionResult(base_offset=1))
     request = _produce(("nope", bytes(16), [0, 1]), ("events", bytes(16), [0]))
     nope, events = peer.send(request, 9).responses

@@ -79,7 +79,7 @@ def test_f34_closing_a_session_without_partitions_gets_an_empty_response(reader)
     assert live(reader) == {}
 
 
-def test_f34_a_full_fetch_may_name_a_session_that_is_not_there(reader):
+def test_f34_a_full_fetch_with_an_unknown_session_id_opens_a_new_session(reader):
     for stranger in (5, -1, -(2**31), EPOCH_MAX):
         assert reader.fetch(stranger, 0, reader.topic("a", 0)).session_id > 0
 
@@ -158,7 +158,7 @@ def test_f35_an_incremental_request_adds_or_updates_partitions(reader):
     assert reader.logs.asked[-1] == [("b", 1), ("a", 0)]
 
 
-def test_f35_partitions_are_added_before_others_are_forgotten(reader):
+def test_f35_a_partition_both_added_and_forgotten_by_one_request_is_forgotten(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, 1, reader.topic("b", 0, 1), forget=[("a", 0), ("b", 1), ("b", 7)])
     assert reader.summary(response) == [("b", 0, 0, 0, 0)]
@@ -402,7 +402,7 @@ def test_f37_a_follower_has_a_privileged_session(services):
     assert not live(reader)[session_id].privileged
 
 
-def test_f37_partitions_are_the_same_objects_from_request_to_request(reader):
+def test_f37_an_unchanged_session_reuses_its_partition_list_for_each_request(reader):
     session_id = opened(reader, reader.topic("a", 0, 1))
     reader.logs.parks = True
     for epoch in (1, 2, 3):

@@ -76,7 +76,7 @@ def described(host, *group_ids, version=6, operations=False):
     return ask(host, request, version).groups
 
 
-def test_groups_are_described_while_others_still_load(host):
+def test_describe_groups_returns_load_in_progress_only_for_groups_that_are_loading(host):
     commit(host, "known")
     host.loading.add("loading")
     found = described(host, "loading", "known", "unknown")
@@ -133,7 +133,7 @@ def test_authorized_operations_are_returned_on_request(host, version):
     assert described(host, "g", version=version)[0].authorized_operations == -(2**31)
 
 
-def test_a_missing_group_is_dead_and_an_error_from_version_6(host):
+def test_a_missing_group_is_described_as_dead_with_group_id_not_found_from_version_6(host):
     (old,) = described(host, "nobody", version=5)
     assert (old.error_code, old.group_state) == (ErrorCode.NONE, "Dead")
     (new,) = described(host, "nobody")

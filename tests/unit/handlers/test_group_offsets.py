@@ -58,7 +58,7 @@ def test_find_coordinator_creates_the_offsets_topic_and_returns_the_broker(
     assert len(services.image.topics[OFFSETS_TOPIC].partitions) == 3
 
 
-def test_share_coordinators_need_version_6(peer: Peer) -> None:
+def test_find_coordinator_for_a_share_key_is_invalid_before_version_6(peer: Peer) -> None:
     request = m.FindCoordinatorRequest(key_type=2, coordinator_keys=["k"])
     (found,) = peer.send(request, 5).coordinators
     assert found.error_code == ErrorCode.INVALID_REQUEST
@@ -172,7 +172,7 @@ def fetch(
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_COMMIT))
-def test_unknown_partitions_fail_individually_and_come_first(
+def test_a_commit_fails_only_unknown_partitions_and_lists_them_first_in_their_topic(
     peer: Peer, services: Services, version: int
 ) -> None:
     find(peer)
@@ -204,7 +204,9 @@ def test_offsets_are_fetched_in_every_version(peer: Peer, services: Services, ve
 
 
 @pytest.mark.parametrize("version", versions(ApiKey.OFFSET_FETCH))
-def test_topics_that_do_not_exist_have_no_offsets(peer: Peer, services: Services, version: int) -> None:
+def test_offset_fetch_of_a_missing_topic_returns_minus_1_and_by_id_also_unknown_topic_id(
+    peer: Peer, services: Services, version: int
+) -> None:
     find(peer)
     if version >= FIRST_WITH_IDS:
         assert fetch(peer, services, version, {"none": [0]}) == {("?", 0): (-1, "", 100)}
@@ -222,7 +224,7 @@ def test_a_multi_group_fetch_has_a_result_per_group_in_request_order(peer: Peer,
 
 
 @pytest.mark.parametrize("version", [1, 2, 8])
-def test_not_coordinator_is_reported_at_the_level_that_the_version_supports(
+def test_offset_fetch_reports_not_coordinator_per_partition_request_or_group_by_version(
     peer: Peer, services: Services, version: int
 ) -> None:
     """There is no coordinator because `__consumer_offsets` has not been created."""

@@ -18,5 +18,5 @@ from barnabas.handlers.api.group_requests import java_host
         ("::ffff:10.0.0.1", "10.0.0.1"),
     ],
 )
-def test_hosts_are_written_as_java_writes_them(host: str, written: str) -> None:
+def test_client_addresses_are_formatted_as_in_java_with_ipv6_uncompressed(host: str, written: str) -> None:
     assert java_host(host) == written

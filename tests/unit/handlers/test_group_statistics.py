@@ -65,7 +65,7 @@ def test_statistics_have_a_row_per_group_and_per_committed_offset():
     assert found["shards"] == {"Active": 1}
 
 
-def test_rows_are_left_out_when_they_are_not_wanted():
+def test_statistics_without_rows_keep_their_counts():
     host = GroupHost({"six": 6}, GroupConfig())
     host.statistics = runtime_statistics
     commit(host, "b", p0=3)

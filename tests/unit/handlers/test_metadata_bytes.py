@@ -40,7 +40,7 @@ def _topic(name: str | None, partitions: int) -> m.Struct:
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("count", [0, 1, 3, 200])
-def test_joined_bytes_are_those_of_the_generated_encoder(version, count):
+def test_a_response_joined_from_separately_encoded_topics_equals_the_generated_encoders(version, count):
     topics = [_topic(f"t{number}", number % 4) for number in range(count)]
     if version >= 12:
         topics += [_topic(None, 0)]

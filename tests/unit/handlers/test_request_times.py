@@ -14,7 +14,7 @@ from barnabas.web.recent import WINDOW_US, PhaseTimes, RecentTimes
 from tests.support.handler_setup import Peer, services_with
 
 
-def test_buckets_follow_each_other_without_gaps():
+def test_histogram_buckets_are_contiguous():
     start_us = 0
     for bucket in range(BUCKETS - 1):
         assert bucket_of(start_us) == bucket
@@ -128,7 +128,7 @@ def test_a_broker_restart_resets_the_window():
     assert last[1, "total"].count == 2
 
 
-def test_many_scrapes_keep_few_snapshots():
+def test_frequent_scrapes_keep_at_most_32_histogram_snapshots():
     recent = RecentTimes()
     for second in range(3_000):
         recent.update(second * 1_000_000, reported(second, [100]))
@@ -192,7 +192,7 @@ def test_send_time_lasts_until_the_socket_accepts_the_response():
     assert of_fetch(peer).send.sum_us == of_fetch(peer).total.sum_us == 40_000
 
 
-def test_versions_that_are_not_served_share_their_counters():
+def test_requests_of_unsupported_versions_are_counted_together_as_version_minus_1():
     peer = Peer(services_with(Waiting()))
     for version in (90, 91, 92):
         header = frames.encode_request_header(18, version, 7, "test")

@@ -109,7 +109,7 @@ def mark(peer: Peer, who: Producer, *partitions: int, topic: str = T, **marker: 
 
 
 @pytest.mark.parametrize("version", range(4))
-def test_producer_fenced_is_invalid_producer_epoch_before_version_2(
+def test_a_fenced_producer_gets_invalid_producer_epoch_before_version_2(
     peer: Peer, producer: Producer, version: int
 ) -> None:
     code = PRODUCER_FENCED if version >= 2 else INVALID_PRODUCER_EPOCH
@@ -143,7 +143,7 @@ def test_partitions_are_added_all_or_none(peer: Peer, producer: Producer, versio
     assert producer.end(commit=True, version=version) == 0
 
 
-def test_several_transactions_are_added_to_and_verified_by_one_request(
+def test_one_add_partitions_request_adds_or_verifies_partitions_of_several_transactions(
     peer: Peer, producer: Producer
 ) -> None:
     other = Producer(peer, "other")
@@ -187,7 +187,9 @@ def test_end_txn_returns_the_next_producer_id_and_epoch_from_version_5(
 # WriteTxnMarkers
 
 
-def test_a_marker_ends_a_hanging_transaction(peer: Peer, services: Services, producer: Producer) -> None:
+def test_a_written_marker_ends_a_hanging_transaction(
+    peer: Peer, services: Services, producer: Producer
+) -> None:
     assert producer.produce(12, 0) == [0]
     assert stable_offset(services) == 0
     assert mark(peer, producer, 0, 9) == [0, 3]
@@ -210,7 +212,7 @@ def test_markers_of_a_fenced_producer_or_coordinator_are_refused(peer: Peer, pro
     assert mark(peer, producer, 0, producer_epoch=5, coordinator_epoch=2) == [52]
 
 
-def test_group_coordinator_errors_become_not_leader_or_follower(
+def test_a_marker_for_a_stopped_group_coordinator_gets_not_leader_or_follower(
     peer: Peer, services: Services, producer: Producer
 ) -> None:
     assert mark(peer, producer, 0, topic=OFFSETS) == [3], "there is no such partition yet"

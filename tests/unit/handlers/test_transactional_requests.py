@@ -76,7 +76,7 @@ def test_kip_890_the_next_transaction_has_the_next_epoch_and_starts_at_sequence_
     assert producer.produce(LATEST_PRODUCE, 0) == [0]
 
 
-def test_older_clients_add_partitions_themselves(producer, services):
+def test_before_kip_890_a_produce_needs_add_partitions_to_txn_first(producer, services):
     assert producer.add(0) == [0]
     assert producer.produce(OLD_PRODUCE, 0, 1) == [0, ErrorCode.INVALID_TXN_STATE]
     assert (end_offset(services), end_offset(services, 1)) == (1, 0)
@@ -124,7 +124,7 @@ def test_a_fenced_producer_cannot_continue_its_open_transaction(peer, producer, 
     assert stable_offset(services) == end_offset(services) == 2
 
 
-def test_a_batch_that_comes_after_the_end_begins_no_transaction(producer, services):
+def test_a_batch_that_arrives_after_end_txn_is_refused_and_opens_no_transaction(producer, services):
     producer.add(0)
     assert producer.produce(OLD_PRODUCE, 0) == [0]
     assert producer.end(commit=True, version=3) == 0
@@ -154,7 +154,7 @@ def test_two_producers_in_one_request_are_refused(producer, services):
     assert end_offset(services) == 0
 
 
-def test_internal_topics_do_not_become_a_part_of_a_transaction(producer, services):
+def test_a_transactional_produce_to_an_internal_topic_is_refused_and_opens_no_transaction(producer, services):
     answer = producer.send(LATEST_PRODUCE, [(0, producer.batch())], topic=OFFSETS_TOPIC)
     assert answer.responses[0].partition_responses[0].error_code == ErrorCode.INVALID_TOPIC_EXCEPTION
     assert producer.end(commit=True) == ErrorCode.INVALID_TXN_STATE
@@ -186,7 +186,7 @@ def test_offsets_of_an_aborted_transaction_are_dropped(peer, producer):
 
 
 @pytest.mark.parametrize("version", range(5))
-def test_older_clients_add_the_groups_offsets_themselves(peer, producer, version):
+def test_before_kip_890_txn_offset_commit_needs_add_offsets_to_txn_first(peer, producer, version):
     refused = ErrorCode.TRANSACTION_ABORTABLE if version == 4 else ErrorCode.INVALID_TXN_STATE
     assert producer.commit_offset(version, 7).partitions[0].error_code == refused
     added = peer.send(
@@ -256,7 +256,7 @@ def listed(peer: Peer, **filters: Any) -> list[tuple[str, str]]:
     return [(one.transactional_id, one.transaction_state) for one in answer.transaction_states]
 
 
-def test_kip_664_a_transaction_is_described(peer, producer, services):
+def test_kip_664_describe_transactions_returns_state_producer_and_partitions(peer, producer, services):
     producer.produce(LATEST_PRODUCE, 2, 0)
     found, missing, empty = described(peer, ID, "nobody", "")
     assert (found.error_code, found.transaction_state, found.producer_id) == (0, "Ongoing", producer.id)

@@ -79,7 +79,7 @@ class Waiting:
 
 
 @pytest.mark.parametrize("version", range(4, 19))
-def test_f24_the_bytes_are_those_of_an_immediate_response(version: int) -> None:
+def test_f24_a_woken_response_has_the_same_bytes_as_an_immediate_one(version: int) -> None:
     connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     waiting.ask(*[fetch(version) for _ in connections], version=version)
@@ -90,7 +90,7 @@ def test_f24_the_bytes_are_those_of_an_immediate_response(version: int) -> None:
     assert waiting.broker.partition().log.segments.active.leased.holders == holders
 
 
-def test_f24_each_response_has_its_own_version() -> None:
+def test_f24_fetches_woken_together_are_each_encoded_in_their_own_version() -> None:
     connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     for peer, version in zip(waiting.peers, (17, 17, 18, 18), strict=True):
@@ -100,7 +100,7 @@ def test_f24_each_response_has_its_own_version() -> None:
     assert [connection.answers for connection in connections] == [[answer] for answer in expected]
 
 
-def test_f41_each_response_has_its_own_slice() -> None:
+def test_f41_responses_woken_together_each_hold_their_own_segment_lease() -> None:
     connections = [RecordingConnection() for _ in range(WAITING)]
     waiting = Waiting(connections)
     waiting.ask(*[fetch(17) for _ in connections], version=17)

@@ -11,7 +11,7 @@ def brokers() -> BrokerConfigs:
     return BrokerConfigs(broker={}, cluster={}, static={})
 
 
-def test_topics_with_equal_overrides_share_one_value(brokers: BrokerConfigs) -> None:
+def test_topics_with_equal_overrides_share_one_log_config_object(brokers: BrokerConfigs) -> None:
     configs = LogConfigs(lambda: brokers)
     assert configs.of({}) is configs.of({})
     one = configs.of({"retention.ms": "5", "flush.ms": "7"})
@@ -20,7 +20,9 @@ def test_topics_with_equal_overrides_share_one_value(brokers: BrokerConfigs) -> 
 
 
 @pytest.mark.parametrize("layer", ["broker", "cluster"])
-def test_an_in_place_change_of_broker_configs_takes_effect(brokers: BrokerConfigs, layer: str) -> None:
+def test_mutating_the_broker_configs_invalidates_the_cached_log_config(
+    brokers: BrokerConfigs, layer: str
+) -> None:
     configs = LogConfigs(lambda: brokers)
     assert configs.of({}).retention_ms == 604_800_000
     values = getattr(brokers, layer)
@@ -31,7 +33,7 @@ def test_an_in_place_change_of_broker_configs_takes_effect(brokers: BrokerConfig
     assert configs.of({}).retention_ms == 604_800_000
 
 
-def test_an_in_place_change_of_topic_configs_takes_effect(brokers: BrokerConfigs) -> None:
+def test_mutating_the_topic_overrides_invalidates_the_cached_log_config(brokers: BrokerConfigs) -> None:
     configs = LogConfigs(lambda: brokers)
     overrides = {"retention.ms": "5"}
     assert configs.of(overrides).retention_ms == 5

@@ -57,7 +57,7 @@ def damage(data: bytes, chance: random.Random) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_replay_ends_where_recovery_truncates(seed: int) -> None:
+def test_replay_of_a_corrupt_log_stops_at_the_offset_where_recovery_truncates_it(seed: int) -> None:
     chance = random.Random(seed)
     node = node_with_topics()
     paths = segments(node)

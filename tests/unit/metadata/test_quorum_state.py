@@ -20,7 +20,7 @@ PIECES = st.sampled_from(
      '"a"', '"data_version"', '"\u00e9"', "\n", '"a":1', '{"a":1}', '"b":"c"'])  # fmt: skip
 
 
-def test_both_versions_round_trip() -> None:
+def test_quorum_state_versions_0_and_1_round_trip() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/d")
     for version, voters in ((0, (1,)), (1, ())):

@@ -125,7 +125,7 @@ def test_f44_a_cold_slice_is_loaded_by_a_worker_and_then_sent_whole(bench: ColdB
     assert bench.reads.statistics().waits == 3
 
 
-def test_f44_a_small_cold_slice_waits_too(bench: ColdBench) -> None:
+def test_f44_a_small_cold_slice_is_also_loaded_by_a_worker(bench: ColdBench) -> None:
     bench.length = SMALL_BYTES
     bench.arrive(REQUEST)
     bench.run()

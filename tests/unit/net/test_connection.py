@@ -130,7 +130,7 @@ def test_requests_received_before_a_fin_are_handled() -> None:
     assert not bench.transport.outgoing
 
 
-def test_a_failed_send_loses_no_acks_0_request() -> None:
+def test_acks_0_requests_are_still_handled_after_a_send_fails() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         if frame == b"metadata":
             connection.respond([b"cluster"])
@@ -147,7 +147,7 @@ def test_a_failed_send_loses_no_acks_0_request() -> None:
     assert bench.handler.closed == 1
 
 
-def test_a_request_parked_for_a_peer_that_is_gone_is_dropped() -> None:
+def test_a_request_that_parks_after_a_failed_send_closes_the_connection() -> None:
     bench = Bench(lambda connection, frame: connection.respond([b"x"]) if frame == b"1" else None)
     bench.transport.send_error = BrokenPipeError(errno.EPIPE, "pipe")
     bench.arrive(framed(b"1", b"2"))
@@ -380,7 +380,7 @@ def test_close_after_flush_sends_the_pending_response_before_closing() -> None:
     assert bench.handler.closed == 1
 
 
-def test_close_after_flush_among_pipelined_requests_delivers_no_more() -> None:
+def test_close_after_flush_drops_the_remaining_pipelined_requests() -> None:
     def answer(connection: Connection, frame: bytes) -> None:
         connection.respond([frame])
         connection.close_after_flush("enough")
@@ -392,7 +392,7 @@ def test_close_after_flush_among_pipelined_requests_delivers_no_more() -> None:
     assert bench.handler.closed == 1
 
 
-def test_shutdown_completes_the_request_in_flight_and_delivers_no_more() -> None:
+def test_shutdown_completes_the_request_in_flight_and_drops_the_next() -> None:
     bench = Bench()
     bench.arrive(framed(b"parked", b"next"))
     bench.loop.is_stopping = True
@@ -484,7 +484,7 @@ def test_buffered_output_stays_bounded_for_a_peer_that_pipelines_without_reading
     assert len(bench.transport.outgoing) == 200 * (4 + len(answer))
 
 
-def test_a_paused_request_is_delivered_again_before_those_after_it() -> None:
+def test_a_paused_request_is_handled_again_on_resume_before_later_ones() -> None:
     bench = Bench(lambda connection, frame: connection.pause(memoryview(frame)))
     bench.arrive(framed(b"1", b"2"))
     bench.run()
@@ -502,7 +502,7 @@ def test_a_paused_request_is_delivered_again_before_those_after_it() -> None:
 
 @pytest.mark.parametrize("size", [65_533, 100_000, RECEIVE_BUFFER_BYTES - 4, RECEIVE_BUFFER_BYTES - 3])
 @pytest.mark.parametrize("arrived", [20_000, 40_000, 65_536, 70_000, None])
-def test_a_large_request_is_whole_however_much_of_it_had_arrived(size: int, arrived: int | None) -> None:
+def test_a_large_request_is_reassembled_whatever_its_first_read_size(size: int, arrived: int | None) -> None:
     body = random.Random(size).randbytes(size)
     stream = framed(body, b"next")
     bench = Bench(echo)
@@ -529,7 +529,7 @@ def outlive_peer(connection, _request):
     connection.outlive_peer()
 
 
-def test_f31_a_fin_closes_a_parked_request_even_if_the_previous_one_called_outlive_peer() -> None:
+def test_f31_a_fin_closes_a_parked_request_even_if_the_previous_one_allowed_a_half_close() -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"))
     bench.connection.respond([b"1"])
@@ -538,7 +538,7 @@ def test_f31_a_fin_closes_a_parked_request_even_if_the_previous_one_called_outli
     assert bench.handler.closed == 1
 
 
-def test_f33_the_next_request_starts_when_a_slow_one_completes_behind_a_waiting_one() -> None:
+def test_f33_a_third_pipelined_request_starts_when_the_second_completes_and_the_first_still_waits() -> None:
     bench = Bench()
     pipeline = Pipeline(bench.connection)
 
@@ -558,7 +558,7 @@ def test_f33_the_next_request_starts_when_a_slow_one_completes_behind_a_waiting_
 
 
 @pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
-def test_a_request_that_outlives_the_peers_fin_gets_its_response(requests: list[bytes]) -> None:
+def test_a_request_that_allows_a_half_close_gets_its_response_after_a_fin(requests: list[bytes]) -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(*requests), b"")
     assert (bench.connection.is_open, bench.loop.interest) == (True, 0)
@@ -571,7 +571,7 @@ def test_a_request_that_outlives_the_peers_fin_gets_its_response(requests: list[
     assert bench.handler.closed == 1
 
 
-def test_a_hangup_after_the_peers_fin_closes() -> None:
+def test_a_hangup_after_a_half_close_closes_the_connection() -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"), b"")
     bench.transport.incoming.append(b"")
@@ -580,7 +580,7 @@ def test_a_hangup_after_the_peers_fin_closes() -> None:
 
 
 @pytest.mark.parametrize("requests", [[b"1"], [b"1", b"2"]])
-def test_f31_an_earlier_fin_is_noticed_when_the_request_parks(requests: list[bytes]) -> None:
+def test_f31_a_request_that_parks_after_a_half_close_closes_the_connection(requests: list[bytes]) -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(*requests), b"")
     bench.connection.end_with_peer()
@@ -603,7 +603,7 @@ def test_the_socket_is_polled_again_after_a_pause_that_ends_with_buffered_input(
     assert bench.loop.interest == READ_INTEREST
 
 
-def test_after_outlive_peer_a_fin_is_read_only_once_the_response_is_sent() -> None:
+def test_a_request_that_allows_a_half_close_defers_reading_the_fin_until_it_responds() -> None:
     bench = Bench(outlive_peer)
     bench.arrive(framed(b"1"))
     bench.transport.incoming.append(b"")

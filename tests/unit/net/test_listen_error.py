@@ -5,7 +5,7 @@ import errno
 from barnabas.net.listener import ListenError
 
 
-def test_the_message_omits_the_errno_number() -> None:
+def test_a_listen_errors_message_omits_the_errno_number() -> None:
     error = ListenError(errno.EADDRINUSE, "listener A cannot bind [::1]:9092: Address already in use")
     assert str(error) == "listener A cannot bind [::1]:9092: Address already in use"
     assert error.errno == errno.EADDRINUSE

@@ -38,7 +38,7 @@ def test_a_leaderless_partition_gets_the_leader_that_startup_would_elect() -> No
     assert (partition.leader, partition.leader_epoch) == (1, 5)
 
 
-def test_an_existing_leader_is_kept() -> None:
+def test_a_partition_that_has_a_leader_keeps_it_and_its_epoch() -> None:
     image = image_with(leader=1)
     assert elect(image, 1, TOPIC_ID, 0) == []
     assert image.topics_by_id[TOPIC_ID].partitions[0].leader_epoch == 4

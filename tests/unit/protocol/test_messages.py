@@ -62,7 +62,7 @@ def test_bytes_before_and_after_a_message_are_ignored() -> None:
 
 
 @pytest.mark.parametrize("kind", [bytes, bytearray, memoryview])
-def test_any_buffer_is_decoded(kind: type) -> None:
+def test_bytes_bytearray_and_memoryview_are_all_decoded(kind: type) -> None:
     encoded = messages.HeartbeatRequest(group_id="g", member_id="m").encode(4)
     assert messages.HeartbeatRequest.decode(kind(encoded), 4).group_id == "g"
 
@@ -223,7 +223,7 @@ def _fetch_response(records: bytes | FileSlice) -> messages.FetchResponse:
     return messages.FetchResponse(responses=[topic])
 
 
-def test_a_file_slice_is_a_part_of_its_own() -> None:
+def test_encode_parts_returns_a_file_slice_as_a_separate_part() -> None:
     content = b"0123456789"
     leased = LeasedFile(_MemoryFile(content))  # type: ignore[arg-type]
     parts = _fetch_response(FileSlice(leased, 2, 5)).encode_parts(12)

@@ -76,14 +76,14 @@ def test_a_built_header_has_its_flags_timestamp_type_epoch_and_wrapped_last_sequ
     assert {record.timestamp for record in parse_records(batch, 0, header)} == {BASE_TIMESTAMP + 5}
 
 
-def test_delete_horizon_is_the_base_of_the_deltas() -> None:
+def test_a_batch_with_a_delete_horizon_keeps_its_record_timestamps() -> None:
     batch = build(golden_records(), delete_horizon_ms=BASE_TIMESTAMP + 1000)
     header = parse_header(batch)
     assert header.delete_horizon_ms == BASE_TIMESTAMP + 1000
     assert parse_records(batch, 0, header) == golden_records()
 
 
-def test_offsets_with_gaps_and_an_emptied_batch_keep_their_range() -> None:
+def test_a_batch_with_gaps_or_without_records_keeps_its_base_and_last_offset() -> None:
     builder = BatchBuilder(base_offset=100)
     builder.append(timestamp=1, key=b"k", value=None, offset=103)
     with pytest.raises(ValueError, match="cannot follow"):
@@ -170,7 +170,7 @@ def with_records(batch: bytes, **changes: int) -> bytes:
 
 
 @pytest.mark.parametrize("count", [-1, 99, 101, 2**31 - 1])
-def test_a_wrong_count_is_refused(count: int) -> None:
+def test_a_wrong_record_count_raises_decode_error(count: int) -> None:
     batch = with_records(build(golden_records()), records_count=count)
     with pytest.raises(DecodeError):
         parse_records(batch, 0, parse_header(batch))
@@ -219,7 +219,7 @@ def test_malformed_records_are_refused(section: str) -> None:
         decode(bytes.fromhex(section))
 
 
-def test_timestamps_wrap_as_javas_do() -> None:
+def test_a_timestamp_overflow_wraps_like_a_java_long() -> None:
     section = encode_record(1 << 62, 0, None, None)
     (record,) = decode_records(section, records_count=1, base_offset=0, base_timestamp=1 << 62)
     assert record.timestamp == -(1 << 63)

@@ -95,7 +95,7 @@ def test_large_records_are_walked_without_a_copy() -> None:
 @pytest.mark.parametrize("headers", [[], [("h", b"1")]])
 @pytest.mark.parametrize("key", [None, b"", b"k" * 63, b"k" * 64, b"k" * 200])
 @pytest.mark.parametrize("value_bytes", [None, 0, 60, 63, 64, 120, 8100, 8192, 20000])
-def test_p2_a_single_record_and_its_corruptions_match_the_parser(
+def test_p2_the_summary_matches_the_parser_for_a_single_record_and_its_corruptions(
     value_bytes: int | None, key: bytes | None, headers: list[tuple[str, bytes]]
 ) -> None:
     section = encode_record(0, 0, key, None if value_bytes is None else bytes(value_bytes), headers)

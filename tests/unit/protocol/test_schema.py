@@ -76,7 +76,7 @@ def test_class_names_are_unique() -> None:
     assert [name for name, count in counts.items() if count > 1] == []
 
 
-def test_field_names_can_be_attributes() -> None:
+def test_field_names_are_unique_and_are_neither_keywords_nor_message_methods() -> None:
     taken = {"encode", "encode_parts", "decode", "decode_from", "api_key", "valid_versions", "flexible_from"}
     for struct in _all_structs():
         names = [field.attribute for field in struct.fields]

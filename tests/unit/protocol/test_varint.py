@@ -58,14 +58,14 @@ def test_truncated_and_overlong_varints_are_refused(raw: str) -> None:
         decode_varint(data, 0, len(data))
 
 
-def test_nothing_after_the_end_is_read() -> None:
+def test_a_varint_that_crosses_the_end_position_raises_decode_error() -> None:
     with pytest.raises(DecodeError):
         decode_varint(b"\x80\x01", 0, 1)
     with pytest.raises(DecodeError):
         decode_varint(b"\x01", 0, 0)
 
 
-def test_a_varlong_ends_after_ten_bytes() -> None:
+def test_a_varlong_above_64_bits_or_ten_bytes_raises_decode_error() -> None:
     assert decode_varlong(b"\xff" * 9 + b"\x01", 0, 10) == (-(1 << 63), 10)
     with pytest.raises(DecodeError):
         decode_varlong(b"\xff" * 9 + b"\x02", 0, 10)

@@ -30,7 +30,7 @@ def test_p1_with_one_replica_every_acks_completes_after_the_local_append(acks: i
 
 
 @pytest.mark.parametrize("acks", [2, -2, 100])
-def test_p1_other_acks_are_refused_and_nothing_is_appended(acks: int) -> None:
+def test_p1_an_invalid_acks_value_is_refused_and_nothing_is_appended(acks: int) -> None:
     broker = Broker()
     outcome = single_outcome(broker.append(acks=acks))
     assert outcome.results[0].error_code == ErrorCode.INVALID_REQUIRED_ACKS

@@ -181,7 +181,7 @@ def test_f44_an_internal_error_during_a_retry_returns_unknown_server_error(
     assert [answer.results[0].error_code for answer in answers] == [ErrorCode.UNKNOWN_SERVER_ERROR]
 
 
-def test_f44_without_workers_the_event_loop_blocks() -> None:
+def test_f44_without_workers_a_cold_fetch_blocks_the_event_loop() -> None:
     broker = ColdBroker(cold=False)
     (answer,) = broker.fetch(ask(60))
     assert broker.stalls != []

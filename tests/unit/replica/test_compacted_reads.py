@@ -80,7 +80,7 @@ def read_all(broker: Broker, start: int = 0, **params: Any) -> tuple[list[int], 
 
 
 @pytest.mark.parametrize("isolation", list(FetchIsolation))
-def test_f18_a_reader_across_gaps_reaches_the_high_watermark(isolation: FetchIsolation) -> None:
+def test_f18_a_reader_reaches_the_high_watermark_across_compaction_gaps(isolation: FetchIsolation) -> None:
     broker = filled(30)
     assert compact(broker) > 1
     for start in range(30):

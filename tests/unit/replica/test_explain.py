@@ -174,7 +174,7 @@ def test_f7_and_f21_the_limit_that_truncated_the_read_is_named() -> None:
     assert "the bound is a batch boundary" in steps_of(broker, ask(0))["cut"][1]
 
 
-def test_f23_a_segments_end_is_named() -> None:
+def test_f23_the_explanation_says_when_a_read_stops_at_the_segments_end() -> None:
     broker = Broker(config=LogConfig(segment_bytes=200))
     for _ in range(4):
         broker.append()
@@ -195,7 +195,7 @@ def test_f19_index_lookup_and_header_scan_are_explained_when_the_position_is_not
     assert "is the first to reach 13 (13..13)" in steps["scan"][1]
 
 
-def test_f29_a_followers_progress_is_explained_but_not_recorded() -> None:
+def test_f29_explaining_a_follower_fetch_does_not_advance_the_high_watermark() -> None:
     broker = Broker(0)
     broker.create("events", bytes(range(16)), 1, replicas=(LOCAL_ID, FOLLOWER))
     broker.append()

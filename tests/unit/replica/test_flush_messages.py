@@ -49,7 +49,7 @@ def test_p1_an_append_is_acknowledged_when_it_is_synced_and_not_before(acks: int
     assert outcomes[0].answered_us - outcomes[0].parked_us == 60_000_000
 
 
-def test_p1_acks_0_waits_for_nothing() -> None:
+def test_p1_acks_0_completes_before_the_sync() -> None:
     broker = FlushedBroker()
     assert code(broker.append(acks=0)) is ErrorCode.NONE
     assert broker.end_syncs() == 1
@@ -368,7 +368,7 @@ def test_losing_leadership_during_a_sync_returns_not_leader_or_follower() -> Non
     assert code(outcomes) is ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
-def test_unsetting_flush_messages_lets_the_sync_in_flight_release_all_appends() -> None:
+def test_after_flush_messages_is_unset_the_sync_in_flight_acknowledges_all_waiting_appends() -> None:
     broker = FlushedBroker()
     first = broker.append()
     broker.partition().log.config = LogConfig()
@@ -405,7 +405,7 @@ def test_an_unrelated_flush_acknowledges_the_appends_that_it_covers() -> None:
     assert broker.partition().high_watermark == 1
 
 
-def test_a_sync_does_not_rely_on_the_directory_syncs_of_an_unfinished_flush() -> None:
+def test_a_sync_repeats_the_directory_syncs_of_a_flush_that_has_not_finished() -> None:
     broker = FlushedBroker()
     log = broker.partition().log
     broker.append(settle=False)

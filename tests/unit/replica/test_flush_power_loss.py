@@ -28,7 +28,7 @@ def reopened(broker: FlushedBroker, number: int = 0) -> Log:
 
 @pytest.mark.parametrize("flush_messages", [1, 4])
 @pytest.mark.parametrize("seed", range(40))
-def test_power_loss_drops_fewer_than_flush_messages_acknowledged_or_visible_records(
+def test_power_loss_loses_at_most_flush_messages_minus_1_acknowledged_or_visible_records(
     seed: int, flush_messages: int
 ) -> None:
     order = random.Random(seed)

@@ -327,7 +327,7 @@ def test_shutdown_finishes_pending_partition_deletions() -> None:
     assert len(setup.logs.deleted) == DELETED_PER_TURN + 1
 
 
-def test_a_partition_changed_or_deleted_while_queued_is_not_opened_from_the_queue() -> None:
+def test_a_partition_changed_or_deleted_while_queued_for_opening_is_not_opened_again() -> None:
     setup = Broker(0)
     setup.create("many", OTHER_ID, 2 * OPENED_PER_TURN)
     last = 2 * OPENED_PER_TURN - 1

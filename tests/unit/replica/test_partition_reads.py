@@ -104,7 +104,7 @@ def test_f6_one_byte_limit_is_spent_in_request_order() -> None:
     assert outcome.records_bytes == 5 * BATCH_BYTES
 
 
-def test_f7_the_first_batch_is_whole_above_every_limit_and_after_it_limits_are_hard() -> None:
+def test_f7_only_the_first_batch_of_a_response_may_exceed_the_byte_limits() -> None:
     broker = Broker(3)
     broker.append(1, records=batch(value_bytes=5_000))
     broker.append(2)
@@ -130,7 +130,7 @@ def test_f21_the_limit_may_split_a_batch_after_the_first() -> None:
     assert [size(r) for r in outcome.results] == [BATCH_BYTES + 10]  # clients drop the split batch
 
 
-def test_f9_f10_checks_run_in_the_order_lookup_topic_id_epoch_offset() -> None:
+def test_f9_f10_partition_then_topic_id_then_leader_epoch_then_offset_are_checked() -> None:
     broker = Broker()
     unknown = read_now(broker, ask(99, 7, topic_id=OTHER_ID, current_leader_epoch=9))
     assert unknown.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
@@ -187,7 +187,7 @@ def test_f10_f11_the_leader_epoch_is_checked_before_leadership() -> None:
     }
 
 
-def test_f12_old_consumers_must_hit_the_leader_and_newer_ones_may_read_a_follower() -> None:
+def test_f12_only_consumers_with_client_metadata_may_fetch_from_a_follower() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, leader=2, replicas=[1, 2])
     assert read_now(broker, ask(0)).error_code == ErrorCode.NONE
@@ -261,7 +261,7 @@ def test_f14_a_fetch_from_the_high_watermark_up_to_the_log_end_is_empty_without_
         ((ask(7, last_fetched_epoch=0),), {}, FetchReason.DIVERGING_EPOCH),
     ],
 )
-def test_f15_no_wait_no_partitions_enough_bytes_an_error_or_divergence_complete_a_fetch_at_once(
+def test_f15_a_fetch_is_not_parked_with_max_wait_0_no_partitions_enough_bytes_an_error_or_divergence(
     asked: tuple[object, ...], params: dict[str, int], reason: FetchReason
 ) -> None:
     broker = Broker(2)

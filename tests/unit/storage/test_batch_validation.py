@@ -118,7 +118,7 @@ def test_p3_a_valid_batch_is_accepted_without_a_copy(codec: Codec) -> None:
     assert validated.header.max_timestamp == max(record.timestamp for record in golden_records())
 
 
-def test_p3_no_copy_of_large_records() -> None:
+def test_p3_validating_and_stamping_large_records_does_not_copy_them() -> None:
     batch = memoryview(build(random_records(1, 4, value_bytes=(200_000, 200_000))))
     tracemalloc.start()
     try:
@@ -153,7 +153,7 @@ def test_p3_log_append_time_is_stamped(codec: Codec) -> None:
     assert {record.timestamp for record in parse_records(stored, 0, header)} == {NOW_MS}
 
 
-def test_p3_a_clients_log_append_time_bit_is_refused_or_cleared() -> None:
+def test_p3_a_clients_log_append_time_bit_is_cleared_or_refused_if_the_topic_uses_that_type() -> None:
     batch = build(golden_records(), log_append_time_ms=NOW_MS)
     assert refused(batch, APPEND_TIME) is ErrorCode.INVALID_TIMESTAMP
     _, parts = validate_produced_records(batch, RULES, api_version=9, now_ms=NOW_MS)
@@ -248,7 +248,7 @@ def test_p2_create_times_outside_the_allowed_window_are_rejected_per_record(code
     assert validate(edges, rules).header.max_timestamp == NOW_MS + 500
 
 
-def test_p2_a_bad_timestamp_outranks_a_missing_key() -> None:
+def test_p2_a_batch_with_a_bad_timestamp_and_a_missing_key_gets_invalid_timestamp() -> None:
     rules = ValidationRules(is_compacted=True)
     batch = build([Record(0, NOW_MS, None, b""), Record(1, NOW_MS + 10**10, b"k", b"")])
     with pytest.raises(RecordsRejectedError) as caught:
@@ -271,7 +271,7 @@ def test_timestamps_beyond_64_bits_are_refused() -> None:
     assert refused(batch, unlimited) is ErrorCode.INVALID_TIMESTAMP
 
 
-def test_record_errors_are_bounded() -> None:
+def test_the_list_of_record_errors_is_capped_and_the_message_has_the_total() -> None:
     batch = build(random_records(1, 3000, keys=False))
     with pytest.raises(RecordsRejectedError) as caught:
         validate(batch, COMPACTED)

@@ -57,7 +57,7 @@ def test_due_files_are_deleted_in_one_worker_job_at_a_time_until_none_is_left() 
     assert len(host.deletions) == 1
 
 
-def test_thousands_are_deleted_inline_without_deep_recursion() -> None:
+def test_thousands_of_files_are_deleted_without_a_worker_and_without_deep_recursion() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/a")
     deletions = PendingDeletions(disk)

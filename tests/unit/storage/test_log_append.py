@@ -79,7 +79,7 @@ def test_an_append_returns_the_log_append_time() -> None:
     assert info.log_append_time_ms == 4711
 
 
-def test_rolls_when_a_batch_does_not_fit() -> None:
+def test_the_log_rolls_when_a_batch_would_exceed_segment_bytes() -> None:
     log = LogHarness(config=config(segment_bytes=3 * SIZE)).open()
     for _ in range(7):
         log.append([batch()], leader_epoch=0)
@@ -128,7 +128,7 @@ def test_a_segment_below_the_checkpointed_recovery_point_is_durably_trimmed_on_r
     assert len(harness.content(f"{0:020d}.log")) == SIZE
 
 
-def test_rolls_by_record_time_beyond_segment_ms() -> None:
+def test_the_log_rolls_when_record_timestamps_span_more_than_segment_ms() -> None:
     log = LogHarness(config=config(segment_ms=1000)).open()
     for late_ms in (0, 1000, 1001):
         log.append([batch(timestamp=FIRST_TIMESTAMP + late_ms)], leader_epoch=0)
@@ -142,7 +142,7 @@ def test_jitter_makes_a_segment_roll_earlier() -> None:
     assert bases(log) == [0, 2]
 
 
-def test_rolls_by_the_clock_when_records_have_no_time() -> None:
+def test_the_log_rolls_after_segment_ms_of_clock_time_when_records_have_no_timestamps() -> None:
     harness = LogHarness(config=config(segment_ms=1000))
     log = harness.open()
     for wait_ms in (0, 1000, 1):
@@ -151,7 +151,7 @@ def test_rolls_by_the_clock_when_records_have_no_time() -> None:
     assert bases(log) == [0, 2]
 
 
-def test_a_compacted_log_rolls_in_time_for_the_max_compaction_lag() -> None:
+def test_a_compacted_log_rolls_once_its_active_segment_exceeds_the_max_compaction_lag() -> None:
     compacted = config(cleanup_policy=frozenset({"compact"}), max_compaction_lag_ms=500)
     log = LogHarness(config=compacted).open()
     for late_ms in (0, 501):
@@ -159,7 +159,7 @@ def test_a_compacted_log_rolls_in_time_for_the_max_compaction_lag() -> None:
     assert bases(log) == [0, 1]
 
 
-def test_rolls_when_an_index_is_full() -> None:
+def test_the_log_rolls_when_an_index_is_full() -> None:
     log = LogHarness(config=config(index_interval_bytes=0, segment_index_bytes=40)).open()
     for _ in range(8):
         log.append([batch(timestamp=FIRST_TIMESTAMP)], leader_epoch=0)
@@ -167,7 +167,7 @@ def test_rolls_when_an_index_is_full() -> None:
     assert bases(log) == [0, 6]
 
 
-def test_rolls_when_the_relative_offset_would_not_fit() -> None:
+def test_the_log_rolls_when_the_relative_offset_would_exceed_31_bits() -> None:
     log = LogHarness().open()
     log.append_as_follower(batch(base_offset=0, partition_leader_epoch=0))
     log.append_as_follower(batch(base_offset=2**31 - 1, partition_leader_epoch=0))

@@ -84,7 +84,7 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
     assert not [name for name in machine.disk.list_dir("/a") if name.endswith("-delete")]
 
 
-def test_few_deleted_log_names_are_remembered_and_a_recreated_log_inherits_no_checkpoint(monkeypatch) -> None:
+def test_the_set_of_deleted_log_names_is_bounded_and_a_new_log_inherits_no_checkpoint(monkeypatch) -> None:
     monkeypatch.setattr("barnabas.storage.log_registry.STALE_NAMES_MAX", 3)
     machine = LogManagerHarness()
     manager = machine.start()
@@ -325,7 +325,7 @@ def test_retention_uses_the_files_mtime_when_records_have_no_timestamp() -> None
     assert expire(manager) == 1
 
 
-def test_a_recovery_point_that_a_crash_lowered_is_written_before_anything_is_appended() -> None:
+def test_startup_rewrites_a_checkpointed_recovery_point_that_is_beyond_the_log_end() -> None:
     machine = LogManagerHarness()
     manager = machine.start()
     log = machine.log(manager, batches=2)
@@ -387,7 +387,7 @@ def test_gaps_are_kept_in_a_log_without_a_checkpoint_also_on_the_next_startup() 
     assert end_of(machine) == 7
 
 
-def test_gaps_stay_in_a_log_that_may_have_come_from_another_directory() -> None:
+def test_offset_gaps_are_not_truncated_in_a_log_that_may_have_come_from_another_directory() -> None:
     machine, _ = compacted("/a", "/b")
     assert end_of(machine) == 7
 
@@ -445,7 +445,7 @@ def test_the_cause_of_an_offline_directory_is_logged_once(
     assert all("flushing t-" in line for line in errors), errors
 
 
-def test_changed_leader_epochs_are_written_over_several_timers_before_the_checkpoint() -> None:
+def test_dirty_leader_epoch_files_are_written_over_several_timer_runs_before_the_checkpoint() -> None:
     machine = LogManagerHarness()
     manager = machine.start()
     logs = [machine.log(manager, partition=number, batches=2) for number in range(3)]

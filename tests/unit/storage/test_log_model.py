@@ -79,7 +79,7 @@ def append(log: Log, model: Model, source: random.Random) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_log_matches_the_list_model(seed: int) -> None:
+def test_a_log_matches_an_in_memory_model_under_random_operations(seed: int) -> None:
     source = random.Random(seed)
     config = LogConfig(
         segment_bytes=source.choice((1500, 4000)),

@@ -78,7 +78,7 @@ def test_f14_a_read_between_the_max_offset_and_the_log_end_is_empty_without_an_e
     assert data.offset_metadata == log.offset_metadata(42)
 
 
-def test_f18_a_gap_at_a_segments_end_leads_to_the_next_segment() -> None:
+def test_f18_a_read_in_a_gap_at_a_segments_end_continues_in_the_next_segment() -> None:
     harness = LogHarness()
     harness.disk.make_dirs(harness.path)
     # As compaction leaves it: offsets 3 to 9 are gone, and the next segment begins after them.
@@ -109,7 +109,7 @@ def test_f19_every_offset_is_found_at_any_index_interval(interval: int, remember
         assert first_offsets(content) == [offset - offset % 3]
 
 
-def test_f19_the_index_interval_is_checked_before_the_batch_is_counted() -> None:
+def test_f19_a_batch_is_indexed_only_if_more_than_the_index_interval_precedes_it() -> None:
     """A batch is indexed if more than the interval precedes it, so the first batch never is."""
     log = filled(8, interval=2 * SIZE)
     index = log.segments.active.offset_index
@@ -335,7 +335,7 @@ def test_list_offsets_finds_the_first_record_late_enough_in_any_segment() -> Non
         )
 
 
-def test_first_unstable_offset_waits_for_the_high_watermark() -> None:
+def test_first_unstable_offset_is_cleared_only_once_the_high_watermark_passes_the_marker() -> None:
     log = LogHarness().open()
     log.append([batch()], leader_epoch=0)
     options = {"producer_id": 5, "producer_epoch": 0, "base_sequence": 0, "is_transactional": True}

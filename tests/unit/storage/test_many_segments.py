@@ -119,7 +119,7 @@ def test_f44_a_cold_page_does_not_block_the_event_loop(offset):
     answers[0].release()
 
 
-def test_the_first_search_by_time_pauses_between_segments():
+def test_the_first_timestamp_search_over_many_segments_pauses_and_resumes_until_done():
     harness = LogHarness()
     log = harness.open()
     for number in range(100):
@@ -158,7 +158,7 @@ def test_cycling_through_600_files_in_a_cache_of_500_misses_less_than_a_third():
     assert sum(file.is_open for file in files) == 500
 
 
-def test_unused_files_are_evicted_until_the_files_in_use_all_stay_open():
+def test_files_in_use_eventually_displace_unused_ones_from_a_full_cache():
     cache, files = SegmentCache(files_max=500), [File() for _ in range(200)]
     misses(cache, [File() for _ in range(500)])
     misses(cache, files * 40)

@@ -257,7 +257,7 @@ def test_a_truncation_is_not_undone_by_a_swap_completed_at_startup(harness: LogH
         assert offsets(again) == [*range(12)], seed
 
 
-def test_segments_below_the_start_stay_until_the_cleaning_is_over(harness: LogHarness, log: Log) -> None:
+def test_segments_below_the_log_start_are_kept_during_a_cleaning(harness: LogHarness, log: Log) -> None:
     groups = clean(harness, log)
     log.cleaning = Claim()
     bases = list(log.segments.base_offsets)

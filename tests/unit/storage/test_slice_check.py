@@ -108,7 +108,7 @@ def test_a_corrupt_segment_tail_is_detected() -> None:
     assert not ends_soundly(file, 0, len(content))
 
 
-def test_bytes_that_change_after_the_check_are_not_returned() -> None:
+def test_reading_bytes_that_changed_after_their_crc_check_raises() -> None:
     file, positions, content = sound(50_000)
     leased = LeasedFile(file)
     found = check(file, 0, len(content))

@@ -56,7 +56,7 @@ def test_an_open_file_deleted_when_descriptors_are_scarce_reads_as_empty(tmp_pat
     file.close()
 
 
-def test_no_thread_reads_through_a_reused_descriptor(tmp_path):
+def test_threads_read_their_own_file_while_descriptors_are_closed_and_reused(tmp_path):
     def read(number):
         file, seen = make(tmp_path / str(number), bytes([number])), set()
         for _ in range(500):

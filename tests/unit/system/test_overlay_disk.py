@@ -87,7 +87,7 @@ def test_underlying_changes_are_visible_until_the_overlay_modifies_the_file() ->
     assert len(content(below, "/d/a")) == 64
 
 
-def test_directories_and_locks_are_in_memory() -> None:
+def test_the_overlays_new_directories_and_locks_do_not_touch_the_underlying_disk() -> None:
     below = filled()
     overlay = OverlayDisk(below, is_hidden=lambda path: path.endswith("/b"))
     overlay.make_dirs("/d/new/deep")

@@ -34,7 +34,7 @@ def test_f44_a_nonblocking_read_at_the_end_of_the_file_is_short_and_not_a_miss(f
     assert file.try_read_at(SIZE + 10, 100) == b""
 
 
-def test_f44_bring_in_stops_at_the_end_of_the_file(file: OsFile) -> None:
+def test_f44_loading_into_the_page_cache_stops_at_the_end_of_the_file(file: OsFile) -> None:
     assert file.bring_in(0, 10 * SIZE) == SIZE
     assert file.bring_in(2 * SIZE, 100) == 0
 

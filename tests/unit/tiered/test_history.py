@@ -23,7 +23,7 @@ SEGMENTS = tuple(
     ("retention_bytes", "uncopied_bytes", "start"),
     [(-1, 0, 0), (201, 0, 0), (200, 0, 10), (200, 99, 10), (200, 100, 20), (0, 0, 30)],
 )
-def test_a_remote_segment_expires_when_both_tiers_total_retention_bytes_without_it(
+def test_a_remote_segment_expires_if_the_rest_of_both_tiers_still_reaches_retention_bytes(
     retention_bytes, uncopied_bytes, start
 ):
     history = History(Manifest(segments=SEGMENTS), [EpochEntry(0, 0)], 40)

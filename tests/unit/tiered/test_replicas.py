@@ -176,7 +176,7 @@ def world(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     "seed", [*range(25), *(pytest.param(n, marks=pytest.mark.slow) for n in range(25, 500))]
 )
-def test_deposed_leaders_and_failed_requests_lose_nothing(world, seed):
+def test_no_record_is_lost_with_deposed_leaders_uploading_and_store_requests_failing(world, seed):
     rng = world.random
     rng.seed(seed)
     nodes = [Node(world, size) for size in (250, 400, 600)]
@@ -323,7 +323,7 @@ def test_a_restore_syncs_only_on_worker_threads(world):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_power_failure_leaves_a_restore_complete_or_not_begun(world, seed):
+def test_power_loss_during_a_restore_leaves_the_new_log_start_only_with_its_epochs_and_producers(world, seed):
     follower, copies, ends = restoring_follower(world), [], set()
     disk = follower.storage.disk
     disk.on_operation = lambda *_: copies.append(deepcopy(disk))
@@ -415,7 +415,7 @@ def test_a_leader_that_is_deposed_during_an_upload_does_not_commit_it(world):
     assert node.task.objects.latest().segments == ()
 
 
-def test_copy_disable_keeps_both_tiers_as_they_are(world):
+def test_remote_log_copy_disable_stops_uploads_and_keeps_all_records_readable(world):
     node = Node(world).become(0)
     node.append(*numbered(12))
     node.settle()
@@ -425,7 +425,7 @@ def test_copy_disable_keeps_both_tiers_as_they_are(world):
     assert (node.task.copied_end, node.read()) == (10, stored(numbered(30)))
 
 
-def test_local_retention_by_time_also_copies_an_idle_active_segment(world):
+def test_local_retention_ms_rolls_uploads_and_deletes_an_idle_active_segment(world):
     node = Node(world).become(0)
     node.log.config = replace(node.log.config, local_retention_bytes=-2, local_retention_ms=1000)
     node.append(*[batch()] * 7)
@@ -480,7 +480,7 @@ def test_offsets_after_the_last_remote_snapshot_stay_local_for_new_followers(wor
     assert node.log.local_log_start_offset == 15
 
 
-def test_offsets_that_compaction_once_removed_are_skipped(world):
+def test_a_log_with_compaction_gaps_is_uploaded_and_read_back_whole(world):
     node = Node(world).become(0)
     for number, one in enumerate(numbered(12)):
         node.log.append_as_follower((10 * number).to_bytes(8) + one[8:12] + bytes(4) + one[16:])

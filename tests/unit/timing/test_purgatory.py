@@ -8,7 +8,7 @@ import pytest
 from tests.unit.timing.purgatory_setup import Reason, Setup, Wait
 
 
-def test_f25_a_condition_that_holds_already_completes_without_waiting() -> None:
+def test_f25_an_operation_that_is_already_satisfied_completes_without_being_watched() -> None:
     setup = Setup()
     wait = Wait()
     wait.ready = True
@@ -117,7 +117,7 @@ def test_f31_ten_thousand_owners_cancelled_one_by_one_leave_the_purgatory_empty(
     setup.assert_empty()
 
 
-def test_f32_gauges_are_exact_with_equal_keys_given_twice() -> None:
+def test_f32_a_watch_key_given_twice_counts_once_in_the_gauges() -> None:
     setup = Setup()
     wait = setup.park("a", "a", "b")
     statistics = setup.purgatory.statistics()

@@ -76,7 +76,7 @@ def test_the_cap_is_shared_by_all_keys_of_an_iteration() -> None:
     assert setup.purgatory.statistics().keys_to_check == 0
 
 
-def test_an_immediate_check_is_capped_too_and_continues_later() -> None:
+def test_a_direct_check_of_a_key_completes_up_to_the_cap_and_defers_the_rest() -> None:
     setup = Setup(tries_max=10)
     waits = [setup.park("a") for _ in range(25)]
     for wait in waits:

@@ -59,7 +59,7 @@ def test_work_runs_on_the_loop_when_no_thread_can_be_started():
     assert results == [1]
 
 
-def test_a_snapshot_leaves_out_what_changes_while_it_is_encoded():
+def test_topic_changes_made_while_a_snapshot_is_encoded_are_correct_after_a_restart():
     node, worker = Node(), Worker()
     controller = node.start()
     controller.create_topics([TopicCreation(name="old")])
@@ -72,7 +72,7 @@ def test_a_snapshot_leaves_out_what_changes_while_it_is_encoded():
     assert {name: list(topic.partitions) for name, topic in topics.items()} == {"new": list(range(300))}
 
 
-def test_a_large_group_takes_only_an_assignment_computed_for_its_current_members(monkeypatch):
+def test_an_assignment_from_a_worker_is_discarded_if_the_members_changed_meanwhile(monkeypatch):
     monkeypatch.setattr("barnabas.coordinator.consumer.assigning.INLINE_ASSIGNMENT_SIZE_MAX", 0)
     members, worker = Members(), Worker()
     members.host.shard.offsets.context.steps.run_blocking = worker

@@ -113,7 +113,7 @@ def test_fires_can_be_capped_per_advance_and_the_rest_stay_due_and_cancellable()
     assert wheel.next_deadline_ms() is None
 
 
-def test_a_callback_that_rearms_itself_does_not_hold_the_loop() -> None:
+def test_a_callback_that_rearms_itself_fires_only_once_per_advance() -> None:
     wheel = TimerWheel(0)
     calls: list[int] = []
 
@@ -164,7 +164,7 @@ def test_time_that_goes_back_is_ignored() -> None:
     assert fired == [1]
 
 
-def test_next_deadline_is_early_at_most_once_after_a_cancel() -> None:
+def test_a_cancelled_timer_causes_at_most_one_needless_wakeup() -> None:
     wheel = TimerWheel(0)
     first = wheel.add(410, lambda: pytest.fail("cancelled"))
     wheel.add(790, lambda: None)

@@ -13,7 +13,7 @@ def drain(bucket, now_ms):
     return count
 
 
-def test_a_bucket_that_was_unlimited_starts_full_and_then_paces():
+def test_an_unlimited_bucket_given_a_rate_starts_full_and_refills_at_that_rate():
     bucket = Bucket(window_s=10)
     bucket.take(1 << 40, 0)
     bucket.set_rate(5, 1000)

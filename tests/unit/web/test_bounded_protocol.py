@@ -58,7 +58,7 @@ def opened():
     return protocol, loop, transport
 
 
-def test_half_a_request_does_not_hold_a_connection_for_ever():
+def test_a_connection_with_an_incomplete_request_is_aborted_at_the_request_timeout():
     protocol, loop, transport = opened()
     protocol.data_received(b"GET /met")
     [timer] = loop.waiting

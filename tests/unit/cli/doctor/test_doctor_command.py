@@ -103,7 +103,9 @@ def test_a_healthy_directory_is_unchanged(data: Path) -> None:
 
 
 @pytest.mark.parametrize(("segment", "number"), [(0, 0), (0, 3), (1, 0)])
-def test_junk_between_consecutive_batches_loses_no_offsets(data: Path, segment: int, number: int) -> None:
+def test_junk_between_consecutive_batches_is_reported_as_lost_bytes_but_no_lost_records(
+    data: Path, segment: int, number: int
+) -> None:
     path = sorted((data / "t-0").glob("*.log"))[segment]
     whole = path.read_bytes()
     position, _ = list(iter_batches(whole))[number]
@@ -215,7 +217,7 @@ def test_a_repair_that_was_interrupted_is_finished_by_the_next(
     assert offsets(data) == [offset for offset in range(2 * BATCHES) if not first <= offset <= last]
 
 
-def test_unknown_names_checkpoints_and_snapshots_are_repaired(data: Path) -> None:
+def test_repair_moves_unknown_files_away_and_fixes_corrupt_checkpoints_and_snapshots(data: Path) -> None:
     (data / "lost+found").mkdir()
     (data / checkpoint_file.HIGH_WATERMARK_FILE).write_text("0\n1\nt 0 x\n")
     (data / CLEAN_SHUTDOWN_FILE).write_text("{nothing")

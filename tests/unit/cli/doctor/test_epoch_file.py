@@ -66,7 +66,7 @@ def test_an_empty_log_may_have_no_epoch_or_one_at_its_end() -> None:
     assert cause("0\n0\n", 0, seen=()) == ""
 
 
-def test_after_a_kill_the_file_may_begin_after_the_checkpointed_log_start() -> None:
+def test_after_a_kill_a_first_epoch_that_begins_after_the_log_start_is_accepted() -> None:
     content = "0\n1\n5 95\n"
     assert cause(content, 0, may_lack_from=100) == ""
     assert "leader epoch 0 of offset 0 is missing" in cause(content, 0)

@@ -59,7 +59,7 @@ def patch(path: Path, position: int, content: bytes) -> None:
     path.write_bytes(data)
 
 
-def test_a_valid_directory_passes(partition: Path) -> None:
+def test_a_valid_directory_has_no_problems(partition: Path) -> None:
     assert damage(partition) == []
 
 
@@ -139,7 +139,7 @@ def test_metadata_records_are_decoded(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("ending", [".deleted", ".cleaned", ".swap"])
-def test_deleted_cleaned_and_swap_files_are_checked(partition: Path, ending: str) -> None:
+def test_files_ending_in_deleted_cleaned_or_swap_are_checked_too(partition: Path, ending: str) -> None:
     for path in list(partition.iterdir()):
         if path.suffix in (".log", ".index", ".timeindex"):
             path.rename(path.with_name(path.name + ending))

@@ -67,7 +67,9 @@ def test_the_response_summary_shows_errors_aborted_transactions_and_diverging_ep
 
 
 @pytest.mark.parametrize("is_terminal", [False, True])
-def test_the_full_explanation_is_printed(is_terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_printed_explanation_has_the_request_notes_steps_and_response(
+    is_terminal: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     class Output(io.StringIO):
         def isatty(self) -> bool:
             return is_terminal
@@ -95,7 +97,7 @@ def test_a_session_must_be_id_colon_epoch(text: str) -> None:
     assert kind.convert("7:-1", None, None) == (7, -1)
 
 
-def test_reading_a_directory_is_retried_before_a_missing_file_fails_the_command(
+def test_explain_retries_a_data_directory_whose_file_vanished_before_it_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks = []

@@ -39,7 +39,7 @@ def written(monkeypatch: pytest.MonkeyPatch) -> list[dict[TopicPartition, int]]:
     return found
 
 
-def test_writes_run_on_a_worker_and_end_with_the_newest_offsets(
+def test_checkpoints_are_written_by_a_worker_and_the_last_has_the_newest_offsets(
     written: list[dict[TopicPartition, int]],
 ) -> None:
     thread = Thread()

@@ -62,7 +62,7 @@ def test_a_record_without_a_key_is_removed_and_counted() -> None:
     assert result.statistics.invalid_records == 2
 
 
-def test_an_empty_key_is_a_key() -> None:
+def test_records_with_an_empty_key_are_compacted_like_any_other_key() -> None:
     log = log_of(key_batch(0, ("", "1"), ("", "2"), ("a", "1")))
     log.clean()
     assert pairs(log) == [(1, "", "2"), (2, "a", "1")]
@@ -81,7 +81,7 @@ def test_records_in_the_active_segment_supersede_nothing() -> None:
     assert pairs(log) == [(0, "a", "1"), (1, "a", "2")]
 
 
-def test_a_batch_keeps_its_offsets_and_producer_fields_without_its_first_and_last_record() -> None:
+def test_a_batch_that_loses_its_first_and_last_record_keeps_its_offsets_and_producer_fields() -> None:
     batch = key_batch(
         10, ("a", "1"), ("b", "1"), ("a", "1"), producer_id=7, producer_epoch=3, base_sequence=40,
         partition_leader_epoch=9,
@@ -219,7 +219,7 @@ def test_a_marker_without_records_gets_a_delete_horizon_and_is_removed_after_it(
     assert [header.base_offset for header, _ in log.batches()] == [2]
 
 
-def test_an_aborted_transaction_stays_in_the_index_for_one_pass_after_its_records() -> None:
+def test_an_aborted_transaction_leaves_the_index_one_cleaning_after_its_records() -> None:
     log = log_of(
         key_batch(0, ("a", "1")), transactional(1, ("a", "aborted")), end_marker(2, 7, commit=False)
     )  # fmt: skip
@@ -246,7 +246,7 @@ def test_an_empty_transactions_marker_gets_a_horizon_despite_an_earlier_abort() 
 # Batches without records ---------------------------------------------------------------------------
 
 
-def test_the_last_batch_of_an_active_producer_stays_without_records() -> None:
+def test_the_last_batch_of_an_active_producer_is_kept_as_an_empty_batch() -> None:
     batch = key_batch(0, ("a", "1"), ("a", "2"), producer_id=7, producer_epoch=3, base_sequence=40)
     log = log_of(batch, key_batch(2, ("a", "3")))
     log.clean(active_producers=(ActiveProducer(7, 3, 1),))
@@ -281,7 +281,7 @@ def test_a_marker_is_retained_if_it_is_the_only_batch_with_an_active_producers_e
     assert [header.base_offset for header, _ in log.batches()] == [1]
 
 
-def test_the_last_batch_below_the_high_watermark_stays_without_records() -> None:
+def test_the_last_batch_below_the_high_watermark_is_kept_as_an_empty_batch() -> None:
     log = CompactedLog(
         [(0, key_batch(0, ("a", "1")) + transactional(1, ("a", "2")) + end_marker(2, 7, commit=False)
           + transactional(3, ("a", "3"))), (4, end_marker(4, 7, commit=False))]

@@ -96,7 +96,7 @@ def test_leftover_cleaned_files_are_removed() -> None:
     assert not [name for name in log.disk.list_dir(PATH) if name.endswith(".cleaned")]
 
 
-def test_a_segment_that_loses_everything_stays_as_an_empty_one() -> None:
+def test_a_segment_whose_records_are_all_removed_is_kept_empty() -> None:
     log = CompactedLog([(0, key_batch(0, ("a", "1"))), (1, key_batch(1, ("a", "2"))), (2, b"")])
     result = log.clean(segment_bytes=10)
     assert [(group.base_offset, group.size_bytes) for group in result.groups] == [(0, 0)]
@@ -280,7 +280,7 @@ def test_an_abort_at_any_point_changes_nothing() -> None:
     assert asked > 5
 
 
-def test_an_abort_before_the_run_takes_effect() -> None:
+def test_a_cleaning_aborted_before_it_runs_fails_as_aborted_and_changes_nothing() -> None:
     log = CompactedLog(LogMaker(1).make())
     before = snapshot(log)
     cleaning = log.cleaning()

@@ -177,7 +177,7 @@ def test_compaction_preserves_the_last_value_of_each_key(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS[:12])
-def test_cleaning_again_at_the_same_time_changes_nothing_once_markers_have_horizons(
+def test_a_third_cleaning_at_the_same_timestamp_changes_nothing(
     seed: int,
 ) -> None:
     log = CompactedLog(LogMaker(seed).make())

@@ -39,7 +39,7 @@ def test_a_full_map_rejects_even_a_known_key() -> None:
     assert found.offsets_of([b"a", b"b", None]) == [0, 2, NO_OFFSET]
 
 
-def test_keyless_records_leave_latest_offset_unset_and_note_read_to_only_advances_it() -> None:
+def test_the_latest_offset_ignores_keyless_records_and_never_moves_back() -> None:
     found = OffsetMap(ENTRY_BYTES * 2, 1.0, Verdicts(0, 100), 100)
     assert found.put_all([None, None], [5, 6]) == 2
     assert found.latest_offset == NO_OFFSET
@@ -65,7 +65,7 @@ def test_memory_is_bounded_by_the_setting_and_by_the_expected_key_count() -> Non
     assert OffsetMap(1 << 30, 0.9, Verdicts(0, 0), 1000).memory_bytes < ENTRY_BYTES * 1200
 
 
-def test_a_match_across_two_table_entries_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_hash_match_that_spans_two_table_entries_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     hashes = {b"a": b"1" * 16, b"b": b"1" * 8 + b"2" * 8, b"across": b"1" * 24, b"c": b"2" * 16}
 
     def digest(key: bytes, seed: int) -> bytes:

@@ -28,7 +28,7 @@ class CountingHarness(LogManagerHarness):
 
 
 @pytest.mark.parametrize("closing", [False, True])
-def test_many_logs_share_the_syncs_of_their_volume(closing: bool) -> None:
+def test_many_logs_are_flushed_by_syncing_their_file_system_instead_of_each_file(closing: bool) -> None:
     machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY)
@@ -45,7 +45,7 @@ def test_many_logs_share_the_syncs_of_their_volume(closing: bool) -> None:
     assert [again.logs["t", number].leader_epochs.latest_epoch for number in range(MANY)] == list(range(MANY))  # type: ignore[index]
 
 
-def test_a_few_logs_are_synced_individually_instead_of_their_volume() -> None:
+def test_a_few_logs_are_synced_individually_instead_of_their_whole_file_system() -> None:
     machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, TOGETHER_FROM - 1)
@@ -54,7 +54,7 @@ def test_a_few_logs_are_synced_individually_instead_of_their_volume() -> None:
     assert machine.counts["sync"] >= TOGETHER_FROM - 1
 
 
-def test_without_a_sync_of_volumes_each_log_is_synced() -> None:
+def test_without_syncfs_each_log_is_synced_individually() -> None:
     machine = CountingHarness()
     machine.disk.syncs_volumes = False
     manager = machine.start()
@@ -99,7 +99,7 @@ def test_a_shutdown_that_misses_its_deadline_writes_no_clean_shutdown_marker() -
     assert {log.log_end_offset for log in machine.start().logs.values()} == {3}
 
 
-def test_checkpoints_of_many_changed_logs_sync_no_leader_epochs() -> None:
+def test_writing_recovery_points_of_many_logs_syncs_only_the_checkpoint_file() -> None:
     machine = CountingHarness()
     manager = machine.start()
     machine.fill(manager, MANY, batches=1)

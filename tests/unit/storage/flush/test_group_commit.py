@@ -99,7 +99,7 @@ def test_a_roll_at_a_checkpointed_recovery_point_syncs_the_indexes_first() -> No
     assert log.recovery_point == 3
 
 
-def test_a_roll_at_an_uncheckpointed_recovery_point_moves_it_back_instead_of_syncing() -> None:
+def test_a_roll_at_an_uncheckpointed_recovery_point_lowers_that_point_instead_of_syncing() -> None:
     machine = GroupCommitHarness()
     log = machine.log(batches=3)
     end_all(machine.syncs)
@@ -135,7 +135,7 @@ def test_the_scheduler_skips_a_log_that_is_being_synced() -> None:
     assert machine.manager.statistics()["logs"] == 1
 
 
-def test_a_scheduled_flush_releases_appends_waiting_for_a_sync_once_few_enough_are_unsynced() -> None:
+def test_a_scheduled_flush_releases_waiting_appends_once_fewer_than_flush_messages_are_unsynced() -> None:
     machine = GroupCommitHarness(flush_messages=3, flush_ms=0)
     log = machine.log(batches=2)
     machine.run_periodic_tasks()
@@ -165,7 +165,7 @@ def test_startup_after_a_kill_syncs_a_log_with_at_least_flush_messages_unsynced_
             assert machine.log().log_end_offset == 3
 
 
-def test_shutdown_releases_unfinished_syncs_and_syncs_their_data() -> None:
+def test_shutdown_frees_the_leases_of_unfinished_syncs_and_syncs_their_data() -> None:
     machine = GroupCommitHarness(flush_messages=3)
     log = machine.log(batches=2)
     log.roll()

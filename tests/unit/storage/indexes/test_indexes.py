@@ -21,7 +21,7 @@ def content(disk: MemoryDisk, path: str) -> bytes:
 
 
 @given(offsets=ascending, probes=st.lists(st.integers(-5, 2**31), max_size=20), cut=st.integers(-1, 2**31))
-def test_the_offset_index_is_a_sorted_list_on_disk_and_in_memory(
+def test_offset_index_bytes_lookups_and_truncation_match_a_sorted_list(
     offsets: list[int], probes: list[int], cut: int
 ) -> None:
     disk = MemoryDisk()
@@ -103,7 +103,7 @@ def test_a_time_index_may_begin_with_timestamp_0() -> None:
     assert TimeIndex.load(disk, "/i", BASE).last_entry() == (0, BASE)
 
 
-def test_f17_the_transaction_index_collects_overlaps_and_stops_early() -> None:
+def test_f17_the_transaction_index_returns_aborts_overlapping_a_range_and_whether_they_are_complete() -> None:
     index = TransactionIndex()
     entries = [
         AbortedTransaction(1, 0, 9, 5),

@@ -154,7 +154,7 @@ def test_preallocated_space_is_truncated_after_a_kill(batches: int) -> None:
     assert log.append([batch()], leader_epoch=9).first_offset == batches
 
 
-def test_a_hole_between_segments_ends_the_log(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_missing_middle_segment_truncates_the_log_there(caplog: pytest.LogCaptureFixture) -> None:
     harness, log = filled()
     for suffix in ("log", "index", "timeindex"):
         harness.disk.unlink(f"{harness.path}/{name(4, suffix)}")
@@ -199,7 +199,7 @@ def test_a_corrupt_index_does_not_cause_wrong_reads(suffix: str, manner: str, sy
         assert harness.content(name(4, suffix)) == whole
 
 
-def test_a_segment_with_a_lost_tail_ends_the_log_unless_it_is_compacted() -> None:
+def test_a_segment_with_a_lost_tail_truncates_the_log_there_unless_the_topic_is_compacted() -> None:
     for policy, end in (("delete", 7), ("compact", 10)):
         harness, log = filled(config=LogConfig(
             segment_bytes=4 * SIZE, retention_ms=-1, cleanup_policy=frozenset({policy})))  # fmt: skip
@@ -336,7 +336,7 @@ def test_a_producer_whose_records_were_deleted_is_known_after_a_crash(deleted_to
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_the_snapshot_of_producers_without_records_is_synced(seed: int) -> None:
+def test_a_producer_whose_records_were_deleted_survives_a_flush_and_power_loss(seed: int) -> None:
     """Their segment was deleted before its flush, which would have synced the snapshot."""
     harness = LogHarness(config=CONFIG)
     harness.disk.sync_dir("/")

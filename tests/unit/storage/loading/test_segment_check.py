@@ -90,7 +90,7 @@ def state(log: Log) -> object:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_scan_rebuilds_the_state_of_the_appends(seed: int) -> None:
+def test_recovery_rebuilds_the_same_state_that_the_appends_built(seed: int) -> None:
     harness = LogHarness(config=LogConfig(segment_bytes=4000, index_interval_bytes=300, retention_ms=-1))
     log, producers = harness.open(), Producers(seed)
     for _ in range(150):
@@ -132,7 +132,7 @@ def test_scanned_producer_state_equals_applying_every_batch(seed: int) -> None:
     assert len(outcomes[0][0]) == 3
 
 
-def test_a_scan_keeps_only_some_of_a_producers_many_batches() -> None:
+def test_a_scan_does_not_keep_all_1000_batches_of_a_producer_in_memory() -> None:
     harness = LogHarness()
     log = harness.open()
     for number in range(1000):

@@ -295,7 +295,7 @@ def test_zero_threads_disable_cleaning() -> None:
     assert machine.tasks == []
 
 
-def test_one_scan_serves_many_dirty_logs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dirty_logs_are_not_all_measured_again_before_each_cleaning(monkeypatch: pytest.MonkeyPatch) -> None:
     machine, measure = CleanerHarness(), Mock(wraps=selection.measure)
     monkeypatch.setattr(selection, "measure", measure)
     logs = [machine.log(f"t{number}", 10) for number in range(20)]
@@ -307,7 +307,7 @@ def test_one_scan_serves_many_dirty_logs(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.parametrize("is_truncated", [False, True])
-def test_many_producers_are_listed_in_steps(is_truncated: bool) -> None:
+def test_many_active_producers_are_collected_in_steps_before_a_cleaning(is_truncated: bool) -> None:
     machine = CleanerHarness()
     log = machine.log("t", 10)
     log.producers.producers.update({one: ProducerState(one) for one in range(20_000)})

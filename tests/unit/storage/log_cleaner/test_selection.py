@@ -32,7 +32,7 @@ def test_all_but_the_active_segment_is_dirty_at_first() -> None:
     assert (found.clean_bytes, found.cleanable_bytes, found.cleanable_ratio) == (0, 6 * SIZE, 1.0)
 
 
-def test_the_checkpoint_separates_clean_from_dirty() -> None:
+def test_segments_below_the_cleaner_checkpoint_count_as_clean_and_the_rest_as_dirty() -> None:
     log = log_of(7)
     found = measure(log, 4, log.log_end_offset, NOW_MS)
     assert (found.clean_bytes, found.cleanable_bytes) == (4 * SIZE, 2 * SIZE)

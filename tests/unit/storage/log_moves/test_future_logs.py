@@ -203,7 +203,7 @@ def content(machine: MoveHarness, path: str) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_a_move_includes_concurrent_changes_to_the_log(seed: int) -> None:
+def test_a_move_includes_appends_rolls_and_truncations_made_while_it_runs(seed: int) -> None:
     dice = random.Random(seed)
     machine = MoveHarness()
     log = machine.log(dice.randrange(1, 20))
@@ -333,7 +333,7 @@ def interrupted_move() -> tuple[MoveHarness, list]:
     return machine, before
 
 
-def test_a_shorter_copy_does_not_replace_its_log_although_the_metadata_names_it() -> None:
+def test_an_incomplete_copy_does_not_replace_the_log_even_if_the_metadata_names_its_directory() -> None:
     machine, before = interrupted_move()
     machine.assigned[KEY] = "/b"
     again = machine.start().logs[KEY]
@@ -444,7 +444,7 @@ def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, 
         assert len(machine.partition_dirs()) == 1, (fail_at, machine.partition_dirs())
 
 
-def test_moves_run_one_at_a_time_and_placement_counts_their_copies() -> None:
+def test_moves_run_one_at_a_time_and_new_logs_are_placed_counting_the_future_copies() -> None:
     machine = MoveHarness()
     logs = [machine.manager.registry.get_or_create("t", n, TOPIC_ID, machine.config) for n in range(4)]
     for log in logs:

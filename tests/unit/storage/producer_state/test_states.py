@@ -45,7 +45,7 @@ def test_p4_each_of_the_last_five_batches_is_recognised_and_no_older_one(log: Lo
     assert log.log_end_offset == 14
 
 
-def test_p4_a_duplicate_has_the_same_first_and_last_sequence(log: Log) -> None:
+def test_p4_a_batch_that_only_overlaps_a_stored_one_is_out_of_order_and_not_a_duplicate(log: Log) -> None:
     produce(log, 0, count=3)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 0, count=2)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 1, count=2)
@@ -92,7 +92,7 @@ def test_p4_sequence_numbers_may_wrap_inside_a_batch(log: Log) -> None:
     assert produce(log, 2**31 - 2, count=4) == (0, 3, True)
 
 
-def test_p4_a_verified_transaction_may_not_begin_above_the_lowest_sequence_seen(log: Log) -> None:
+def test_p4_a_transaction_cannot_begin_above_the_lowest_sequence_sent_for_verification(log: Log) -> None:
     guard = log.producers.start_verification(7, 5, 0)
     assert log.producers.start_verification(7, 3, 0) is guard
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 5, transactional=True, verification=guard)
@@ -220,7 +220,7 @@ def test_snapshots_round_trip_and_corrupt_ones_are_refused() -> None:
             snapshots.decode(content[:at])
 
 
-def test_stray_snapshots_are_deleted_except_the_newest_beyond_the_segments() -> None:
+def test_stray_snapshots_are_deleted_except_the_newest_one_past_the_last_segments_base() -> None:
     disk = MemoryDisk()
     disk.make_dirs("/p")
     states = ProducerStates(disk, "/p", DAY_MS)
