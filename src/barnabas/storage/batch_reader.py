@@ -57,7 +57,7 @@ class BatchReader:
         return header
 
     def verified_batches(self, position: int, offsets: range) -> Iterator[tuple[bytes, BatchHeader]]:
-        """Yield (bytes, header) of the valid batches from `position` that fit one buffer; at least one.
+        """Read one buffer from `position`, at least one batch; verify each and yield (bytes, header).
 
         Raises:
             CorruptBatchError: a batch is malformed, fails its CRC, is out of order or is outside `offsets`.

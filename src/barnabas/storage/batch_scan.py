@@ -163,7 +163,7 @@ def read_heads(
 
 
 def read_heads_in_order(file: DiskFile, end: int, base_offset: int) -> Iterator[BatchHead]:
-    """Yield a segment's batch headers. Raise CORRUPT_MESSAGE if offsets go back or overflow its index."""
+    """Yield a segment's batch headers. Raise CORRUPT_MESSAGE if offsets decrease or overflow the index."""
     due = base_offset
     for head in read_heads(file, 0, end):
         if head.base_offset < due or head.last_offset - base_offset > RELATIVE_OFFSET_MAX:

@@ -115,7 +115,7 @@ ValidBatch = tuple[HeaderFields, tuple[memoryview, ...]]
 
 
 def appended_at(validated: ValidBatch | ApiError, now_ms: int) -> ValidBatch:
-    """Return an earlier validation's batch, with any LogAppendTime set to `now_ms`, or raise its error."""
+    """Return an already validated batch with any LogAppendTime set to `now_ms`; raise if given an error."""
     if isinstance(validated, ApiError):
         raise validated
     fields, parts = validated
@@ -275,7 +275,6 @@ def _only_batch(frame: memoryview, api_version: int) -> BatchHeader:
 
 
 def _whole_batch_length(frame: memoryview, position: int) -> int | None:
-    """Return the length field of the batch at `position`, or None if the batch is incomplete."""
     left = len(frame) - position
     if left <= _MAGIC_POSITION:
         return None
@@ -291,7 +290,7 @@ def _whole_batch_length(frame: memoryview, position: int) -> int | None:
 def _check_header(
     header: BatchHeader, frame: memoryview, rules: ValidationRules, origin: AppendOrigin
 ) -> None:
-    """Raise ApiError for a produced batch's invalid size, CRC or header field, checked in Kafka's order."""
+    """Raise ApiError for an invalid size, CRC or header field, in Kafka's order."""
     invalid = ErrorCode.INVALID_RECORD
     size_bytes = header.batch_length + LOG_OVERHEAD_BYTES
     if header.base_offset != 0:
@@ -368,6 +367,5 @@ def _rewritten(
 def _restamped(
     header: BatchHeader, stored: memoryview, timestamp_type: TimestampType, max_timestamp: int
 ) -> tuple[HeaderFields, tuple[memoryview, ...]]:
-    """Return the batch with its header's timestamp fields and CRC replaced, and the same records."""
     header = restamped_header(header, stored, timestamp_type, max_timestamp)
     return header, (memoryview(HEADER.pack(*header)), stored)

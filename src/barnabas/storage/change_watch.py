@@ -14,11 +14,11 @@ class Watcher(Protocol):
     """A listener that is called once, on the next change of a log."""
 
     def changed(self) -> None:
-        """Called in the middle of a change: record the fact, and read the log later."""
+        """Called while the log is still being changed, so it must not read the log yet."""
 
 
 class ChangeWatch:
-    """The watchers of one log and of its partition.
+    """One-shot listeners for the next change of a log or of its partition's state.
 
     Attributes:
         grant: the fast path's cached decisions, valid until the next change (`replica/grants.py`).

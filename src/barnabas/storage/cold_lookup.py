@@ -54,7 +54,7 @@ def try_read_index(leased: LeasedFile, position: int, length: int) -> Buffer:
 
 
 def require_files(disk: Disk, paths: Iterable[str]) -> None:
-    """Raise ColdReadError unless each file is fully cached or missing."""
+    """Raise ColdReadError if any of these files exists and is not entirely in the page cache."""
     cold: ColdReadError | None = None
     for path in paths:
         try:
@@ -73,7 +73,7 @@ def require_files(disk: Disk, paths: Iterable[str]) -> None:
 
 
 def require_max_timestamps(segments: Iterable[LogSegment]) -> None:
-    """Raise one ColdReadError for the segments whose largest timestamp would have to come from disk."""
+    """Raise ColdReadError if any segment's largest timestamp needs a disk read; one error lists them."""
     cold: ColdReadError | None = None
     for segment in segments:
         if not segment.knows_max_timestamp:

@@ -19,7 +19,7 @@ PATHS_AT_ONCE = 32
 
 
 class PendingDeletions:
-    """The paths to unlink, by due time.
+    """Unlinks files and directories on a worker thread once their delay has passed.
 
     Attributes:
         on_error: called with a path that could not be unlinked, and the error.
@@ -46,7 +46,7 @@ class PendingDeletions:
         heapq.heappush(self._due, (due_ms, self._sequence, path))
 
     def next_deadline_ms(self) -> int | None:
-        """When to call `run`. None if nothing is queued, or a running task will continue with what is due."""
+        """When to call `run`; None if nothing is queued, or a running deletion will pick up what is due."""
         if not self._due or (self._busy and self._due[0][0] <= self._now_ms):
             return None
         return self._due[0][0]

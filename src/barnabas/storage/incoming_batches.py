@@ -59,7 +59,7 @@ def header_of(parts: Sequence[Buffer]) -> HeaderFields:
 def stamp_batches(
     batches: Sequence[tuple[HeaderFields, Sequence[Buffer]]], first_offset: int, leader_epoch: int
 ) -> IncomingBatches:
-    """Assign offsets from `first_offset` and the leader epoch to (header, parts) pairs, without copying."""
+    """Assign the leader epoch and consecutive offsets from `first_offset` to batches, without copying."""
     incoming = IncomingBatches([], [], 0, first_offset - 1, NO_TIMESTAMP, {})
     for header, parts in batches:
         head, written, marker = stamp_batch(
@@ -78,7 +78,7 @@ def stamp_batches(
 def stamp_batch(
     header: HeaderFields, parts: Sequence[Buffer], offset: int, leader_epoch: int, position: int
 ) -> tuple[BatchHead, tuple[Buffer, ...], EndTransactionMarker | None]:
-    """Return one batch's final header, the bytes to write, and its marker if it ends a transaction."""
+    """Assign a batch its offset and leader epoch; return (header, bytes to write, end marker or None)."""
     (_, length, _, _, _, attributes, last_delta, base_timestamp, max_timestamp, producer_id,
      producer_epoch, base_sequence, count) = header  # fmt: skip
     head = BatchHead(

@@ -26,7 +26,7 @@ class EpochEntry(NamedTuple):
 
 
 class LeaderEpochs:
-    """The leader epochs of one log, ascending by epoch and by offset.
+    """One log's leader epoch cache: the start offset of each epoch, ascending.
 
     Attributes:
         latest_epoch: -1 if there is none.
@@ -100,7 +100,7 @@ class LeaderEpochs:
         self._unwritten_from = min(self._unwritten_from, start_offset)
 
     def end_offset_for(self, epoch: int, log_end_offset: int) -> tuple[int, int]:
-        """Return (epoch, end offset) for the largest known epoch up to `epoch`, or (-1, -1).
+        """Return (epoch, end offset) of the largest known epoch <= `epoch`; (-1, -1) if above the latest.
 
         An epoch ends where the next one starts. The latest ends at the log end offset.
         """

@@ -235,7 +235,7 @@ class Log:
         include_aborted: bool = False,
         may_wait: bool = True,
     ) -> FetchDataInfo:
-        """Return the position of `start_offset` and a slice of one segment from there (F14, F18-F23).
+        """Read from `start_offset`: return a file slice within one segment, and its position (F14, F18-F23).
 
         Args:
             bound: exclusive: the log end, the high watermark, or the last stable offset (KIP-98). It needs a
@@ -293,7 +293,7 @@ class Log:
         return self.remote
 
     def _find(self, offset: int, may_wait: bool = True) -> tuple[LogSegment, int, int] | None:
-        """Return segment, position and size of the first batch that reaches `offset`, or None (F18)."""
+        """Return (segment, position, size) of the first batch ending at or after `offset`, or None (F18)."""
         segment = self.segments.floor(offset)
         while segment is not None:
             found = segment.find(offset, may_wait)
@@ -322,7 +322,7 @@ class Log:
                 raise self.directory.failed(error, f"reading {self.name}") from error
 
     def offset_metadata(self, offset: int) -> LogOffsetMetadata:
-        """Return `offset` with the position of its batch, or of the next batch after a gap.
+        """Return `offset` with the segment and file position of its batch, or of the next batch after a gap.
 
         Raises:
             ApiError: OFFSET_OUT_OF_RANGE outside [log start, log end].
@@ -377,7 +377,7 @@ class Log:
     # Transactions ------------------------------------------------------------------------------
 
     def high_watermark_advanced(self, high_watermark: int) -> None:
-        """Complete the transactions below the new high watermark. `first_unstable_offset` may move."""
+        """Advance `first_unstable_offset` past transactions with markers below the new high watermark."""
         if self.first_unstable_offset is not None:
             self.producers.high_watermark_advanced(high_watermark)
             self.update_first_unstable_offset()
@@ -399,7 +399,7 @@ class Log:
         verification: VerificationState | None = None,
         header: HeaderFields | None = None,
     ) -> AppendInfo:
-        """Append one validated batch as the leader, assigning it the next offsets.
+        """Append one validated batch as the leader, at the next offsets. A duplicate is not appended again.
 
         Args:
             parts: the batch's bytes, with the whole header in parts[0]. Neither modified nor retained.
@@ -513,7 +513,6 @@ class Log:
             raise self.directory.failed(error, f"appending to {self.name}") from error
 
     def _index_batch(self, head: BatchHead, position: int, marker: EndTransactionMarker | None) -> None:
-        """Update leader epochs, indexes and producer state for a batch of the write at `position`."""
         segment = self.segments.active
         if head.leader_epoch >= 0 and head.leader_epoch != self.leader_epochs.latest_epoch:
             self.leader_epochs.assign(head.leader_epoch, head.base_offset)
@@ -524,7 +523,6 @@ class Log:
                 self.update_first_unstable_offset()
 
     def _advance_end(self, first_offset: int, last: BatchHead, size: int) -> AppendInfo:
-        """Move the log end offset past a write whose last batch is `last`, and return its AppendInfo."""
         segment, end_before = self.segments.active, self.log_end_offset_metadata
         next_offset = last.last_offset + 1
         self.log_end_offset_metadata = LogOffsetMetadata(next_offset, segment.base_offset, segment.size)
@@ -548,7 +546,7 @@ class Log:
         self.flushes.flush_soon(self)
 
     def prepare_append(self) -> None:
-        """Make partition.metadata durable now, for a caller that will append to many logs in one step."""
+        """Write partition.metadata durably now, so that the first append need not."""
         if not self.topic_id_durable:
             self.directory.check()
             try:
@@ -669,7 +667,7 @@ class Log:
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
         """Delete the segments that lie wholly before the log start offset, and return how many.
 
-        They stay during compaction. A tiered log's first segment does not imply its start offset, so it
+        None is deleted during compaction. A tiered log's first segment does not imply its start offset, so it
         deletes only once that is checkpointed (`checkpointed_start`). After a crash the offsets would
         otherwise appear lost.
         """
@@ -692,7 +690,7 @@ class Log:
         return len(gone)
 
     def delete_oldest_segments(self, segments: Sequence[LogSegment]) -> None:
-        """Delete these oldest segments by advancing the log start offset. Roll first if they are all."""
+        """Delete these oldest segments and advance the log start offset. Roll first if the active is one."""
         if not segments:
             return
         self.directory.check()
@@ -703,7 +701,7 @@ class Log:
             self.advance_log_start(higher.base_offset)
 
     def delete_copied_segment(self) -> None:
-        """Delete the first segment, which the remote tier has. The log start offset stays."""
+        """Delete the oldest local segment, which the remote tier has. The log start offset stays."""
         assert self.segments.first.sealed, self.segments.first
         self.end_cleaning()
         try:
@@ -814,7 +812,7 @@ class Log:
             self._release(work.log_end if is_same_log else None)
 
     def sync_cut(self) -> None:
-        """Sync the last truncation unless a flush has. The recovery point stays. Raises as `flush`."""
+        """Make the last truncation durable, if it is not yet. The recovery point stays. Raises as `flush`."""
         if work := self.begin_cut_sync():
             self.finish_flush(work, work.try_run())
 
@@ -823,7 +821,7 @@ class Log:
         return self.begin_flush(0, with_epochs=False) if self.durability.is_cut_unsynced else None
 
     def _release(self, synced_end: LogOffsetMetadata | None) -> None:
-        """After a sync up to `synced_end` (None if unknown), release the records held by `flush.messages`."""
+        """Let records that `flush.messages` withheld be read and acked, after a sync up to `synced_end`."""
         durability = self.durability
         if not self.flush_is_due:
             durability.held = None
@@ -843,7 +841,7 @@ class Log:
             self.finish_flush(work, work.try_run())
 
     def close(self) -> None:
-        """Flush the log, its indexes and a producer snapshot, so that startup needs no recovery. Close it."""
+        """Flush the log, indexes and a producer snapshot, then close it, so startup needs no recovery."""
         work = self.begin_close()
         if work is not None:
             self.finish_flush(work, work.try_run())
@@ -873,7 +871,7 @@ class Log:
         return work
 
     def _write_idle(self) -> None:
-        """At shutdown, write an unchanged log's topic id and leader epochs if needed, with few syncs.
+        """At shutdown, write an unmodified log's topic id (unsynced) and leader epochs, if not yet written.
 
         If an empty log is lost, the metadata recreates it.
         """

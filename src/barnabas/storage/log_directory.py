@@ -60,7 +60,7 @@ class LogDirectory:
             raise OSError(errno.ESTALE, "it is not the directory that was there at startup", self.path)
 
     def absence(self) -> OSError | None:
-        """Return the error that `require_in_place` would raise, or None."""
+        """Return an OSError if the directory was removed, replaced or unmounted; otherwise None."""
         try:
             self.require_in_place()
         except OSError as error:

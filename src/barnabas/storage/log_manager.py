@@ -160,7 +160,7 @@ class LogManager:
             ) from failure
 
     def free_full_directories(self) -> None:
-        """Apply retention to each locked directory that lacks the space to start; see `full_disk.py`."""
+        """Before startup, delete expired segments in each log directory whose disk is nearly full."""
         for directory in self.directories:
             self._load(directory, partial(self._free_if_full, directory))
 
@@ -203,7 +203,6 @@ class LogManager:
         self._started = True
 
     def _load(self, directory: LogDirectory, step: Callable[[], None]) -> None:
-        """Run one loading step if the directory is online. An I/O error takes it offline."""
         try:
             if directory.online:
                 step()
@@ -231,7 +230,7 @@ class LogManager:
             self.registry.checkpoints.write_recovery_points_now(directory)
 
     def _sync_recovered(self, directory: LogDirectory) -> None:
-        """Sync the recovered logs that exceed `flush.messages`, before they are read or acknowledged."""
+        """Sync recovered logs with `flush.messages` or more unsynced records, before serving them."""
         due = [
             known
             for known in self.registry.logs_of(directory).values()

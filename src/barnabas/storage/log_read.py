@@ -9,7 +9,7 @@ from barnabas.system.region import FileSlice
 
 
 def end_position(segment: LogSegment, bound: LogOffsetMetadata) -> int | None:
-    """Return the position at which a read of `segment` reaches `bound` or its end; None if unknown (F20)."""
+    """Return the file position where a read of `segment` must stop, given `bound`; None if unknown (F20)."""
     if bound.segment_base_offset > segment.base_offset:
         return segment.size
     if bound.segment_base_offset == segment.base_offset:
@@ -26,7 +26,7 @@ def cut_slice(
     max_bytes: int,
     min_one_message: bool,
 ) -> FetchDataInfo:
-    """Return the bytes from `place` up to the offset `bound`, the segment's end or `max_bytes` (F21)."""
+    """Return a file slice from `place` to the nearest of `bound`, the segment's end and `max_bytes` (F21)."""
     end = end_position(segment, bound)
     if end is None:
         return FetchDataInfo(place)

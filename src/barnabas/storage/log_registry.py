@@ -39,7 +39,7 @@ STALE_NAMES_MAX = 1000
 
 
 class LogRegistry:
-    """The logs of a broker by partition. The arguments are described at LogManager.
+    """Looks up, creates, deletes and checkpoints a broker's logs. See LogManager for the arguments.
 
     Attributes:
         logs: the open logs; read-only for callers.
@@ -103,7 +103,7 @@ class LogRegistry:
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes | None, config: LogConfig, *, is_new: bool = True
     ) -> Log:
-        """Return a log, creating it if needed in the requested directory or the one with the fewest logs.
+        """Return a log, or create it in its preferred directory or else the one with the fewest logs.
 
         Args:
             is_new: the partition was just created, so no offline directory can have its log.
@@ -154,7 +154,7 @@ class LogRegistry:
         topic_id: bytes | None = None,
         log_start_offset: int = 0,
     ) -> Log:
-        """Open or create a log that no checkpoint lists. Call `add` next. Raises KAFKA_STORAGE_ERROR."""
+        """Open or create a log, ignoring checkpoints; `add` registers it. Raises KAFKA_STORAGE_ERROR."""
         opening = OpeningLog(
             directory=directory, path=path, topic=key.topic, partition=key.partition,
             config=config, clock=self._clock, cache=self.cache, deletions=self.deletions,
@@ -180,7 +180,7 @@ class LogRegistry:
             self._is_any_stale = False
 
     def delete(self, topic: str, partition: int) -> None:
-        """Rename a log's directory now, and unlink it after file.delete.delay.ms.
+        """Delete a log: rename its directory to `-delete` now, and unlink it after file.delete.delay.ms.
 
         Slices in flight stay valid. An unknown log is ignored.
 

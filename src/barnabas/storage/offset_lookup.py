@@ -120,7 +120,6 @@ def _first_at_or_after(
 def _of_max_timestamp(
     log: Log, scan_bytes: int | None, progress: SearchProgress | None
 ) -> TimestampOffset | None:
-    """Return the first record that has the log's largest timestamp, or None (KIP-734)."""
     latest: LogSegment | None = None
     for segment in log.segments:
         if segment.max_timestamp >= 0 and (latest is None or segment.max_timestamp > latest.max_timestamp):
@@ -188,7 +187,7 @@ def _search_segment(
 def search_batches(
     batches: Buffer, timestamp: int, from_offset: int, record_bytes_max: int
 ) -> TimestampOffset | None:
-    """Return the first record at or after a time and an offset among batches in memory.
+    """Return the first record in `batches` at or after both `timestamp` and `from_offset`, or None.
 
     Raises:
         ApiError: CORRUPT_MESSAGE, INVALID_RECORD.
@@ -224,7 +223,7 @@ def _search_records(header: BatchHeader, section: Buffer, wanted: _Wanted) -> Ti
 
 
 def _reader(segment: LogSegment, scan_bytes: int | None) -> Callable[[int, int], Buffer]:
-    """Return a read function that waits for the disk, or raises ColdReadError if given `scan_bytes`."""
+    """Return a read function; with `scan_bytes`, it raises ColdReadError instead of waiting for the disk."""
     leased = segment.leased
     if scan_bytes is None:
         return leased.file.read_at

@@ -32,7 +32,7 @@ def stray_name(key: TopicPartition, unique: str) -> str:
 
 
 def future_name(key: TopicPartition, unique: str) -> str:
-    """Return the directory name of a future log (KIP-113). It is never shortened."""
+    """Return the directory name of a future log (KIP-113), even if too long for the file system."""
     return f"{key}.{unique}{FUTURE_SUFFIX}"
 
 

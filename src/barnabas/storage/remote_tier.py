@@ -15,11 +15,11 @@ REMOTE_SEGMENT: Final = -2
 
 
 class RemotePendingError(Exception):
-    """The result is being downloaded."""
+    """The call needs data that is still being downloaded; repeat it later."""
 
 
 class RemoteTier(Protocol):
-    """The remote part of one log."""
+    """A log's interface to its segments in tiered storage."""
 
     def read(
         self,
@@ -48,7 +48,7 @@ class RemoteTier(Protocol):
         """Call back when it is worth repeating a call that raised RemotePendingError."""
 
     def lookup_deadline(self, timeout_ms: int) -> Callable[[], bool]:
-        """Return a test for whether a lookup that starts now has timed out; 0 uses the broker's timeout."""
+        """Return a function that is true once `timeout_ms` has passed; 0 uses the broker's timeout."""
 
     def expire_before(self, offset: int) -> None:
         """Request that the log start advance to `offset`.
@@ -57,10 +57,10 @@ class RemoteTier(Protocol):
         """
 
     def after_checkpoint(self, then: Callable[[], object]) -> None:
-        """Call back once the current log start is on disk, if the partition is still online."""
+        """Checkpoint the log start offset, then call back unless the partition went offline."""
 
     def restore(self, done: Callable[[bool], None]) -> None:
-        """Restart a follower's log where the remote tier ends, and report whether that succeeded."""
+        """Empty a follower's log and restart it where the remote tier ends; `done` gets whether it worked."""
 
     def describe(self, offset: int) -> dict[str, Any]:
-        """Return where an offset is stored and whether it is cached, without downloading anything."""
+        """Return an offset's remote object, whether it is cached, and any error. Downloads nothing."""

@@ -117,7 +117,7 @@ def _is_expired(retained: Log, segment: LogSegment, rules: RetentionRules) -> bo
 def expired_by_size(
     retained: Log, high_watermark: int, _: RetentionRules, count_max: int | None = None
 ) -> list[LogSegment]:
-    """Return the oldest committed segments without which the log still has retention.bytes; none for -1."""
+    """Return the oldest segments below the HW whose deletion leaves at least retention.bytes; none for -1."""
     retention_bytes = retained.config.retention_bytes
     expired: list[LogSegment] = []
     if retention_bytes < 0:
@@ -161,7 +161,7 @@ def _with_end_offsets(retained: Log) -> Iterator[tuple[LogSegment, int]]:
 
 
 class Retention:
-    """The periodic retention check. Call `begin`, then `run_step` while `has_step`.
+    """Deletes expired segments of all logs, in steps. Call `begin`, then `run_step` while `has_step`.
 
     Args:
         high_watermark: nothing expires in a partition for which it returns None.
@@ -194,7 +194,7 @@ class Retention:
         return bool(self._left) and not self._reading
 
     def begin(self) -> None:
-        """Start a check, unless one is running."""
+        """Queue all logs for a retention check, unless one is running."""
         if not self._left and not self._reading:
             self._left = OrderedDict.fromkeys(self._logs)
             self._dropping.clear()

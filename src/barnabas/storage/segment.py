@@ -1,7 +1,7 @@
 """One segment of a log: a file of record batches and its three indexes.
 
-Only the last segment is appended to. SegmentCache closes the least recently used files and unloads the
-indexes of sealed segments; both are reloaded on demand, for a fetch only one page of the offset index. The
+Only the last segment is appended to. SegmentCache closes files and unloads the indexes of sealed segments
+to stay within its limits; both are reloaded on demand, for a fetch only one page of the offset index. The
 positions of the newest batches are cached beside the sparse index, so a fetch at the log end needs no read to
 find its batch. A slice leases the file, so a response in flight survives whatever happens to the segment
 (F22).
@@ -43,7 +43,7 @@ def file_stem(directory: str, offset: int) -> str:
 
 
 class LogSegment:
-    """The batches from `base_offset` up to the next segment's.
+    """One segment: a `.log` file of batches from `base_offset` on, with its indexes.
 
     Args:
         directory: the partition's directory.
@@ -178,7 +178,7 @@ class LogSegment:
 
     @property
     def may_have_aborts(self) -> bool:
-        """False if the transaction index is in memory and empty."""
+        """Whether the segment may have aborted transactions; True if its index is not loaded."""
         return self._transaction_index is None or len(self._transaction_index) > 0
 
     @property
@@ -302,7 +302,7 @@ class LogSegment:
 
     @property
     def may_be_leased(self) -> bool:
-        """Whether a slice of the log file may still wait to be sent."""
+        """Whether an unsent response may still refer to the log file."""
         return self._closed_while_leased or (self._leased is not None and self._leased.holders > 1)
 
     def close_file(self) -> None:
@@ -376,7 +376,7 @@ class LogSegment:
     # Appending ---------------------------------------------------------------------------------
 
     def append(self, parts: Sequence[Buffer]) -> int:
-        """Write batches at the end and return their position. Call `note_batch` for each next.
+        """Write batches at the end and return their position. Then call `note_batch` for each.
 
         Raises:
             OSError: the write failed. The file is truncated to its previous size if possible.
@@ -482,7 +482,7 @@ class LogSegment:
         return int.from_bytes(self.leased.file.read_at(position, 8), "big")
 
     def slice(self, position: int, length: int) -> FileSlice:
-        """Lease `length` bytes from `position`."""
+        """Return a file slice of `length` bytes from `position`; the caller releases it."""
         return FileSlice(self.leased, position, length)
 
     # Indexes on disk, flushing, closing ----------------------------------------------------------
@@ -494,7 +494,7 @@ class LogSegment:
         self.write_indexes()
 
     def seal(self) -> None:
-        """Finish the indexes of a segment that gets no more batches."""
+        """Write the final indexes, unsynced, and mark the segment as no longer appended to."""
         self.finish_indexes()
         self.mark_sealed()
 
@@ -534,7 +534,6 @@ class LogSegment:
         self.remember_from(offset)
 
     def _scan_max_timestamp(self) -> tuple[int, int]:
-        """Return the largest timestamp and its batch's last offset, from the index and later headers."""
         timestamp, offset = self.time_index.last_entry()
         start = self.offset_index.lookup(offset)[1]
         for head in batch_scan.read_heads(self.leased.file, start, self.size):
@@ -553,7 +552,7 @@ class LogSegment:
         return offset
 
     def abandon(self) -> None:
-        """Close the log file without writing anything, and leave the segment cache."""
+        """Close the log file without writing anything, and remove the segment from the cache."""
         self._cache.forget(self)
         self._cache.closed(self)
         self.close_file()

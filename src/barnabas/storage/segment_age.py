@@ -40,7 +40,7 @@ def read_max_timestamp(disk: Disk, directory: str, base_offset: int, size: int) 
 
 
 def _first_timestamp(disk: Disk, path: str, size: int) -> int:
-    """Return the first batch's max timestamp, or -1; the segment's largest cannot be lower."""
+    """Return the first batch's max timestamp, or -1: a lower bound for the segment's."""
     file = disk.open_readonly(path)
     try:
         header = file.read_at(0, min(size, HEADER_BYTES))

@@ -58,7 +58,7 @@ class SegmentCache:
         self._newest.append(segment)
 
     def loaded(self, segment: "LogSegment") -> None:
-        """Register a sealed segment's indexes, and unload the least recently loaded ones above the limit."""
+        """Register a sealed segment's indexes; above the memory limit, unload those loaded earliest."""
         held = self._held
         self._index_bytes += segment.held_index_bytes - held.pop(segment, 0)
         held[segment] = segment.held_index_bytes

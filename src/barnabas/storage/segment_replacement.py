@@ -67,7 +67,7 @@ class SegmentReplacer:
         return log.replacement
 
     def step(self) -> bool:
-        """Swap in the compacted segment last prepared, and rename the next to `.swap`; False if none is left.
+        """Swap in the pending `.swap` segment, then rename the next to `.swap`; return False when done.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -127,7 +127,7 @@ class SegmentReplacement:
         self.is_over = not segments
 
     def step(self) -> bool:
-        """Swap in the segment last prepared, and rename the next to `.swap`; False if none is left.
+        """Swap in the pending `.swap` segment, then rename the next to `.swap`; return False when done.
 
         After True, call `run`, `synced` and this again.
         """

@@ -99,7 +99,10 @@ class _OffsetOrderCheck:
 
 
 def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
-    """Return how much of a slice may be served. Runs on any thread that holds a lease. Raises OSError."""
+    """Verify a slice's CRCs, offsets and epochs; return where the valid batches end. Raises OSError.
+
+    Runs on any thread that holds a lease.
+    """
     order, misled = _batches_before(file, question)
     walk = _Walk(question, order)
     checksums = array("I")
@@ -127,7 +130,7 @@ def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
 
 
 def _batches_before(file: DiskFile, to_check: SliceToCheck) -> tuple[_OffsetOrderCheck, bool]:
-    """Walk the headers before the slice; return the expected offsets, and whether it starts too late."""
+    """Read the headers before the slice; return the expected offsets, and whether it starts too late."""
     order = _OffsetOrderCheck(to_check.base_offset, to_check.position == 0, to_check.offset_limit)
     walked_to = to_check.walk_from
     head = None
@@ -155,7 +158,7 @@ def _batches_before(file: DiskFile, to_check: SliceToCheck) -> tuple[_OffsetOrde
 
 
 def ends_soundly(file: DiskFile, walk_from: int, end: int) -> bool:
-    """Whether a segment's last batch is intact, so that a gap after it is real.
+    """Whether a segment's last batch is intact, so that an offset gap after it is not corruption.
 
     Args:
         walk_from: the position of a batch shortly before the last.
@@ -256,7 +259,6 @@ class _Walk:
         return at
 
     def _begin(self, header: bytes) -> None:
-        """Check a header, then record the corruption or make it the current batch."""
         order, to_check, position = self._order, self._request, self.position
         base, length, epoch, magic, stored, _, delta = _unpack_head(header, 0)
         size = length + LOG_OVERHEAD_BYTES
@@ -320,7 +322,6 @@ def _check_successor(file: DiskFile, to_check: SliceToCheck, order: _OffsetOrder
 
 
 def _epoch_at(epochs: Sequence[EpochEntry], offset: int) -> tuple[int, int]:
-    """Return the leader epoch of an offset, and the offset at which the next epoch begins."""
     found = epochs[0].epoch if epochs else _NO_POSITION
     for entry in epochs:
         if entry.start_offset > offset:

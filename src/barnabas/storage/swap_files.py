@@ -18,7 +18,7 @@ OFFSET_DIGITS = 20
 
 
 def is_offset(stem: str) -> bool:
-    """Whether a file name without its suffix is a segment's or snapshot's offset."""
+    """Whether a file name stem is a 20-digit offset, as segments and snapshots have."""
     return len(stem) == OFFSET_DIGITS and stem.isascii() and stem.isdigit()
 
 
@@ -75,7 +75,7 @@ def finish_swaps(
 
 
 def _drop_replaced(disk: Disk, path: str, swap_name: str) -> None:
-    """Delete the segments whose records a complete swap file holds."""
+    """Delete the old segments in the offset range of a complete `.swap` file."""
     base = int(swap_name[:OFFSET_DIGITS])
     file = disk.open_readonly(f"{path}/{swap_name}")
     try:

@@ -37,7 +37,7 @@ class LogTruncation:
     def prepare(
         self, offset: int, is_wanted: Callable[[], bool] = lambda: True
     ) -> Steps[ProducerStates | None]:
-        """Build, in steps, the producer state that the next `truncate_step` needs; None if it cannot be used.
+        """Rebuild the producer state for the next `truncate_step` in steps; None if unneeded or interrupted.
 
         Args:
             is_wanted: checked after each step. It must be false once the log is appended to or truncated.
@@ -65,7 +65,7 @@ class LogTruncation:
             self._log.sync_cut()
 
     def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
-        """Truncate the log by one step towards `offset`, without syncing. Return False if none was needed.
+        """Delete the segments after `offset` or, if none, truncate the last; unsynced. False if already done.
 
         Args:
             prepared: from `prepare`, with no append or truncation since.
@@ -127,7 +127,7 @@ class LogTruncation:
         self._log.sync_cut()
 
     def restart_step(self, new_start_offset: int) -> None:
-        """Delete all segments and continue, empty, at `new_start_offset`. The caller syncs."""
+        """Delete all segments and restart the log at `new_start_offset`. The caller syncs."""
         log = self._log
         log.directory.check()
         log.prepare_append()  # offsets without a topic id could be adopted by a later topic of this name

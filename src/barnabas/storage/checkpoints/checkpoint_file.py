@@ -68,7 +68,7 @@ def content_of(entries: Iterable[str]) -> bytes:
 
 
 def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
-    """Return an offset checkpoint, or no offsets if it is missing. Raise CheckpointError if it is corrupt."""
+    """Return a checkpoint's offsets; empty if it is missing. Raise CheckpointError if it is corrupt."""
     offsets: dict[TopicPartition, int] = {}
     for line in read_lines(disk, path) or ():
         try:

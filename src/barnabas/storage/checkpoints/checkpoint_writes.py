@@ -21,7 +21,7 @@ WRITES_MAX = 2
 
 
 class CheckpointWrites:
-    """Writes the checkpoints of all directories. `run_blocking` must run work in order."""
+    """Writes offset checkpoint files, by default on a worker thread. `run_blocking` must keep the order."""
 
     __slots__ = ("_files", "_is_stopping", "_run_blocking")
 
@@ -96,7 +96,6 @@ class _File:
         self.waiting: list[tuple[int, Callable[[], None]]] = []
 
     def write(self, directory: LogDirectory) -> int:
-        """Write the checkpoint's newest content, and return that content's sequence number."""
         directory.require_in_place()
         number, offsets = self.content
         self.turns.write(number, lambda: checkpoint_file.write_offsets(directory.disk, self.path, offsets))

@@ -22,7 +22,7 @@ CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
 
 
 def read(directory: LogDirectory, name: str) -> dict[TopicPartition, int]:
-    """Read a checkpoint. A corrupt one counts as empty, which only makes recovery check more."""
+    """Return a checkpoint's offsets; empty if it is missing or corrupt, so recovery just checks more."""
     return read_if_there(directory, name) or {}
 
 
@@ -39,7 +39,7 @@ def read_if_there(directory: LogDirectory, name: str) -> dict[TopicPartition, in
 
 
 def recovery_points(directory: LogDirectory, logs: Mapping[TopicPartition, Log]) -> dict[TopicPartition, int]:
-    """Return the logs' recovery points, after writing the leader epochs that changed below them.
+    """Sync any leader epochs that changed below the logs' recovery points, then return those points.
 
     Recovery rebuilds later epochs from the batches, so a log's first batch costs no sync here.
     """
@@ -53,7 +53,7 @@ def recovery_points(directory: LogDirectory, logs: Mapping[TopicPartition, Log])
 def log_starts(
     logs: Mapping[TopicPartition, Log], unopened: Mapping[TopicPartition, int | None]
 ) -> dict[TopicPartition, int]:
-    """Return the log start offsets to checkpoint; those of open logs are left out if they are 0.
+    """Return the log start offsets to checkpoint: all above 0, and those of unopened logs.
 
     Kafka omits those that the first segment implies. But a power failure can undo a segment's deletion, and
     its records must stay deleted.

@@ -17,7 +17,7 @@ from barnabas.timing.steps import Steps
 
 
 class LogCheckpoints:
-    """The offset checkpoints of all directories.
+    """Writes each directory's checkpoints: recovery points, log starts, high watermarks, cleaner offsets.
 
     Attributes:
         writes: must be stopped at shutdown.
@@ -93,7 +93,7 @@ class LogCheckpoints:
         return {key: self.cleaner_offsets[key] for key in here if key in self.cleaner_offsets}
 
     def write_epochs(self) -> Steps[None]:
-        """Write the changed leader epoch files ahead of `write_recovery_points`, one log per step.
+        """Sync the changed leader epoch files, one log per step, so that `write_recovery_points` need not.
 
         Each costs a sync, and one DeleteRecords request can change thousands.
         """
@@ -115,7 +115,7 @@ class LogCheckpoints:
         self._each_directory(self._log_starts, checkpoint_file.LOG_START_OFFSET_FILE)
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once each directory's current log start offsets are durable, or it is offline.
+        """Checkpoint the directories' log start offsets; call back once each is durable or offline.
 
         Calls that arrive during a write share the next one.
         """
@@ -179,12 +179,12 @@ class LogCheckpoints:
         self.writes.write_now(directory, checkpoint_file.RECOVERY_POINT_FILE, points)
 
     def write_log_starts_now(self, directory: LogDirectory, also: Mapping[TopicPartition, int]) -> None:
-        """Write a directory's log start offsets now, with `also` for logs moving in. Raises OSError."""
+        """Checkpoint a directory's log start offsets now, plus those in `also`. Raises OSError."""
         starts = {**self._log_starts(directory), **also}
         self.writes.write_now(directory, checkpoint_file.LOG_START_OFFSET_FILE, starts)
 
     def recovery_point_lowered(self, changed: Log) -> None:
-        """Checkpoint a lowered recovery point before the truncation. Raises KAFKA_STORAGE_ERROR."""
+        """Checkpoint a lowered recovery point now, before truncating. Raises KAFKA_STORAGE_ERROR."""
         directory = changed.directory
         self._lower_cleaner_offset(changed, changed.recovery_point)
         try:

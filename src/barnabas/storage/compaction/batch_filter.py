@@ -169,7 +169,7 @@ class BatchFilter:
     # Outcomes ----------------------------------------------------------------------------------
 
     def _must_keep(self, header: BatchHeader) -> bool:
-        """Whether an emptied batch must stay: the last before the high watermark, or a producer's last."""
+        """Whether a batch stays even if emptied: the last below the HW, or an active producer's last."""
         if header.next_offset == self._high_watermark:
             return True
         if header.producer_id == NO_PRODUCER_ID:

@@ -101,7 +101,7 @@ def rewritten_batch(
 
 
 def emptied_batch(header: BatchHeader) -> bytes:
-    """Return a batch without records that keeps the offsets and the producer of another."""
+    """Return this batch without its records; offsets and producer fields stay."""
     attributes = header.attributes & ~(CODEC_MASK | DELETE_HORIZON_BIT)
     changed = header._replace(
         batch_length=HEADER_BYTES - LOG_OVERHEAD_BYTES,
@@ -121,7 +121,7 @@ def _with_checksum(header: BatchHeader, records: bytes) -> bytes:
 def _with_new_deltas(
     section: bytes, header: BatchHeader, kept: Kept, delete_horizon_ms: int | None
 ) -> tuple[list[bytes], int, int]:
-    """Return the encoded parts of the kept records, the base timestamp and the max timestamp."""
+    """Re-encode the kept records' timestamp deltas; return (parts, base timestamp, max timestamp)."""
     old_base = header.base_timestamp
     append_time = header.max_timestamp if header.attributes & TIMESTAMP_TYPE_BIT else None
     base = delete_horizon_ms

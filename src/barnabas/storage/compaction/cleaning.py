@@ -95,7 +95,7 @@ class InProcessCleaning:
         self._is_aborted = True
 
     def run(self) -> CleaningResult:
-        """Compact the log and return the new segments. Errors and aborts are returned as a failure."""
+        """Write the compacted `.cleaned` segments. Errors and aborts are returned as a failed result."""
         task = self._task
         try:
             cleaned_to_offset, groups = self._clean()
@@ -129,7 +129,7 @@ class InProcessCleaning:
         self._throttle(size_bytes)
 
     def _throttle(self, size_bytes: int) -> None:
-        """Charge bytes read or written to log.cleaner.io.max.bytes.per.second, and sleep off any debt."""
+        """Count I/O bytes against log.cleaner.io.max.bytes.per.second, and sleep while above it."""
         self._io_quota.take(size_bytes, self._clock.monotonic_ms())
         while wait_ms := min(self._io_quota.wait_ms(self._clock.monotonic_ms()), RECHECK_MS):
             self._sleep_ms(wait_ms)
@@ -222,7 +222,7 @@ class InProcessCleaning:
     def _map_segment(
         self, segment: SegmentToClean, offset_map: OffsetMap, transactions: CleanedTransactions
     ) -> bool:
-        """Add a segment's keys to the offset map. Return False if the map filled up first."""
+        """Add a segment's keys to the offset map; False if it filled up."""
         first_dirty = self._task.first_dirty_offset
         statistics = self._statistics
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
@@ -273,7 +273,7 @@ class InProcessCleaning:
     def _clean_segment(
         self, segment: SegmentToClean, cleaned: CleanedSegment, batch_filter: BatchFilter
     ) -> bool:
-        """Copy a segment's surviving records, and return whether anything changed."""
+        """Copy a segment's surviving records; return whether anything changed."""
         statistics = self._statistics
         has_changed = False
         file = self._disk.open_readonly(file_stem(self._task.path, segment.base_offset) + LOG_SUFFIX)
@@ -300,7 +300,6 @@ class InProcessCleaning:
 
 
 def _dirty_segments(task: CleaningTask) -> list[SegmentToClean]:
-    """Return the segment that contains the first dirty offset, and the later ones."""
     segments = task.segments
     first = 0
     while first + 1 < len(segments) and segments[first + 1].base_offset <= task.first_dirty_offset:

@@ -100,7 +100,7 @@ class OffsetMap:
     def put_all(
         self, keys: Sequence[bytes | None], offsets: Sequence[int], valueless: Sequence[int] = ()
     ) -> int:
-        """Add keys with ascending offsets above all earlier ones; return how many records were taken.
+        """Store each key's offset, which must ascend; return how many records were read (fewer if full).
 
         Keys that are None are skipped. Records get verdicts if `offsets` is a range. A full map stops at the
         next key, even a known one.
@@ -136,7 +136,6 @@ class OffsetMap:
         return taken
 
     def _note_latest(self, keys: Sequence[bytes | None], offsets: Sequence[int]) -> None:
-        """Set `latest_offset` to the offset of the last record that has a key."""
         for number in range(len(keys) - 1, -1, -1):
             if keys[number] is not None:
                 self.latest_offset = offsets[number]

@@ -91,7 +91,7 @@ class CleaningTask:
 
     @property
     def is_small(self) -> bool:
-        """Whether the task is small enough to run at normal priority, in a process that is reused."""
+        """Whether the input is at most 16 MiB, so that it runs at normal priority in a reusable process."""
         return self.size_bytes <= SMALL_TASK_BYTES_MAX
 
 

@@ -41,7 +41,7 @@ class CleanedTransactions:
     def on_marker(
         self, last_offset: int, producer_id: int, control_type: ControlType | None
     ) -> tuple[bool, AbortedTransaction | None]:
-        """Process a control batch.
+        """End a producer's transaction at its control batch.
 
         Args:
             control_type: None for an emptied batch.

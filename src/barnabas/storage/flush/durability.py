@@ -19,7 +19,7 @@ from barnabas.storage.segments import Segments
 
 
 class Durability:
-    """The sync state of one log.
+    """Tracks one log's recovery point, and which files and directories its next flush must sync.
 
     Args:
         names_unsynced: files were created or removed in the partition's directory.
@@ -103,7 +103,7 @@ class Durability:
         self._root_unsynced = False
 
     def sealed(self, segment: LogSegment, end_offset: int) -> bool:
-        """Record that a segment was sealed. If recovery would not check it, sync it now and return True."""
+        """Add a rolled segment to the next flush; if recovery would skip it, sync it now and return True."""
         if self.checkpointed_point >= end_offset:
             # Recovery would start after this segment and trust its length and indexes. This is rare, so sync
             # inline.
@@ -119,7 +119,7 @@ class Durability:
         self._indexes_unsynced.discard(segment.base_offset)
 
     def lower(self, offset: int) -> None:
-        """Lower the recovery point before a truncation to `offset`. Checkpointing may raise ApiError."""
+        """Before truncating to `offset`, lower and checkpoint the recovery point. May raise ApiError."""
         self._cuts += 1
         if self.held is not None and offset < self.held.message_offset:
             self.held = LogOffsetMetadata(offset)
@@ -130,7 +130,7 @@ class Durability:
             self.checkpointed_point = min(self.checkpointed_point, self.recovery_point)
 
     def begin(self, end: int, producers: ProducerStates) -> FlushWork | None:
-        """Return the syncs that make the log durable below `end`, or None if it is. Raises OSError."""
+        """Return the syncs that make the log durable below `end`; None if none is needed. Raises OSError."""
         if end <= self.recovery_point and not self.names_unsynced:
             return None
         work = FlushWork(
@@ -161,7 +161,6 @@ class Durability:
         return work
 
     def _add_sealed(self, work: FlushWork, segment: LogSegment, producers: ProducerStates) -> None:
-        """Add a sealed segment's indexes, and the producer snapshot at its end, to the files to sync."""
         segment.write_indexes()
         work.add_file_paths(segment.index_paths())
         higher = self._segments.higher(segment.base_offset)
@@ -170,7 +169,7 @@ class Durability:
         work.sealed.append(segment.base_offset)
 
     def finish(self, work: FlushWork) -> bool:
-        """Advance the recovery point after a flush; if the log was truncated meanwhile, return False."""
+        """Advance the recovery point after a flush, unless the log was truncated meanwhile: then False."""
         self.last_flushed_ms = self._factory.clock.monotonic_ms()
         self._names_synced = max(self._names_synced, work.names_before)
         self._root_unsynced = False

@@ -19,7 +19,7 @@ log = logging.getLogger(__name__)
 
 
 class FlushScheduler:
-    """Runs at most one background flush per log on a worker thread, and records its duration in `times`."""
+    """Flushes logs on a worker thread after a roll or flush.ms, one flush at a time per log."""
 
     __slots__ = ("_flushing", "_run_blocking", "_times")
 

@@ -14,7 +14,7 @@ from barnabas.system.region import LeasedFile
 
 
 class FlushWork:
-    """Files and directories to sync, in order. The attributes describe the log when the flush began.
+    """The fsyncs of one flush, which any thread can run. The attributes describe the log when it began.
 
     Attributes:
         directory: the log directory, which a failure takes offline.
@@ -67,7 +67,7 @@ class FlushWork:
         return len(self._files) + len(self._paths) + len(self._directories)
 
     def add_file(self, leased: LeasedFile) -> None:
-        """Add an open file, and lease it because opening the next segment may close it."""
+        """Add an open file to sync, and keep it open: opening the next segment could close it."""
         leased.acquire()
         self._files.append(leased)
 
@@ -109,7 +109,7 @@ class FlushWork:
         return None
 
     def release(self) -> None:
-        """Release the leases, on the event loop after `run`."""
+        """Release the open files, on the event loop after `run`."""
         for leased in self._files:
             leased.release()
         self._files.clear()

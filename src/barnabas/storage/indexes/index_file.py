@@ -12,7 +12,7 @@ def read_entries(disk: Disk, path: str) -> bytes | memoryview:
 
 
 def write_entries(disk: Disk, path: str, entries: bytes, written_bytes: int) -> None:
-    """Write `entries`, unsynced, at position `written_bytes`, or as the whole file if that is negative."""
+    """Write `entries` at position `written_bytes`, or replace the content if that is negative. No sync."""
     file = disk.open(path, create=True)
     try:
         if written_bytes < 0:

@@ -37,7 +37,7 @@ class _Page(NamedTuple):
 
 
 class IndexPages:
-    """A cache of the recently read pages of an offset index. Each includes the next page's first entry."""
+    """The last few pages loaded from an offset index file. Each includes the next page's first entry."""
 
     __slots__ = ("_base_offset", "_pages")
 
@@ -78,5 +78,5 @@ class IndexPages:
 
 
 def has_pages(file_bytes: int) -> bool:
-    """Whether an index file has whole entries, and more than one page of them."""
+    """Whether an index file can be read page by page: it exceeds one page and has no partial entry."""
     return file_bytes % ENTRY_BYTES == 0 and file_bytes > PAGE_ENTRIES * ENTRY_BYTES

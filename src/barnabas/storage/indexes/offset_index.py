@@ -35,7 +35,7 @@ class OffsetIndex(SparseIndex):
 
     @classmethod
     def made_of(cls, base_offset: int, offsets: "array[int]", positions: "array[int]") -> "OffsetIndex":
-        """Return an unwritten index with these relative last offsets and positions."""
+        """Return an in-memory index of these relative last offsets and positions."""
         index = cls(base_offset)
         index._offsets, index._positions, index._written = offsets, positions, -1
         return index
@@ -67,7 +67,7 @@ class OffsetIndex(SparseIndex):
         return self.base_offset + self._offsets[at] if at < len(self._positions) else None
 
     def position_before(self, position: int) -> int:
-        """Return the largest position of an entry below `position`; 0 when there is none."""
+        """Return the largest indexed file position below `position`; 0 if there is none."""
         at = bisect_left(self._positions, position) - 1
         return self._positions[at] if at >= 0 else 0
 
@@ -84,7 +84,7 @@ class OffsetIndex(SparseIndex):
 def last_entry_fits(
     index: OffsetIndex, file: DiskFile, size: int, read_at: Callable[[int, int], Buffer] | None = None
 ) -> bool:
-    """Whether the last entry matches its batch in `file[:size]`. Other entries are checked when used."""
+    """Whether the last index entry points to a batch with its offset. Others are checked when used."""
     offset, position = index.last_entry()
     if position == 0:
         return True

@@ -48,7 +48,7 @@ class SparseIndex(ABC):
 
     @classmethod
     def decode(cls, content: bytes, base_offset: int) -> Self:
-        """Return the entries in the bytes of an index file, or of a part of one."""
+        """Return an index parsed from all or part of an index file."""
         entries = content[: len(content) - len(content) % cls.entry_bytes]
         index = cls(base_offset)
         words, field = array("I", entries), 0
@@ -67,7 +67,7 @@ class SparseIndex(ABC):
         return index
 
     def write(self, disk: Disk, path: str) -> None:
-        """Update the file, without syncing. It then has the entries and no padding."""
+        """Write the changed entries to the file, without padding or syncing."""
         first = max(self._written, 0)
         words, field = array("I", bytes((len(self) - first) * self.entry_bytes)), 0
         for column in self._columns():

@@ -72,7 +72,7 @@ class TransactionIndex:
         self._entries.append(entry)
 
     def collect(self, fetch_offset: int, upper_offset: int, found: list[AbortedTransaction]) -> bool:
-        """Add the entries that overlap the range to `found`. Return True if no later segment can have any."""
+        """Add aborted transactions overlapping the range to `found`; True if later segments have no more."""
         return collect_aborted(self._entries, fetch_offset, upper_offset, found)
 
     def truncate_to(self, offset: int) -> None:

@@ -37,10 +37,9 @@ _USE_BYTES_MAX = 400
 def find_twins(
     disk: Disk, roots: Iterable[str], assigned: Callable[[TopicPartition], str | None]
 ) -> list[tuple[str, TopicPartition]]:
-    """Return (root, partition) for each extra copy of a partition that is in several directories.
+    """Return (log directory, partition) of each duplicate copy that the metadata does not assign.
 
-    A disk failure and a power failure during the last step of a move leave two. The metadata decides which
-    counts.
+    A disk failure and a power failure during the last step of a move leave two copies.
 
     Args:
         roots: log.dirs. One that cannot be listed is skipped, and goes offline later.
@@ -128,7 +127,7 @@ def _check_first_batch(disk: Disk, path: str) -> None:
 
 
 def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
-    """Whether every directory's lock file names `broker_epoch`, so this broker used them last.
+    """Whether Barnabas, not Kafka, last used all directories: their lock files name `broker_epoch`.
 
     Args:
         broker_epoch: of the last registration in the metadata log; -1 without one.
@@ -156,7 +155,7 @@ def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> N
 
 
 def cluster_of_last_use(lock: DiskFile, broker_epoch: int) -> str | None:
-    """Return the cluster id in a lock file if it is from `broker_epoch`, or else None. Raises OSError."""
+    """Return the cluster id in a lock file written at `broker_epoch`; otherwise None. Raises OSError."""
     use, found, rest = lock.read_at(0, _USE_BYTES_MAX).partition(_CLUSTER.encode())
     if not found or use != _epoch_line(broker_epoch):
         return None

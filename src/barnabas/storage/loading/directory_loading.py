@@ -61,7 +61,7 @@ class LoadedDirectory:
         unopened_starts: the checkpointed start offsets of those logs, or None.
         high_watermarks, cleaner_offsets: as checkpointed.
         recovery_points_lowered: a log ends before its checkpointed recovery point.
-        misfits: logs that end before their recovery point, or elsewhere after a clean shutdown.
+        misfits: logs that end before their recovery point or, after a clean shutdown, past it.
         recovery_points_unknown: their checkpoint is missing or corrupt.
         checkpointed: the partitions that any checkpoint names.
     """
@@ -91,7 +91,7 @@ class LoadedDirectory:
 
 
 class DirectoryLoading:
-    """Loads one directory: call `prepare`, `finish`, and always `close`.
+    """Opens and recovers the logs of one log directory: call `prepare`, `finish`, and always `close`.
 
     The two steps let several directories recover in parallel.
 

@@ -33,7 +33,7 @@ _log = logging.getLogger(__name__)
 
 
 def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_timestamps: bool) -> None:
-    """Finish pending deletions and delete expired segments. Tiered logs stay whole. Raises OSError."""
+    """Free a full directory: finish pending deletions, apply retention to untiered logs. Raises OSError."""
     disk, root = directory.disk, directory.path
     _log.warning("%s is full; applying retention before startup", root)
     _remove_all(disk, root, DELETE_SUFFIX)
@@ -72,9 +72,9 @@ def _remove_all(disk: Disk, path: str, suffix: str) -> None:
 
 
 def _repeat_deletions(trial: Log, disk: Disk) -> None:
-    """Repeat on disk the segment deletions that retention made in `trial`, the log on the overlay.
+    """Delete from the real disk the segments that retention removed in `trial`, an in-memory dry run.
 
-    The producer state of the new first segment is stored in the freed space.
+    The producer snapshot of the new first segment is written to the freed space.
     """
     path, first_offset = trial.path, trial.segments.first.base_offset
     first = file_stem(path, first_offset)

@@ -84,7 +84,7 @@ class OpenResult(NamedTuple):
 
 
 class OpeningLog:
-    """A log that is being opened: call `prepare`, then `finish`.
+    """Opens or creates one log, and recovers it after a crash: call `prepare`, then `finish`.
 
     Args:
         path: the partition's directory.
@@ -186,7 +186,7 @@ class OpeningLog:
                 ]
 
     def finish(self, scan: Scan) -> OpenResult:
-        """Apply the scans and return the log.
+        """Rebuild the log's state from the scans, truncate it at any corruption, and return it.
 
         Args:
             scan: called for each of `to_scan` in order, until one finds corruption.
@@ -208,7 +208,7 @@ class OpeningLog:
 
     @contextmanager
     def _translating_errors(self) -> Iterator[None]:
-        """Translate errors: an I/O error fails the directory, corruption in synced data only this log."""
+        """Take the directory offline on an I/O error; raise UnsupportedLogError for corrupt synced data."""
         try:
             yield
         except OSError as error:
@@ -226,7 +226,7 @@ class OpeningLog:
     # Finding -----------------------------------------------------------------------------------
 
     def _allow_swap_gaps(self, names: Sequence[str]) -> None:
-        """Accept offset gaps in segments that compaction was replacing; the checkpoints might predate it."""
+        """Keep recovery from taking gaps for data loss in segments that an interrupted compaction swapped."""
         if self._config.compact and self._gapless_from is not None:
             for name in names:
                 stem = name[:OFFSET_DIGITS]
@@ -235,7 +235,7 @@ class OpeningLog:
                     self._gapless_from = max(self._gapless_from, beyond.base_offset)
 
     def _read_topic_id(self) -> None:
-        """Read the topic id. An empty log writes it unsynced at shutdown, so its file may be torn."""
+        """Read the topic id. A torn file is tolerated for an empty log, which writes it unsynced."""
         try:
             self._stored_topic_id = read_topic_id(self._disk, self._path)
         except TornPartitionMetadataError as error:
@@ -257,7 +257,7 @@ class OpeningLog:
         return True
 
     def _find_segments(self, names: Sequence[str]) -> None:
-        """Register the segments, and delete orphaned indexes and what an interrupted restore left."""
+        """Register the segments; delete orphaned indexes and the leftovers of a tiered storage restore."""
         present = set(names)
         for name in names:
             stem, dot, suffix = name.partition(".")
@@ -456,7 +456,7 @@ def open_log(opening: OpeningLog) -> OpenResult:
 
 
 def _ignore_progress(_: int) -> None:
-    """Opening a single log reports no progress."""
+    """Do nothing."""
 
 
 def _later_text(later: Sequence[LogSegment]) -> str:

@@ -116,7 +116,6 @@ class LogScans:
         return scan_segment(request, report_progress)
 
     def _record_progress(self, path: str, count: int) -> None:
-        """Record a thread's progress, or cancel its scan after `close`."""
         if self._is_closed:
             raise ScanCancelledError
         self._progress.scanned(path, count)

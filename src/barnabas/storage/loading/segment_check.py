@@ -234,7 +234,7 @@ class _Run:
         self.last: deque[tuple[int, bytearray]] = deque(maxlen=BATCHES_REMEMBERED)
 
     def middle(self) -> tuple[int, bytes] | None:
-        """Return (position, header) of one stand-in batch for those between the first and the last five."""
+        """Return (position, header) of a synthetic batch spanning those between the first and last five."""
         if not self.last:
             return None
         position, header = self.last[0]
@@ -331,7 +331,6 @@ def apply_scan(
 
 
 def _refill(file: DiskFile | None, size: int, view: memoryview, position: int) -> int:
-    """Fill `view` from `position` and return the bytes read. Reads ahead on a page cache miss."""
     wanted = min(len(view), size - position)
     if file is None or wanted <= 0:
         return 0

@@ -58,7 +58,7 @@ CallSoon = Callable[[Callable[[], None]], object]
 
 
 class LogCleaner:
-    """Compacts a broker's logs. Used only on the event loop.
+    """Periodically compacts a broker's dirtiest logs and swaps in the new segments. Event loop only.
 
     Args:
         run_cleaning: executes runs, with one thread for each concurrent run.
@@ -190,7 +190,7 @@ class LogCleaner:
         self._choose()
 
     def _clean_next(self) -> None:
-        """Start compacting the last scan's other candidates if it is recent; rescan if a thread is free."""
+        """Give free threads the candidates left from a recent scan; if a thread is still free, scan again."""
         is_recent = self._clock.monotonic_ms() - self._last_scan_ms < self._config.backoff_ms
         for _ in range(LOGS_PER_PIECE if is_recent and not self._is_stopped else 0):
             if not self._waiting or len(self.running) >= self._config.threads:
@@ -203,7 +203,6 @@ class LogCleaner:
         self._begin_scan()
 
     def _scan_logs(self) -> Iterator[None]:
-        """Collect the logs that need compaction, yielding to the event loop between groups of logs."""
         room = 0
         for key, known in list(self._registry.logs.items()):
             room += 1
@@ -306,7 +305,7 @@ class LogCleaner:
             self._begin(run)
 
     def _begin(self, run: CleaningRun) -> None:
-        """Start compacting a flushed log, once its producers are listed."""
+        """List a flushed log's active producers in steps, then start compacting it."""
 
         def steps() -> Steps[None]:
             producers = yield from active_producers(run.log)
@@ -347,7 +346,7 @@ class LogCleaner:
         self._run_cleaning(run.work, partial(self._on_cleaned, run))
 
     def _on_cleaned(self, run: CleaningRun, error: OSError | None) -> None:
-        """Record a compaction's failure, or swap in its segments after the queued checkpoint writes."""
+        """Handle a finished run: record its failure, or swap in its segments once checkpoints are written."""
         result = run.result
         if result is None:
             self._failed(run, FailureKind.CRASHED, str(error))
@@ -432,14 +431,12 @@ class LogCleaner:
                 log.error("%s", error)
 
     def _finish(self, run: CleaningRun) -> None:
-        """Finish a compaction run and schedule the next."""
         if run.log.cleaning is run:
             run.log.cleaning = None
         del self.running[run.key]
         self._call_soon(self._clean_next)
 
     def _uncleanable_by_directory(self) -> dict[str, tuple[int, int]]:
-        """Return the number of uncleanable logs and their dirty bytes, by directory."""
         counts = {directory.path: (0, 0) for directory in self._registry.directories}
         for key in self.trouble.uncleanable:
             known = self._registry.logs.get(key)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class CleaningRun:
-    """One log's compaction, from the flush to the swap of segments. It is the log's CleaningClaim.
+    """The state of one log's running compaction, from the initial flush to the swap of segments.
 
     Attributes:
         began_ms: monotonic time.

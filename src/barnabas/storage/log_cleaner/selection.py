@@ -128,7 +128,6 @@ def measure(cleaned: Log, checkpointed: int | None, high_watermark: int, now_ms:
 
 
 def _first_uncleanable_segment(cleaned: Log, offset: int) -> LogSegment:
-    """Return the segment that contains the first uncleanable offset. None of it is compacted."""
     return cleaned.segments.floor(offset) or cleaned.segments.first
 
 
@@ -151,7 +150,6 @@ def compaction_delay_ms(cleaned: Log, first_dirty_offset: int, now_ms: int) -> i
 
 
 def _sealed_from(cleaned: Log, offset: int) -> list[LogSegment]:
-    """Return the sealed segments from the one that contains `offset`."""
     if offset > cleaned.segments.active.base_offset:
         return []
     return cleaned.segments.from_floor(offset)[:-1]

@@ -62,7 +62,7 @@ def _to_clean(cleaned: Log, segment: LogSegment) -> SegmentToClean:
 
 
 def active_producers(cleaned: Log) -> Steps[tuple[ActiveProducer, ...]]:
-    """List a log's producers. One that arrives meanwhile has no batch in the sealed segments."""
+    """List a log's producers in steps. Missing one added meanwhile is safe: it has no sealed batch."""
     states = list(cleaned.producers.producers.values())
     return tuple((yield from map_in_steps(_active_producer, states)))
 

@@ -46,7 +46,7 @@ class CleanerTrouble:
         return self.uncleanable.get(key) is known
 
     def may_try(self, key: TopicPartition) -> bool:
-        """Whether a log may be compacted now: no backoff after a failure is pending."""
+        """Whether a log's backoff after a failed compaction, if any, has passed."""
         return self._now_ms() >= self._try_at_ms.get(key, 0)
 
     def next_try_in_ms(self, otherwise_ms: int) -> int:

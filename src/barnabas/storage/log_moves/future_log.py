@@ -32,7 +32,7 @@ SYNC_EVERY_BYTES = 64 * 1024 * 1024
 
 
 class FutureLog:
-    """The copy of one log, at `path` in the target `directory`.
+    """Copies a log step by step to `path` in another log directory, while it is still appended to.
 
     Attributes:
         end_offset: the copy has every record below it.
@@ -99,7 +99,7 @@ class FutureLog:
     # Steps -------------------------------------------------------------------------------------
 
     def next_step(self, bytes_max: int = STEP_BYTES) -> CopyStep | None:
-        """Return the next copy step, or None if `finish` can do the rest. Raises KAFKA_STORAGE_ERROR."""
+        """Return the next copy step; None once `finish` can copy the rest. Raises KAFKA_STORAGE_ERROR."""
         self.source.directory.check()
         self.directory.check()
         step = CopyStep(self.directory.disk)
@@ -167,7 +167,7 @@ class FutureLog:
         self.end_offset = source.log_end_offset
 
     def failed(self, error: OSError) -> ApiError:
-        """Take the directory that caused a step's error offline, and return the error to raise."""
+        """Take the source or target directory offline, whichever failed; return the error to raise."""
         directory = self.source.directory if isinstance(error, SourceReadError) else self.directory
         return directory.failed(error, f"moving {self.source.name} to {self.directory.path}")
 

@@ -109,7 +109,7 @@ class FutureLogs:
     # Requests ------------------------------------------------------------------------------------
 
     def move(self, log: Log, target: LogDirectory) -> None:
-        """Start or redirect a move to `target`, or cancel it if the log is already there.
+        """Start moving a log to `target`, replacing any other move. If it is there already, only cancel.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR if any directory is offline, since it may have an earlier copy.
@@ -150,7 +150,7 @@ class FutureLogs:
                 self._cancel(move, f"{directory.path} is offline")
 
     def stop(self) -> None:
-        """Stop all moves and empty their copies, because a clean shutdown implies complete files."""
+        """At shutdown, stop all moves and delete the copied files, which a clean startup would trust."""
         self._is_stopping = True
         for move in self.moves.values():
             move.is_over = True
@@ -232,7 +232,6 @@ class FutureLogs:
         del self.moves[move.key]
 
     def _remove_copy(self, move: Move) -> None:
-        """Rename a cancelled move's copy to `-delete` and queue its deletion."""
         future = move.future
         directory, disk = future.directory, future.directory.disk
         if not directory.online or not disk.is_dir(future.path):
@@ -292,7 +291,6 @@ class FutureLogs:
                 raise target.failed(error, f"writing {checkpoint_file.LOG_START_OFFSET_FILE}") from error
 
     def _roll_back(self, move: Move, gone: str, old_path: str, why: ApiError) -> None:
-        """Restore the original log after the target failed in the last step."""
         log = move.future.source
         try:
             _rename(log.directory, gone, old_path)
@@ -374,7 +372,6 @@ class FutureLogs:
 
 
 def _rename(directory: LogDirectory, source: str, target: str) -> None:
-    """Rename durably within a log directory. Raises KAFKA_STORAGE_ERROR."""
     try:
         directory.disk.rename(source, target)
         directory.disk.sync_dir(directory.path)

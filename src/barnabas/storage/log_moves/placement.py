@@ -28,7 +28,7 @@ class LogPlacement:
             self._preferred[key] = directory
 
     def candidates(self, key: TopicPartition) -> list[LogDirectory]:
-        """Return the online directories for a new log: the requested one alone, or fewest logs first.
+        """Return the online directories to try for a new log: only the requested one, else fewest logs first.
 
         Cordoned directories come last.
         """

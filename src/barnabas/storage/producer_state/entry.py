@@ -97,7 +97,7 @@ class ProducerState:
         return None
 
     def is_old_duplicate(self, head: BatchHead) -> bool:
-        """Return whether a batch repeats one that is in the log, but is older than the remembered ones."""
+        """Return whether a batch is a retry of one in the log that is older than the producer's last five."""
         older = self._older_batches()
         if older is None or head.producer_epoch != self.epoch:
             return False
@@ -107,7 +107,7 @@ class ProducerState:
         return start + head.last_offset - head.base_offset <= older.offset_delta and not is_new
 
     def _older_batches(self) -> BatchMetadata | None:
-        """Return one stand-in for the consecutive batches before the remembered ones, or None."""
+        """Return one synthetic batch spanning the gapless sequences before the last five batches, or None."""
         if len(self.recent) < BATCHES_REMEMBERED:
             return None
         oldest = self.recent[0]
@@ -120,7 +120,7 @@ class ProducerState:
         )
 
     def batch_entries(self) -> list[SnapshotEntry]:
-        """Return this producer's entries for the `.batches` file; none if its snapshot entry suffices."""
+        """Return this producer's recent batches for the `.batches` file; none if the snapshot covers them."""
         if len(self.recent) < 2 or self.last_sequence < 0:
             return []
         return [
@@ -130,7 +130,7 @@ class ProducerState:
         ]
 
     def restore_batches(self, entries: Sequence[SnapshotEntry]) -> None:
-        """Restore the recent batches from `entries`, unless the last differs from the loaded snapshot's.
+        """Restore the recent batches from `.batches` entries, unless they disagree with the loaded snapshot.
 
         Apache Kafka may have replaced the snapshot.
         """
@@ -160,7 +160,7 @@ class ProducerState:
 
 
 def pack_producers_in_python(states: list[ProducerState], /) -> tuple[bytes, bytes]:
-    """Return the entries of a snapshot and of its recent batches; the reference for `native/producers.c`."""
+    """Encode the producers as (snapshot entries, `.batches` entries); reference for `native/producers.c`."""
     batches = (entry for state in states for entry in state.batch_entries())
     return snapshots.pack(state.snapshot() for state in states), snapshots.pack(batches)
 

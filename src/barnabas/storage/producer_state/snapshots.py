@@ -69,7 +69,7 @@ def decode(content: bytes) -> list[SnapshotEntry]:
 
 
 def iterate(content: bytes) -> Iterator[SnapshotEntry]:
-    """Check a whole snapshot file now, and decode its entries on demand.
+    """Verify a snapshot file's content now, and return a lazy iterator over its entries.
 
     Raises:
         SnapshotError: wrong version, checksum or length.

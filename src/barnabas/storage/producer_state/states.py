@@ -47,7 +47,7 @@ class AppendOrigin(Enum):
 
 
 class OldDuplicateError(ApiError):
-    """A batch repeats one whose offsets are no longer remembered. Apache Kafka calls that out of order.
+    """A retry of a stored batch older than the producer's last five. Apache Kafka calls that out of order.
 
     Attributes:
         end_offset: the stored batch is below this offset.
@@ -75,7 +75,7 @@ class CompletedTransaction(NamedTuple):
 
 
 class VerificationState:
-    """A transaction that its coordinator is verifying before its first batch in this log (KIP-890).
+    """A pending check with the coordinator that this partition is in a producer's transaction (KIP-890).
 
     Attributes:
         starts_at_zero: an unknown producer must start at sequence 0, because each of its transactions has a
@@ -209,7 +209,7 @@ class ProducerStates:
         return state
 
     def end_verification(self, producer_id: int, verification: VerificationState | None) -> bool:
-        """Withdraw a verification; return whether no marker or later transaction had invalidated it."""
+        """Remove a transaction's verification; False if a marker or newer transaction invalidated it."""
         is_valid = self._verifications.get(producer_id) is verification
         if is_valid:
             self._verifications.pop(producer_id, None)
@@ -223,7 +223,9 @@ class ProducerStates:
         return state.find_duplicate(head) if state is not None else None
 
     def check(self, head: BatchHead, origin: AppendOrigin, verification: VerificationState | None) -> None:
-        """Validate a data batch without changing any state (P4).
+        """Raise unless a data batch has a valid producer epoch, sequence and transaction state (P4).
+
+        Changes no producer state.
 
         Args:
             verification: from `start_verification`, for a transaction's first batch. It is invalid once the
@@ -414,7 +416,7 @@ class ProducerStates:
         self._snapshots = set(offsets)
 
     def take_snapshot(self) -> None:
-        """Write a snapshot at `map_end_offset` without syncing, unless the last one is at or past it."""
+        """Write a producer snapshot at the current offset, unsynced, unless one exists at or past it."""
         if self.map_end_offset <= self._last_snapshot_offset:
             return
         # Sorted, so that equal states give equal files.
@@ -432,9 +434,9 @@ class ProducerStates:
     def earlier_in_steps(
         self, first_offset: int, offset: int, now_ms: int
     ) -> tuple["ProducerStates", Steps[None]]:
-        """Return a second ProducerStates, and steps that load the newest snapshot in an offset range into it.
+        """Return a new ProducerStates, and steps that load into it the newest snapshot in the offset range.
 
-        Both share one set of snapshots. The file is read at once, so the steps do no I/O.
+        This prepares a truncation. Both share one set of snapshots. The steps do no I/O.
         """
         other = ProducerStates(self._disk, self._directory, self.expiration_ms)
         other._snapshots = {one for one in self._snapshots if first_offset <= one <= offset}
@@ -453,7 +455,7 @@ class ProducerStates:
                 self._disk.unlink(path)
 
     def drop_stray_snapshots(self, base_offsets: Iterable[int]) -> None:
-        """Delete snapshots that belong to no segment, but for the newest beyond the last base offset."""
+        """Delete snapshots at no segment's base offset, except the newest if it is past the last one."""
         bases = set(base_offsets)
         strays = sorted(offset for offset in self._snapshots if offset not in bases)
         if strays and strays[-1] > max(bases, default=-1):
