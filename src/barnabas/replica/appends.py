@@ -33,7 +33,7 @@ class Appends:
         wake: called after each append with the partition and whether its high watermark moved.
 
     Attributes:
-        reports_old_duplicates: whether a retry of a batch before a producer's last five gets
+        reports_old_duplicates: whether a retried batch older than a producer's last five gets
             DUPLICATE_SEQUENCE_NUMBER, which clients take as success (ADR 15).
         may_be_fenced: whether other brokers may have become leaders and stored batches that are missing here.
     """
@@ -178,7 +178,6 @@ class Appends:
         self._produces.try_complete_else_watch(operation, [entry[1] for entry in waiting], owner)
 
     def _no_such_partition(self, request: AppendPartition, partition: Partition | None) -> ApiError:
-        """Return the error for a partition that is unknown, has another topic id or is internal."""
         if partition is None:
             if not request.topic and request.topic_id != NULL_UUID:
                 return ApiError(ErrorCode.UNKNOWN_TOPIC_ID)

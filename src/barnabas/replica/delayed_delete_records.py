@@ -19,7 +19,7 @@ class DeleteRecordsReason(Enum):
 
 
 class DelayedDeleteRecords(DelayedOperation):
-    """A DeleteRecords request that waits for the low watermarks.
+    """A DeleteRecords request that waits until all live replicas have advanced their log start offsets.
 
     Args:
         waiting: (result, partition, offset that the low watermark must reach) of each undecided partition.

@@ -31,7 +31,7 @@ class Appended:
 
 
 class FirstBatches:
-    """The fast path's result for a Produce request that begins a transaction. Nothing was appended.
+    """The fast path's result for a Produce that begins a transaction: not appended until verified.
 
     Attributes:
         heads: of the first batches, whose records are not checked yet. All have one producer and epoch.
@@ -64,8 +64,8 @@ class Read:
     Attributes:
         parts: the response, or None if the fetch must wait.
         partitions, positions: for each request, its partition and the position of its fetch offset.
-        with_records: of a session, the requests that had records.
-        at_end: of a session, the indexes of the requests that have read everything committed.
+        with_records: the session's requests that had records.
+        at_end: the indexes of the session's requests that have read everything committed.
     """
 
     __slots__ = ("at_end", "partitions", "parts", "positions", "records_bytes", "requests", "with_records")

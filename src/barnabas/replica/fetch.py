@@ -86,7 +86,7 @@ class FetchParams:
         fetch_only_leader: whether only the leader may serve it (F12).
         cold_tries: how often the read has been deferred for a cold page (F44).
         may_wait: whether a lookup may block on the disk; set by the reader.
-        checked: the results of CRC checks that worker threads ran for this fetch.
+        checked: the results of this fetch's CRC checks on worker threads.
         when_parked: called if the fetch parks after a wait for the disk.
     """
 

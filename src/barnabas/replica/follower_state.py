@@ -35,7 +35,7 @@ class FollowerState:
         return self.log_end_offset_metadata.message_offset
 
     def reset(self, *, now_ms: int, leader_log_end_offset: int, in_sync: bool) -> None:
-        """Forget all progress. An ISR member gets `replica.lag.time.max.ms` for its first fetch."""
+        """Forget the follower's progress. An ISR member counts as caught up as of `now_ms`."""
         self.log_end_offset_metadata: LogOffsetMetadata = UNKNOWN_OFFSET_METADATA
         self.log_start_offset = -1
         self.last_fetch_leader_log_end_offset = leader_log_end_offset if in_sync else -1
@@ -51,7 +51,7 @@ class FollowerState:
         leader_log_end_offset: int,
         broker_epoch: int,
     ) -> bool:
-        """Record the follower's fetch; if its broker epoch is stale, return False instead (KIP-903).
+        """Record a fetch and return True; for a stale broker epoch, ignore it and return False (KIP-903).
 
         Args:
             leader_log_end_offset: at the time of the read.

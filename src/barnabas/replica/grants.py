@@ -70,14 +70,14 @@ class Decline(StrEnum):
 
 
 class Grant:
-    """The fast path's cached permissions and limits for one partition, valid until the partition changes.
+    """What the fast path in C may append to or read from one partition; cached until the partition changes.
 
     Attributes:
         followers: by node id.
         may_have_aborts: False if the active segment is known to hold no abort marker.
         produce_decline: why producers' batches are left to Python; None if they are not.
         may_replicate: whether this follower may append batches of its log's latest leader epoch.
-        size_max, offset_max, timestamp_max: what the segment takes without a roll.
+        size_max, offset_max, timestamp_max: the limits beyond which the segment must roll.
         codec: the one that batches must have; -1 for any.
         stamps_time: batches get LogAppendTime.
         is_only_replica: an append advances the high watermark.
@@ -159,7 +159,7 @@ class Grant:
     # Called by the extension
 
     def write(self, parts: list[bytes]) -> OSError | None:
-        """Write `parts` at the active segment's end after a short write in C. Return the OSError or None."""
+        """Repeat an append that C wrote only partly, at the active segment's end. Return any OSError."""
         try:
             self.segment.leased.file.write_at(self.segment.size, parts)
         except OSError as error:
@@ -167,7 +167,7 @@ class Grant:
         return None
 
     def apply_batch(self, head: BatchHead) -> None:
-        """Update the producer state for a written batch that begins a producer, an epoch or a transaction."""
+        """Update the producer state after C appended the first batch of a producer, epoch or transaction."""
         apply_head(self.segment, self.log.producers, head)
         if head.is_transactional:
             self.log.update_first_unstable_offset()
@@ -274,7 +274,7 @@ class Grants:
         return grant
 
     def decompress(self, codec: int, stored: bytes, count: int) -> Buffer | None:
-        """Return a batch's decompressed records; None if malformed, unusually framed or too slow inline."""
+        """Return a batch's decompressed records; None if malformed, unusually framed or too slow."""
         # Size does not bound the time: a stream can consist of thousands of empty blocks.
         now_us = self._clock.monotonic_us()
         if self._decompressing[0] != self.visit:

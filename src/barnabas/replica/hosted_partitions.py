@@ -89,10 +89,10 @@ class LogStore(Protocol):
         """Lower and checkpoint a log's recovery point for a truncation to `offset`, then call back."""
 
     def sync_cut(self, changed: Log, then: Callable[[None], None]) -> None:
-        """Sync a truncation on a worker thread and call back."""
+        """Sync a log's last truncation to disk on a worker thread, then call back."""
 
     def store_topic_id(self, new: Log, is_wanted: Callable[[], bool], then: Callable[[None], None]) -> None:
-        """Sync a log's topic id on a worker thread and call back."""
+        """Write partition.metadata durably on a worker thread, then call back."""
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
         """Write the replication-offset-checkpoint of every directory."""
@@ -102,7 +102,7 @@ class LogStore(Protocol):
 
 
 class HostedPartitions:
-    """The partitions of one broker.
+    """A broker's replicas; opens, updates and deletes them as the metadata changes.
 
     Args:
         now_ms: reads the monotonic clock.
@@ -319,7 +319,6 @@ class HostedPartitions:
             yield None
 
     def _open_next(self, topic_id: bytes) -> list[tuple[bytes, int]]:
-        """Open a topic's first queued partition. Return [(topic id, number)], or [] if it is gone."""
         number = next(iter(self._waiting[topic_id]))
         self._stop_waiting(topic_id, number)
         topic = self._image.topics_by_id.get(topic_id)
@@ -364,7 +363,7 @@ class HostedPartitions:
         return None if partition is None else partition.high_watermark
 
     def high_watermarks(self) -> dict[tuple[str, int], int]:
-        """Return the high watermark of every partition that is online, for the checkpoint."""
+        """Return the high watermarks of the online partitions, for the checkpoint."""
         return {
             name: partition.high_watermark
             for name, partition in self.by_name.items()
@@ -457,7 +456,7 @@ class HostedPartitions:
         return self._log_manager.get_or_create(topic.name, number, topic.topic_id, config, is_new=True)
 
     def _remove_unknown(self, name: TopicPartition) -> bool:
-        """Delete a deleted topic's log or a never used one, and return True; rename others to `-stray`."""
+        """Delete a log and return True if its topic was deleted or it is unused; else rename it `-stray`."""
         log = self._log_manager.logs[name]
         # The topic id is written with the first record: without both there is nothing to keep.
         if log.topic_id in self.deleted_topic_ids or (log.topic_id is None and log.log_end_offset == 0):
@@ -482,7 +481,7 @@ class HostedPartitions:
             self._to_delete[name] = not delta.is_snapshot
 
     def delete_waiting(self) -> None:
-        """At shutdown, delete the queued logs, or rename to `-stray` those that a snapshot removed."""
+        """Delete all logs queued for removal now; those that a metadata snapshot removed become `-stray`."""
         for _ in self._delete_in_steps():
             pass
 

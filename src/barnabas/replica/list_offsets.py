@@ -69,7 +69,7 @@ class OffsetsByTime:
         owner: Hashable | None = None,
         tries: int = 0,
     ) -> None:
-        """Look up each partition's offset and respond in request order. Duplicates get INVALID_REQUEST.
+        """Look up each partition's offset; respond in request order. Repeated partitions get INVALID_REQUEST.
 
         Args:
             respond: called once, possibly before this returns, unless the owner disconnects first.

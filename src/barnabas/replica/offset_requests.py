@@ -64,7 +64,7 @@ class EpochEndOffset:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeleteRecordsPartition:
-    """One partition of a DeleteRecords request: delete before `offset`, or the high watermark if -1."""
+    """One partition of a DeleteRecords request: delete below `offset`; -1 means the high watermark."""
 
     topic: str
     partition: int

@@ -42,7 +42,9 @@ LATEST_PRODUCE_VERSION: Final = 13
 
 
 class Partition:
-    """A partition that this broker hosts. Compared by identity, so a recreated topic has new ones.
+    """A replica on this broker: its log, leadership, ISR and high watermark. Compared by identity.
+
+    A recreated topic therefore has new ones.
 
     Args:
         log: an open log, which the log manager closes.
@@ -105,7 +107,7 @@ class Partition:
 
     @property
     def fetches(self) -> int:
-        """The number of reads, including those that fetch sessions skipped."""
+        """The fetch count for metrics, including session fetches that skipped it as unchanged."""
         fetches = self.traffic.fetches
         return fetches if self.quiet_readers is None else fetches + self.quiet_readers.reads_spared()
 
@@ -169,7 +171,7 @@ class Partition:
         return not self.replica_set.all_in_sync and len(self.replica_set.isr) < self.min_insync_replicas
 
     def give_way(self, reason: str) -> None:
-        """If this broker leads, report that its log is corrupt, so that another replica may take over."""
+        """Ask that another replica take over leadership because this log is corrupt. No-op on a follower."""
         if self.replica_set.policy is not None and self.is_leader:
             self.replica_set.policy.leader_failed(self, reason)
 
@@ -272,13 +274,13 @@ class Partition:
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
 
     def truncate_step(self, offset: int, prepared: ProducerStates | None = None) -> bool:
-        """Do one unsynced truncation step and cap the high watermark; return False if none was needed."""
+        """Truncate one step towards `offset`, unsynced, and cap the HW; return False if already there."""
         has_cut = self.log.truncation.truncate_step(offset, prepared)
         self._set_high_watermark(min(self.high_watermark, self.log.log_end_offset))
         return has_cut
 
     def _set_high_watermark(self, offset: int) -> None:
-        """Set the high watermark. Its position is looked up when a consumer needs it."""
+        """Set the high watermark; its position is looked up on demand."""
         self.log.watch.advanced()
         self._high_watermark = LogOffsetMetadata(offset)
         self.log.high_watermark_advanced(offset)
@@ -292,7 +294,7 @@ class Partition:
     def read(
         self, request: FetchPartition, params: FetchParams, max_bytes: int, min_one_message: bool
     ) -> FetchPartitionResult:
-        """Check and read this partition for a fetch (F10-F17). The caller must release the result's slice.
+        """Return this partition's fetch result: records or an error (F10-F17). The caller releases the slice.
 
         Args:
             max_bytes: the lower of the partition's limit and what remains of the request's.
@@ -421,7 +423,7 @@ class Partition:
         return info, len(self.replica_set.isr) < 2 and self.maybe_advance_high_watermark()
 
     def has_synced(self, required_offset: int) -> ErrorCode | None:
-        """Return the error code for an append that waits for a `flush.messages` sync; None until then."""
+        """Return None while an append awaits its `flush.messages` sync; otherwise its error code or NONE."""
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if error is not ErrorCode.NONE:
             return error
@@ -469,7 +471,7 @@ class Partition:
         return self.log.append_fetched(records, self.leader_epoch)
 
     def follow_watermarks(self, high_watermark: int, log_start_offset: int) -> bool:
-        """Adopt the leader's HW and log start, up to the local log end; return whether the HW moved (R10)."""
+        """Raise the HW and log start to the leader's, at most to the log end; True if the HW moved (R10)."""
         log = self.log
         reached = min(high_watermark, log.log_end_offset_metadata.message_offset)
         moved = reached > self._high_watermark.message_offset
@@ -480,17 +482,17 @@ class Partition:
         return moved
 
     def divergence(self, epoch: int, leader_end_offset: int) -> int:
-        """Return where `epoch` ends here or on the leader, whichever is lower (R11)."""
+        """Return the offset to truncate to: the lower of `epoch`'s local and leader's end offsets (R11)."""
         _, own_end_offset = self.log.leader_epochs.end_offset_for(epoch, self.log.log_end_offset)
         return leader_end_offset if own_end_offset < 0 else min(own_end_offset, leader_end_offset)
 
     def restart_at(self, offset: int) -> None:
-        """Drop all records and continue at `offset` (R12)."""
+        """Delete all records and restart the log, empty, at `offset` (R12)."""
         self.restart_step(offset)
         self.log.sync_cut()
 
     def restart_step(self, offset: int) -> None:
-        """Drop all records and continue at `offset`. The caller syncs."""
+        """Delete all records and restart the log at `offset`. The caller syncs."""
         self.log.truncation.restart_step(offset)
         self._set_high_watermark(offset)
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class PartitionTraffic:
-    """Counters since the partition was opened.
+    """A partition's produce and fetch counters since it was opened.
 
     Attributes:
         messages_in, bytes_in: appended by producers, not counting duplicates.

@@ -58,7 +58,7 @@ class AppendPartition:
 
 
 class VerifiedAppendPartition(AppendPartition):
-    """A partition in which the batch may begin a transaction, as its `verification` confirms."""
+    """One partition of a transactional produce, with the state of its coordinator check (KIP-890)."""
 
     __slots__ = ("verification",)
 

@@ -46,7 +46,9 @@ from barnabas.timing.timer_wheel import TimerWheel
 
 
 class ReplicaManager:
-    """Appends, offset lookups and their delayed operations. All calls come from the event loop.
+    """Hosts a broker's partitions and purgatories; serves appends, offset lookups and DeleteRecords.
+
+    All calls come from the event loop.
 
     Args:
         wheel, call_soon, tries_max_per_turn: see `Purgatory`.
@@ -140,7 +142,7 @@ class ReplicaManager:
         self.checkpoint_high_watermarks()
 
     def statistics(self) -> ReplicaManagerStatistics:
-        """Count the hosted, led, offline and under-min-ISR partitions, by visiting each."""
+        """Count the hosted, led, offline and under-min-ISR partitions; visits each."""
         leading = [partition for partition in self.partitions if partition.is_leader]
         return ReplicaManagerStatistics(
             partition_count=len(self.partitions),
@@ -179,7 +181,7 @@ class ReplicaManager:
     def when_committed(
         self, partition: Partition, timeout_ms: int, then: Callable[[ErrorCode], None]
     ) -> None:
-        """Call back when the high watermark has reached the present log end offset, or with an error."""
+        """Call `then` with NONE once the HW reaches the current log end, or with an error or timeout code."""
         result = AppendPartitionResult(ErrorCode.NONE)
         waiting = [(result, partition, partition.log.log_end_offset)]
         self.when_replicated(waiting, timeout_ms, lambda _: then(result.error_code))
@@ -191,7 +193,7 @@ class ReplicaManager:
         respond: Callable[[AppendOutcome], None],
         owner: Hashable | None = None,
     ) -> bool:
-        """Respond once each partition's HW reaches its offset, fails or times out; True if it did so now."""
+        """Respond once each partition has replicated its offset, failed or timed out; True if immediately."""
         clock, results = self.clock, [result for result, _, _ in waiting]
         operation = DelayedProduce(
             clock.monotonic_ms() + timeout_ms, waiting, results, respond, clock.monotonic_us

@@ -17,7 +17,7 @@ class IsrPolicy(Protocol):
         """Whether the broker is registered and not fenced."""
 
     def is_joining(self, follower: FollowerState, log_end_offset: int) -> bool:
-        """Whether the follower keeps up and may join, so that the high watermark waits for it."""
+        """Whether a follower outside the ISR is caught up and eligible, so the HW waits for it."""
 
     def outsider_fetched(self, partition: "Partition", follower: FollowerState) -> None:
         """Called when a follower outside the ISR has fetched, since it may now be able to join."""
@@ -27,7 +27,7 @@ class IsrPolicy(Protocol):
 
 
 class ReplicaSet:
-    """Assignment, ISR and follower progress.
+    """One partition's assigned replicas, ISR and, on the leader, follower progress.
 
     Attributes:
         all_in_sync: every assigned replica is in the ISR; cached because each append checks it.
@@ -52,7 +52,7 @@ class ReplicaSet:
         self.all_in_sync = bool(isr) and len(isr) >= len(replicas)
 
     def lead(self, leader_id: int, log_end_offset: int, now_ms: int, *, is_new_epoch: bool) -> None:
-        """Track the other replicas as followers. Their progress is kept within a leader epoch."""
+        """Become leader: track the other replicas as followers. A new leader epoch resets their progress."""
         kept = self.followers
         self.followers = {}
         for replica_id in self.replicas:
@@ -70,7 +70,7 @@ class ReplicaSet:
         self.followers = {}
 
     def least_in_sync(self, reached: LogOffsetMetadata) -> LogOffsetMetadata:
-        """Return the lowest log end offset among the leader (`reached`) and the followers the HW awaits."""
+        """Return the lowest log end offset of the leader (`reached`) and the in-sync or joining followers."""
         end = reached.message_offset
         for follower in self.followers.values():
             has = follower.log_end_offset_metadata
@@ -95,7 +95,7 @@ class ReplicaSet:
         return min([own, *(follower.log_start_offset for follower in live)])
 
     def credit_idle(self, end: int, until_ms: int) -> None:
-        """Count ISR members at the log end as caught up until `until_ms`: sessions skip idle partitions."""
+        """Set the last caught-up time of ISR members at the log end: their fetches skip idle partitions."""
         for follower in self.followers.values():
             if follower.log_end_offset == end and follower.replica_id in self.isr:
                 follower.last_caught_up_ms = until_ms

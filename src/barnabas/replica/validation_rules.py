@@ -7,7 +7,7 @@ from barnabas.storage.log_config import LogConfig, TimestampType
 
 
 def validation_rules(config: LogConfig) -> ValidationRules:
-    """Return the rules for a log configuration.
+    """Return a topic's rules for validating produced records.
 
     Raises:
         ValueError: `compression.type` is not a codec, which config validation prevents.
