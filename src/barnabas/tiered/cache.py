@@ -38,7 +38,7 @@ class Entry:
 
 @dataclass(kw_only=True, eq=False)
 class DownloadCache:
-    """A cache of downloads from the object store, used only from the event loop.
+    """Runs downloads from the object store on worker threads, and caches the results. Event loop only.
 
     Attributes:
         capacity: limits the total size of the entries. An entry above it is admitted if it is alone.
@@ -84,7 +84,7 @@ class DownloadCache:
         return None
 
     def read_ahead(self, key: Hashable, size: int, load: Callable[[], Any]) -> Entry | None:
-        """Start a download if there is spare capacity. Return its entry, finished or not, or None."""
+        """Prefetch an entry if there is spare capacity. Return it, finished or not; None if not started."""
         if key not in self.entries and not self.queued and self._running < max(1, self.running_max - 1):
             now_ms = self.clock.monotonic_ms()
             in_use = sum(
@@ -95,7 +95,7 @@ class DownloadCache:
         return self.entries.get(key)
 
     def finish(self, entry: Entry) -> None:
-        """Mark an entry as read, so that it may be evicted. A failed one is, after its waiters see it."""
+        """Mark an entry as read, so that it may be evicted. A failed entry is evicted shortly after."""
         entry.protected_until_ms = 0
         if entry.error is not None:
             self.call_later(1, lambda: self._evict(entry))

@@ -39,7 +39,7 @@ def _releasing_gil(batches: Iterable[T]) -> Iterator[T]:
 
 
 def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> Chunk:
-    """Verify the next batches of a segment, up to CHUNK_BYTES, and describe them as one object to upload.
+    """Return the offsets, size and CRC of the next object to upload: whole batches up to CHUNK_BYTES.
 
     They start at `position`, and must be intact, in order and within `offsets`.
 
@@ -61,7 +61,7 @@ def cut_chunk(file: DiskFile, position: int, file_size: int, offsets: range) -> 
 
 
 class CachedChunk:
-    """A downloaded part of a remote segment, with a sparse index.
+    """A downloaded part of a remote segment, kept in a temporary file with a sparse index in memory.
 
     The file is unlinked, so a crash cannot leave it behind.
     """
@@ -82,7 +82,7 @@ class CachedChunk:
             )
 
     def find(self, offset: int, may_wait: bool) -> tuple[int, int]:
-        """Return (position, size) of the first batch that reaches `offset`, or (the chunk's size, 0)."""
+        """Return (position, size) of the first batch that ends at or after `offset`, or (chunk size, 0)."""
         start = self._positions[bisect_right(self._offsets, offset) - 1]
         read_at = None if may_wait else partial(cold_lookup.try_read_at, self.leased, self.size)
         found = batch_scan.find_offset(self.leased.file, start, self.size, offset, read_at)

@@ -54,7 +54,7 @@ class TieredContext:
         chunks: downloaded records, on disk.
         lookups: segment indexes and the results of searches by time, in memory.
         store_chunk: writes a cache file, given the content and the partition's log directory.
-        lower_recovery_point: prepares a truncation on a worker thread; by default the truncation does that.
+        lower_recovery_point: checkpoints it on a worker thread; by default the truncation does so inline.
     """
 
     clock: Clock

@@ -20,8 +20,8 @@ class History:
     """A partition's remote segments, split by whether they match this replica's leader epoch history.
 
     Attributes:
-        epochs: the replica's, preceded by the manifest's where it has lost them.
-        segments: those of its log, by end offset.
+        epochs: the replica's leader epochs, preceded by older ones from the manifest.
+        segments: the matching ones, sorted by end offset.
         diverged: the others. They are not served, but stay until they expire.
     """
 
@@ -42,13 +42,13 @@ class History:
         self.size = sum(segment.size for segment in self.segments)
 
     def segment_at(self, offset: int) -> RemoteSegment | None:
-        """Return the remote segment of this replica's history that holds an offset, or None."""
+        """Return the non-diverged remote segment that holds an offset, or None."""
         at = bisect_right(self.segments, offset, key=end_offset_of)
         found = at < len(self.segments) and self.segments[at].base_offset <= offset
         return self.segments[at] if found else None
 
     def last_with_snapshot(self) -> RemoteSegment | None:
-        """Return the newest segment that has the producer state at its end."""
+        """Return the newest segment that has a producer snapshot, or None."""
         return next((s for s in reversed(self.segments) if s.snapshot_crc32c >= 0), None)
 
     def copied_end(self, offset: int) -> int:
@@ -58,7 +58,7 @@ class History:
         return offset
 
     def log_start(self, local_start: int) -> int:
-        """Return the manifest's log start, capped at `local_start` unless a matching segment holds it.
+        """Return the manifest's log start offset; at most `local_start` if no non-diverged segment holds it.
 
         So a log start from a diverged history never deletes local records.
         """
@@ -66,7 +66,7 @@ class History:
         return start if self.segment_at(start) else min(start, local_start)
 
     def retained_from(self, start: int, uncopied_bytes: int, config: LogConfig, rules: RetentionRules) -> int:
-        """Return the log start offset that `retention.ms` and `retention.bytes` allow, over both tiers."""
+        """Return the new log start offset after expiring remote segments by age and both tiers' size."""
         excess = self.size + uncopied_bytes - config.retention_bytes
         for segment in self.segments if config.delete else ():
             too_large = config.retention_bytes >= 0 and excess >= segment.size
@@ -78,7 +78,7 @@ class History:
 
 
 def is_old(segment: RemoteSegment, retention_ms: int, rules: RetentionRules) -> bool:
-    """Return whether a segment is past a retention time, by the rules for local segments."""
+    """Return whether a segment's max timestamp (if unusable, its mtime) is older than `retention_ms`."""
     timestamp = segment.max_timestamp
     if timestamp < 0 or (timestamp > rules.now_ms and not rules.trusts_future):
         timestamp = segment.modified_ms

@@ -45,7 +45,7 @@ class RemoteSegment(NamedTuple):
     """A segment in the remote store, with the offsets [`base_offset`, `end_offset`).
 
     Attributes:
-        sequence: of the only manifest that may add it.
+        sequence: the number of the only manifest that may add it.
         nonce: distinguishes upload attempts.
         leader_epoch: of its last offset; with that offset it identifies the history up to there.
         modified_ms: of the local file.
@@ -69,7 +69,7 @@ class RemoteSegment(NamedTuple):
         return f"{self.base_offset:020d}-{self.sequence}-{self.nonce:016x}"
 
     def disowned(self) -> Self:
-        """Return this segment with an impossible leader epoch, so it is never served or counted as copied."""
+        """Return a copy marked diverged by an impossible leader epoch: never served or counted as copied."""
         return self._replace(leader_epoch=2**31 - 1)
 
 
@@ -105,7 +105,7 @@ class Manifest:
 
     Attributes:
         leader_epoch, epochs: the current epoch and the epoch history of the leader that wrote it.
-        topic: the name, for people.
+        topic: the name; informational.
     """
 
     sequence: int = 0

@@ -49,7 +49,7 @@ class PartitionObjects:
         return content
 
     def recent_batches(self, segment: RemoteSegment) -> bytes:
-        """Download the producers' recent batches that go with a segment's snapshot; b"" without any.
+        """Download a segment's `.batches` file (producers' last batches, for deduplication); b"" if none.
 
         The content has its own checksum.
         """
@@ -63,7 +63,7 @@ class PartitionObjects:
         return SegmentIndex.decode(content, self.key(segment, INDEX_NAME))
 
     def latest(self, known: Manifest | None = None) -> Manifest:
-        """Return the newest manifest; `known` itself if that is the one."""
+        """Return the store's newest manifest; `known` is not downloaded again."""
         sequence = _newest(self._store.children(f"{self.prefix}manifests/"))
         if known is not None and sequence <= known.sequence:
             if sequence < known.sequence:
@@ -97,7 +97,10 @@ class PartitionObjects:
                 self._store.delete(f"{self.prefix}manifests/{name}")
 
     def sweep(self, manifest: Manifest) -> int:
-        """Delete the remote segments that `manifest` omits and no later one can add; return how many."""
+        """Delete expired segments and failed uploads, which `manifest` omits; return how many.
+
+        Uploads for a later manifest stay.
+        """
         listed, deleted = {f"{segment.name}/" for segment in manifest.segments}, 0
         for name in self._store.children(f"{self.prefix}segments/"):
             found = SEGMENT_NAME.fullmatch(name)
@@ -115,7 +118,7 @@ def _newest(names: list[str]) -> int:
 
 
 def check_store(store: ObjectStore) -> None:
-    """Raise StoreError unless the store accepts writes and enforces exclusive ones."""
+    """Write a test object twice; raise StoreError if writing fails or exclusive writes are not enforced."""
     try:
         for _ in range(2):
             store.put("barnabas-write-check", b"", exclusive=True)

@@ -81,7 +81,7 @@ class RemoteLog:
     # Fetches
 
     def _locate(self, offset: int) -> tuple[SegmentIndex, Chunk, Entry] | None:
-        """Return the segment index, chunk and finished download of the first chunk that reaches `offset`.
+        """Return (segment index, chunk, download) for the first chunk that ends after `offset`; reads ahead.
 
         None if compaction removed all later records. Raises RemotePendingError during a download.
         """

@@ -43,10 +43,10 @@ class ObjectStore(Protocol):
         """Return an object."""
 
     def put(self, key: str, content: Buffer, *, exclusive: bool = False) -> None:
-        """Write an object atomically and durably; if `exclusive`, only when there is none."""
+        """Write an object atomically and durably; raise ObjectExistsError if `exclusive` and it exists."""
 
     def children(self, prefix: str) -> list[str]:
-        """Return the sorted names directly below a prefix; those of prefixes end with `/`.
+        """Return the sorted names directly below a prefix; directory-like names end with `/`.
 
         A prefix can be empty: MinIO leaves one, named like the object, after an interrupted write.
         """
@@ -71,7 +71,7 @@ def open_store(url: str, endpoint: str | None = None, region: str | None = None)
 
 
 class DirectoryStore:
-    """An object store in a directory. Its root is never created, as its absence may mean a missing mount."""
+    """An object store in a directory, which must exist: its absence may mean a missing mount."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -119,7 +119,7 @@ class DirectoryStore:
 
 
 def _remove(path: Path) -> None:
-    """Delete a file or tree. Unlike `shutil.rmtree`, tolerate another broker deleting it too."""
+    """Delete a file or tree, even if another broker is deleting it too (unlike `shutil.rmtree`)."""
     with suppress(FileNotFoundError):
         if path.is_dir() and not path.is_symlink():
             for child in path.iterdir():

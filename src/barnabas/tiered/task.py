@@ -33,11 +33,13 @@ class _InterruptedError(Exception):
 
 
 class PartitionTask:
-    """Uploads, expires and restores the remote segments of one partition, in periodic rounds.
+    """One partition's periodic tiering: uploads segments, expires remote ones and deletes local copies.
+
+    On demand, `restore` restarts a follower's log where the remote tier ends.
 
     Args:
         is_online: whether the broker still hosts this replica.
-        wake: checks the fetches that wait for the partition.
+        wake: wakes the partition's parked fetches.
 
     Attributes:
         history: None until the manifest has been read.
@@ -93,7 +95,7 @@ class PartitionTask:
         }
 
     def expire_before(self, offset: int) -> None:
-        """Make the next `run` write this log start to the manifest, unless the partition changes first."""
+        """Have the next `run` raise the log start to `offset`, unless the partition changes first."""
         self._expired = self._state(), offset
 
     def _state(self) -> object:
@@ -315,7 +317,7 @@ class PartitionTask:
         return keep_ms, keep_bytes
 
     def _is_due(self, offset: int) -> bool:
-        """Whether the segment at an offset is due for upload under either `remote.copy.lag.*` (KIP-1241)."""
+        """Whether the segment at an offset has waited out `remote.copy.lag.ms` or `.bytes` (KIP-1241)."""
         config, (keep_ms, keep_bytes) = self.log.config, self._local_retention()
         lag_ms = keep_ms if config.remote_copy_lag_ms < 0 else config.remote_copy_lag_ms
         lag_bytes = keep_bytes if config.remote_copy_lag_bytes < 0 else config.remote_copy_lag_bytes
@@ -354,9 +356,9 @@ class PartitionTask:
                 log.roll()  # as in Kafka, so that an idle partition is copied to its end
 
     def restore(self, done: Callable[[bool], None]) -> Steps[None]:
-        """Restart a follower's log after the last remote segment with a producer snapshot.
+        """Empty a follower's log and restart it after the last remote segment with a producer snapshot.
 
-        `done` is called with whether that succeeded.
+        Only producer state and leader epochs are downloaded. `done` gets whether it succeeded.
         """
         log, state, restored = self.log, self._state(), False
 

@@ -60,7 +60,7 @@ class TieredTopics:
             _log.error("objects of deleted topics may stay in the store after a restart: %s", error)
 
     def update(self, added: set[bytes], deleted: set[bytes]) -> Steps[None]:
-        """Record `added` on disk, and delete the objects of one topic in `deleted`. One call at a time."""
+        """Record `added` topics on disk, and delete one `deleted` topic's remote objects. Not concurrent."""
         try:
             if added:
                 yield from self._record(self.recorded | added)

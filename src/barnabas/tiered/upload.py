@@ -95,7 +95,7 @@ def upload(
 
 
 def batch_crc32c(log: Log, offset: int) -> int:
-    """Return the checksum in the header of the local batch at an offset; -1 without one."""
+    """Return the stored CRC of the local batch at an offset; -1 if there is no such batch."""
     segment = log.segments.floor(offset)
     if segment is None or (found := segment.find(offset)) is None:
         return -1
