@@ -52,7 +52,7 @@ class DelayedFetch(DelayedOperation):
     """A fetch that waits in the purgatory for min_bytes, a partition change or its timeout.
 
     Args:
-        watched: the partition of each entry of `requests`; also the watch keys.
+        watched: the partition of each entry of `requests`; also the purgatory keys.
         positions: the position of each fetch offset.
         answer: reads again and calls `respond`.
         is_throttled: None never throttles followers.
@@ -129,9 +129,9 @@ class DelayedFetch(DelayedOperation):
 
 
 class DelayedSessionFetch(DelayedFetch):
-    """A parked fetch of a session: watches the partitions it read, and the session for the skipped ones.
+    """A parked fetch of a fetch session, which also wakes when a partition skipped as unchanged changes.
 
-    A skipped partition that changes joins the watched ones, at the position that the session remembers.
+    That partition then joins the watched ones, at the position that the session remembers.
     """
 
     __slots__ = ("_fetch_purgatory", "_followed", "_marks_seen", "_session")

@@ -185,7 +185,7 @@ def _prepare(
     named: list[FetchPartition],
     permitted: Permitted | None,
 ) -> bool:
-    """Update a session from a request, but not its epoch; False if a partition is new or unreadable."""
+    """Apply a request to its session, without advancing the epoch; False for a new or failed partition."""
     if not session.move(named) or session.resolve(
         context.services.image, in_order=params.is_from_follower, permitted=permitted
     ):

@@ -61,7 +61,7 @@ def change_partition(partition: FetchPartition, part: messages.FetchRequestFetch
 
 
 def shrunk(partitions: dict[K, V]) -> dict[K, V]:
-    """Return the dict, or a compact copy if most keys were removed, which frees no memory by itself."""
+    """Return the dict, or a smaller copy if most keys were removed: a dict does not shrink by itself."""
     return dict(partitions.items()) if getsizeof(partitions) > 4096 + 256 * len(partitions) else partitions
 
 

@@ -54,7 +54,7 @@ def log_denials(context: FetchContext, failed: Iterable[tuple[FetchPartition, Er
 
 
 def without_revoked(outcome: FetchOutcome, permitted: Permitted) -> FetchOutcome:
-    """Return the outcome with TOPIC_AUTHORIZATION_FAILED for each topic that may no longer be read."""
+    """Return the outcome with TOPIC_AUTHORIZATION_FAILED instead of the records of topics now denied."""
     results = list(outcome.results)
     for position, partition in enumerate(outcome.partitions):
         if not permitted[partition.topic]:

@@ -101,7 +101,7 @@ class FetchReader:
         Args:
             is_first: False after a wakeup.
             counted: False keeps the read out of the metrics.
-            records_bytes: how much of the limit earlier partitions of the same fetch have used.
+            records_bytes: the bytes already read for earlier partitions of this fetch.
 
         Returns:
             The results, the total bytes of records, and any reason besides bytes to respond at once (F15).
@@ -149,7 +149,7 @@ class FetchReader:
         return results, records_bytes, urgent
 
     def wait_for_downloads(self, params: FetchParams, results: Sequence[FetchPartitionResult]) -> None:
-        """If an empty fetch awaits remote data, set its wait to `remote.fetch.max.wait.ms`, as Kafka does."""
+        """Make an empty fetch that needs remote data wait up to `remote.fetch.max.wait.ms`, as in Kafka."""
         for result in results:
             if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
                 params.max_wait_ms = self.remote_wait_ms
@@ -238,7 +238,6 @@ class FetchReader:
         return result
 
     def _lookup_error(self, request: FetchPartition, found: Partition | None) -> ErrorCode:
-        """Return the error for a partition that is not hosted here or has another topic id (F9, F10)."""
         if found is not None:
             return state_error(found.state) or ErrorCode.INCONSISTENT_TOPIC_ID
         if not request.topic and request.topic_id != NULL_UUID:

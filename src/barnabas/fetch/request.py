@@ -127,10 +127,10 @@ def client_metadata(context: FetchContext, request: messages.FetchRequest) -> Cl
 
 
 class PendingFetch:
-    """A fetch between its request and its response.
+    """One Fetch in progress: resolves and authorizes its partitions, and later sends the response.
 
     Args:
-        request: from the fast path, only its partitions, which have passed the checks.
+        request: the Fetch request, or a list of partitions that the fast path has checked.
         session: the session that an incremental request continues, already updated by it.
         permitted: the topic ACLs against which the fast path checked them.
     """
@@ -183,7 +183,7 @@ class PendingFetch:
 
     @property
     def requested(self) -> Iterable[FetchPartition]:
-        """The partitions that this fetch waits for, including those that its session skips as unchanged."""
+        """All partitions of this fetch, including those that its session skips as unchanged."""
         return self.readable if self._session is None else self._session.partitions.values()
 
     def fits_session(self, has_grown: bool) -> bool:
@@ -254,7 +254,6 @@ class PendingFetch:
             write_internal_error(context, outcome.partitions)
 
     def _open_session(self, outcome: FetchOutcome) -> int:
-        """Open a session with the offsets of this response. Return its id, or 0 if there is no slot."""
         context = self._context
         with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
         unknown = FetchPartitionResult(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)

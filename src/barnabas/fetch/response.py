@@ -150,7 +150,6 @@ def _partition_data(
 
 
 def failed_partition(index: int, code: ErrorCode) -> messages.FetchResponsePartitionData:
-    """Return the response entry for a partition that has only an error code."""
     return messages.FetchResponsePartitionData(
         partition_index=index, error_code=code, high_watermark=-1, records=b""
     )

@@ -51,8 +51,8 @@ class _Fetch:
     """One pass over a fetch's partitions, and what it has read so far.
 
     Attributes:
-        requests: the partitions to read. Of a session, those that have changed.
-        marks, removals: counts of the session's changes and of removed partitions when the pass began.
+        requests: the partitions to read; with a session, only the changed ones.
+        marks, removals: the session's and the hosted partitions' change counters at the start.
         urgent: a reason besides bytes to respond at once.
         reason, parked_us: why a woken fetch's wait ended, and when it began. None and -1 on the first read.
     """
@@ -89,7 +89,7 @@ class _Fetch:
 
 
 class FetchService:
-    """Reads for fetches and parks those that must wait. All calls come from the event loop.
+    """Serves fetches: reads, then responds or parks them until enough data arrives. Event loop only.
 
     Args:
         call_soon: runs a function at the end of this event loop iteration.
@@ -139,7 +139,7 @@ class FetchService:
         """Read, then respond now (F15) or when the wait ends (F27, F30).
 
         Args:
-            partitions: each partition once. Of a session, only the changed ones are read.
+            partitions: each partition once. With a session, only the changed ones are read.
             respond: called exactly once, possibly before this returns; never after `connection_gone(owner)`.
                 It owns the slices of the outcome.
             owner: the connection.
@@ -169,7 +169,6 @@ class FetchService:
         self._respond_or_park(fetch)
 
     def _respond_or_park(self, fetch: _Fetch) -> None:
-        """Respond, unless this was the first read and it found too few bytes: then park the fetch."""
         params, reason = fetch.params, fetch.reason
         if reason is None:
             if self.reader.remote_wait_ms and not fetch.records_bytes:
@@ -313,14 +312,14 @@ class FetchService:
         return self._purgatory.complete_owner(owner, FetchReason.NEXT_REQUEST)
 
     def settle(self, session: SessionPartitions, outcome: FetchOutcome) -> None:
-        """Make the session skip the response's fully read partitions until they change (F37)."""
+        """After a response, make the session skip partitions with nothing to read until they change (F37)."""
         if len(outcome.results) > INLINE_FETCH_PARTITIONS_MAX:
             self._replicas.steps.run(self._settle_in_steps(session, outcome))
         else:
             session.settle(outcome.partitions, outcome.results, self._partitions.by_name, self.quiet_changes)
 
     def _settle_in_steps(self, session: SessionPartitions, outcome: FetchOutcome) -> Steps[None]:
-        """Make the session skip fully read partitions, one per step, until its next fetch begins.
+        """Do `settle` for a large fetch, one partition per step; stop if the session's next fetch begins.
 
         Partitions that changed since the read are left out.
         """

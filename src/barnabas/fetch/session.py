@@ -59,7 +59,7 @@ class CachedPartition(SessionPartition):
 
 
 class FetchSession:
-    """The partitions that one client fetches.
+    """An incremental fetch session (KIP-227): one client's partitions and the offsets last sent for each.
 
     Args:
         partitions: in read order. The session takes over the dict.
@@ -148,7 +148,7 @@ class FetchSession:
             self.partitions = partitions = shrunk(partitions)
 
     def move(self, named: Iterable[FetchPartition]) -> bool:
-        """Update the fetch offsets and limits of these partitions; return False at one not in the session."""
+        """Copy these fetch offsets and limits into the session; stop and return False at a new partition."""
         for one in named:
             cached = self.partitions.get(self._key(one))
             if cached is None:

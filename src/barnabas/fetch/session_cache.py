@@ -37,7 +37,7 @@ _Rank = tuple[bool, int, int]
 
 
 def closes_session(request: messages.FetchRequest) -> bool:
-    """Whether a request closes a session, which completes the connection's parked fetch (F33)."""
+    """Whether a request only closes its session (epoch -1); that also ends a parked fetch (F33)."""
     return request.session_id != INVALID_SESSION_ID and request.session_epoch == FINAL_EPOCH
 
 
@@ -47,7 +47,7 @@ class FetchSessionInfo:
 
     Attributes:
         epoch: expected in the next request.
-        privileged: a follower's, which consumers cannot evict.
+        privileged: a follower's, which consumers evict only once it is idle.
         size: the number of partitions.
         client_id, client_host: of the client that opened it, which may have disconnected.
     """
@@ -82,7 +82,7 @@ class FetchSessionStatistics:
 
 
 class FetchSessionCache:
-    """All sessions of a broker.
+    """A broker's fetch sessions; opens, resumes and evicts them.
 
     Args:
         slots: `max.incremental.fetch.session.cache.slots`, rounded down to a multiple of 8, as in Kafka.
@@ -127,7 +127,7 @@ class FetchSessionCache:
         return session
 
     def make_partition_room(self, count: int, privileged: bool, now_ms: int) -> bool:
-        """Return whether `count` more partitions fit in the cache, after evicting idle sessions."""
+        """Evict idle sessions as needed to fit `count` more partitions; return whether they fit."""
         excess = sum([shard.partition_count for shard in self._shards]) + count - SESSION_PARTITIONS_MAX
         excess -= SESSION_PARTITIONS_MAX // 4 if privileged else 0  # extra room for followers
         for shard in self._shards:
@@ -253,7 +253,7 @@ class _Shard:
         self._unrank(session)
 
     def make_room(self, privileged: bool, size: int, now_ms: int) -> bool:
-        """Return whether there is a slot for a new session, after an eviction if necessary."""
+        """Return whether a new session gets a slot, evicting an idle or lower-ranked one if necessary."""
         if len(self.sessions) < self.slots or self.evict_unused(now_ms) is not None:
             return True
         evictable = self._evictable_by_privileged if privileged else self._evictable_by_all

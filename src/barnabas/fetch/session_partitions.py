@@ -120,7 +120,7 @@ class QuietChanges:
 
 
 def _no_wake(_: Hashable) -> None:
-    """Do nothing; the wakeup callback of a session until one of its fetches is parked."""
+    """Do nothing: no fetch is parked yet."""
 
 
 class SessionPartitions:
@@ -131,7 +131,7 @@ class SessionPartitions:
     Attributes:
         fetches: counts the fetches that have begun.
         marks: increases whenever a quiet partition is marked.
-        wake: called with this object at the same time; set when a fetch is parked.
+        wake: called with this object whenever `marks` increases; set when a fetch parks.
     """
 
     __slots__ = (
@@ -210,7 +210,7 @@ class SessionPartitions:
             self.mark(partition)
 
     def read_as(self, isolation: FetchIsolation | None, replica_id: int = -1) -> None:
-        """Begin a fetch. It reads every partition if `isolation` is None or either argument changed."""
+        """Begin a fetch; it skips nothing if `isolation` is None or an argument differs from last time."""
         self.fetches += 1
         if isolation is None or isolation is not self._isolation or replica_id != self._replica_id:
             self._isolation, self._replica_id = isolation, replica_id
@@ -222,7 +222,7 @@ class SessionPartitions:
         self.mark_all()
 
     def to_read(self) -> list[SessionPartition]:
-        """Return the partitions to read, in order, and count a skipped read for the unchanged ones."""
+        """Return the changed partitions in read order; the skipped ones count as read in the metrics."""
         changed = self.changed()
         self.count_read()
         return changed
@@ -234,7 +234,7 @@ class SessionPartitions:
         return list(self)
 
     def count_read(self) -> None:
-        """Count one read for the partitions that are skipped as unchanged, for their metrics."""
+        """Count a fetch in the metrics of the partitions that it skips as unchanged."""
         self._reads += 1
 
     def settle(
@@ -244,7 +244,7 @@ class SessionPartitions:
         hosted: Mapping[tuple[str, int], Partition],
         changes: QuietChanges,
     ) -> None:
-        """Skip, until they change, the partitions in which the client has read all that it may.
+        """Make later fetches skip each partition that had nothing to read, until it changes.
 
         The partitions must not have changed since they were read.
         """
@@ -272,7 +272,11 @@ class SessionPartitions:
         position: LogOffsetMetadata,
         changes: QuietChanges,
     ) -> None:
-        """Skip a fully read partition until it changes, unless this session's fetches must still read it."""
+        """Make later fetches skip a fully read partition until it changes.
+
+        Does nothing if the session is closed or may skip none, or for a follower that is not caught up and in
+        the ISR.
+        """
         if self._isolation is None or self._is_closed:
             return
         if self._replica_id >= 0 and not hosted.is_idle_for(self._replica_id):
@@ -294,6 +298,6 @@ class SessionPartitions:
         self.notify()
 
     def notify(self) -> None:
-        """Make a parked fetch of this session check which partitions have changed."""
+        """Wake this session's parked fetch, to check which partitions have changed."""
         self.marks += 1
         self.wake(self)

@@ -153,7 +153,6 @@ class FetchVerifier:
     def _cut(
         self, result: FetchPartitionResult, records: FileSlice, checked: CheckedSlice
     ) -> FetchPartitionResult:
-        """Return the result cut down to its valid batches, or CORRUPT_MESSAGE if there are none."""
         good_bytes = min(checked.good_end - records.position, records.length)
         if good_bytes <= 0:
             records.release()
@@ -167,7 +166,6 @@ class FetchVerifier:
         return result
 
     def _report(self, partition: Partition, path: str, position: int, damage: str) -> None:
-        """Log each corrupt position once."""
         if (path, position) in self._reported:
             return
         self.statistics.damaged += 1
@@ -202,7 +200,7 @@ def _check_request(
 
 
 def _first_batch_bytes(records: FileSlice) -> int:
-    """Return the declared size of the first batch, which is served whole even above the limits (F7)."""
+    """Return the first batch's declared size; it is served whole even above the limits (F7)."""
     head = records.leased.file.read_at(records.position, 12)
     return int.from_bytes(head[8:], "big") + 12
 

@@ -14,7 +14,7 @@ _COLD_READ_BYTES: Final = 4 * 1024 * 1024
 
 
 class Batches:
-    """The complete batches of a slice. Lookups raise ColdReadError unless `may_wait`.
+    """The offset ranges of a file slice's batches, read on demand. Raises ColdReadError unless `may_wait`.
 
     Attributes:
         firsts, lasts: offsets of the batches scanned so far.

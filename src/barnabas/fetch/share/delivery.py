@@ -98,7 +98,7 @@ class Delivery:
         purgatory.try_complete_else_watch(ParkedDelivery(self._deadline_ms, self), keys, self._owner)
 
     def finish(self) -> None:
-        """Respond, or start over once a worker thread has read what was not in memory."""
+        """Respond; if nothing was acquired because data was not cached, load it and retry instead."""
         cold, self._cold = self._cold, None
         if cold is not None:
             if not self._results:
@@ -109,7 +109,7 @@ class Delivery:
         self._respond(self._results + [Delivered(*one) for one in self._repeated.items()])
 
     def attempt(self, *, is_last: bool) -> bool:
-        """Acquire the available records, and return whether the wait is over."""
+        """Lock available records for the member, and return whether the ShareFetch should stop waiting."""
         if not self._session.is_open:
             return True
         params = self._params
@@ -145,7 +145,6 @@ class Delivery:
         return bool(self._results)
 
     def _request(self, share: SharePartition) -> FetchPartition | None:
-        """Return what to read from a partition, if it has anything to deliver."""
         if error := share.check():
             raise ApiError(error)
         state, partition = share.state, share.partition

@@ -97,7 +97,7 @@ class InFlight:
         self._advance()
 
     def fetch_offset(self, window: int) -> int | None:
-        """Return the next offset to deliver; None if none is available and `window` offsets are in flight."""
+        """Return the lowest offset to deliver; None if it is new and beyond the in-flight `window`."""
         if self._search_from < self.end:
             self._search_from = next(self._available()).first
         return (
@@ -107,7 +107,7 @@ class InFlight:
     def acquire(
         self, batches: Batches, demand: Demand, config: ShareGroupConfig, now_ms: int
     ) -> list[list[int]]:
-        """Lock records read at `fetch_offset` and return them as [first, last, delivery count].
+        """Lock available records in `batches` for a member; return [first, last, delivery count] ranges.
 
         If a lookup in `batches` raises, nothing is locked.
         """
@@ -217,7 +217,7 @@ class InFlight:
         self._advance()
 
     def roll_back(self, ranges: Sequence[Range], not_before_ms: int) -> None:
-        """Undo a pending state change: the ranges are acquired again, until `not_before_ms` or later."""
+        """Undo a pending state change: the member holds the locks again, at least until `not_before_ms`."""
         for one in ranges:
             self._set(one, ACQUIRED)
             one.is_pending, one.deadline_ms = False, max(one.deadline_ms, not_before_ms)
@@ -228,7 +228,7 @@ class InFlight:
         self._advance()
 
     def progress(self, log_start_offset: int) -> tuple[int, int]:
-        """Return the start offset and the count of acknowledged or archived records after it, for storing.
+        """Return the share partition's start offset and how many later records are acknowledged or archived.
 
         The start is at least the log start offset, even if members hold earlier records.
         """
@@ -308,7 +308,7 @@ def _suspect_count(limit: int) -> int:
 
 
 def _redelivery(ranges: Sequence[Range], unit: range, reach: int, most: int, limit: int) -> list[_Take]:
-    """Choose up to `most` offsets to redeliver from ranges first acquired together, none above `reach`.
+    """Return up to `most` offsets to redeliver, none above `reach`, from ranges first acquired together.
 
     From half the delivery limit on, each attempt halves the portion, and the last attempt is for one record.
     A record that crashes its worker thus does not exhaust its neighbours' attempts.

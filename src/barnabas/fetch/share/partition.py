@@ -75,7 +75,7 @@ class SharePartition:
         self._persist(ApiKey.READ_SHARE_GROUP_STATE, self._loaded)
 
     def check(self) -> ErrorCode:
-        """Return `error`, after closing this share partition if leadership has changed."""
+        """Close this share partition if leadership has changed; return its error code, NONE if usable."""
         if not self.error and (error := self.partition.access_error(self._leader_epoch, True)):
             self.close(_CLIENT_ERRORS.get(error, error))
         return self.error

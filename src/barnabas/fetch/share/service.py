@@ -90,7 +90,7 @@ class ShareService:
         return count + sum(map(len, self.partitions.values())) <= SHARE_SESSION_PARTITIONS_MAX
 
     def close(self, session: ShareSession) -> Steps[None]:
-        """End a session and release the member's records."""
+        """End a share session and release the member's record locks."""
         if not session.is_open:
             return
         self._remove(session)
@@ -145,7 +145,7 @@ class ShareService:
         return share
 
     def led(self, key: PartitionKey) -> Partition:
-        """Return a partition that this broker leads, or raise ApiError."""
+        """Return the partition for (topic id, number); raise ApiError unless this broker leads it."""
         topic = self._image.topics_by_id.get(key[0])
         if topic is None:
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
