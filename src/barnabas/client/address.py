@@ -31,7 +31,7 @@ def parse_bootstrap(text: str) -> list[tuple[str, int]]:
 
 
 def parse_container_address(text: str) -> tuple[str, int]:
-    """Parse the HOST[:PORT] by which containers reach this machine. Without a port, 0 picks a free one."""
+    """Parse the HOST[:PORT] by which containers reach this machine. The port defaults to 0 (any free one)."""
     host, port = parse_address(text, default_port=0)
     if "/" in text or "," in text or host.isdecimal() or host in ("", "0.0.0.0", "::"):
         raise ValueError(

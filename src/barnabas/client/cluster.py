@@ -82,7 +82,7 @@ class Backoff:
 
 
 class Retry:
-    """Retries transient failures with exponential backoff, until `timeout_s` after the first one."""
+    """Retries transient failures with exponential backoff, until `timeout_s` after the first failure."""
 
     def __init__(
         self,
@@ -191,7 +191,7 @@ class Cluster:
     def request_controller(
         self, api_key: int, request: Any, check: Callable[[Any], None], extra_wait_s: float = 0.0
     ) -> Any:
-        """Send a request to the controller, with retries. Older brokers would not forward it.
+        """Send a request to the controller, with retries, since older brokers do not forward requests.
 
         `check` raises BrokerError for an error in the response.
         """
@@ -239,7 +239,7 @@ class Cluster:
         return [self._topics[name] for name in sorted(wanted)]
 
     def topic(self, name: str, *, create: bool = False) -> TopicInfo:
-        """Return one topic; with `create`, the broker may auto-create it (auto.create.topics.enable)."""
+        """Return one topic, cached if possible. With `create`, the broker may auto-create it."""
         if name not in self._topics:
             self.retry.run(lambda: self.refresh([name], create=create), self._forget_any)
         return self._topics[name]

@@ -99,7 +99,7 @@ class Config:
     documentation: str | None
 
     def is_altered(self, kind: ConfigResourceType) -> bool:
-        """Return whether the value is a dynamic override for this resource type."""
+        """Return whether the value was set dynamically on this type of resource, rather than inherited."""
         return self.source in _SET_SOURCES[kind]
 
 

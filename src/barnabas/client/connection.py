@@ -97,7 +97,7 @@ class Conversation:
         return version
 
     def request_frame(self, api_key: int, request: Any, version: int | None = None) -> list[bytes]:
-        """Return a length-prefixed request as parts. Produce with acks=0 expects no response."""
+        """Encode a request as [length, header, body], and count it as in flight unless it has acks=0."""
         return self._frame(api_key, self.version_of(api_key) if version is None else version, request)
 
     def _frame(self, api_key: int, version: int, request: Any) -> list[bytes]:

@@ -94,7 +94,7 @@ class AbortedTransactions:
         return batch.is_transactional and batch.producer_id in self._aborted
 
     def marker(self, batch: BatchHeader) -> None:
-        """Process a transaction marker: its producer's later batches belong to a new transaction."""
+        """Note a commit or abort marker: `hides` stops hiding its producer's batches."""
         self._advance(batch.last_offset)
         self._aborted.discard(batch.producer_id)
 
@@ -138,7 +138,7 @@ class Consumer:
 
     @property
     def is_failing(self) -> bool:
-        """Whether a partition has had a storage error and has not recovered."""
+        """Whether an assigned partition got KAFKA_STORAGE_ERROR and has not been read successfully since."""
         return not self._failing.isdisjoint(self.positions)
 
     def unassign(self, partition: int) -> None:
@@ -189,7 +189,6 @@ class Consumer:
             self._backoff.progress()
 
     def _idle_by_leader(self) -> dict[int, list[int]]:
-        """Return the partitions that have no fetch in flight, grouped by leader."""
         busy = set().union(*self._in_flight.values()) if self._in_flight else set()
         by_leader: dict[int, list[int]] = {}
         for partition in self.positions:

@@ -279,7 +279,6 @@ def _check(error_code: int, group_id: str, message: str | None = None) -> None:
 
 
 def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) -> GroupInfo:
-    """Describe a consumer (KIP-848) or share group."""
     is_share = kind == "share"
     key = SHARE_GROUP_DESCRIBE if is_share else CONSUMER_GROUP_DESCRIBE
     request = messages.ShareGroupDescribeRequest if is_share else messages.ConsumerGroupDescribeRequest
@@ -358,7 +357,7 @@ def _partitions(topics: Iterable[Any]) -> tuple[TopicPartition, ...]:
 
 
 def _offsets_of(cluster: Cluster, group_id: str, group_response: Any) -> dict[TopicPartition, int]:
-    """Return the offsets in an OffsetFetch response, which identifies topics by id since version 10."""
+    """Return an OffsetFetch response's offsets, resolving the topic ids of version 10 and later."""
     names: dict[bytes, str] = {}
     if any(not getattr(topic, "name", "") for topic in group_response.topics):
         names = {bytes(topic.topic_id): topic.name for topic in cluster.topics()}

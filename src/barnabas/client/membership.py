@@ -71,7 +71,7 @@ class Membership:
         return {number: committed.get((topic, number)) for topic, number in assigned if topic == self._topic}
 
     def must_rejoin(self) -> bool:
-        """Commit and send a heartbeat, at most once a second; return whether the group must rebalance."""
+        """Commit and heartbeat, at most once a second; return True on a rebalance or new partition count."""
         if time.monotonic() < self._heartbeat_s:
             return False
         self._heartbeat_s = time.monotonic() + _HEARTBEAT_S

@@ -79,7 +79,7 @@ class Accumulator:
         self.ready_bytes = 0
 
     def choose_partition(self, key: bytes | None) -> int:
-        """Choose a partition by the key's hash as Java does, or the sticky one without a key (KIP-480)."""
+        """Return the key's partition as Java hashes it or, without a key, the sticky partition (KIP-480)."""
         if key is None:
             return self._sticky
         return partition_of(key, len(self._partitions))
@@ -120,7 +120,6 @@ class Accumulator:
             self._sticky = (self._sticky + 1) % len(self._partitions)
 
     def seal_all(self) -> None:
-        """Make every open batch ready to send."""
         for partition, state in enumerate(self._partitions):
             if state.builder is not None:
                 self._seal(partition)
@@ -224,7 +223,7 @@ class Producer:
         self._drain()
 
     def _pump(self) -> None:
-        """Send the sealed batches, waiting for a response only when a broker has MAX_IN_FLIGHT requests."""
+        """Send the sealed batches. Waits for responses only at MAX_IN_FLIGHT requests, or after a failure."""
         while (ready := self.accumulator.ready_partitions) and not self._failed:
             for leader, partitions in self._by_leader(ready).items():
                 if len(self._in_flight.setdefault(leader, deque())) >= MAX_IN_FLIGHT:
@@ -337,7 +336,7 @@ class Producer:
             )
 
     def _fail_in_flight(self, leader: int, error: ConnectionLostError) -> None:
-        """Mark every batch in flight to a broker as failed after losing the connection."""
+        """Drop a lost connection, and mark its batches in flight for resending."""
         self._cluster.drop(leader)
         self._last_failure = error
         flying = self._in_flight[leader]

@@ -50,10 +50,10 @@ class Choice:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StuckPartition:
-    """A partition without a leader, or with a follower that keeps committed records that the leader lacks.
+    """A partition that has no leader, or whose leader lacks committed records that a follower has.
 
     Attributes:
-        choices: the most complete first.
+        choices: the logs that could be kept, least loss first.
         unavailable: the replicas whose log cannot be examined.
     """
 
@@ -160,15 +160,15 @@ class _Logs:
 
 
 class Recovery:
-    """Recovers stuck partitions step by step. After a retriable ClientError, call the method again.
+    """Recovers stuck partitions by keeping one replica's log. Retry a method after a retriable ClientError.
 
     Args:
         topics, partitions: empty for all.
-        keep: the broker whose log is kept; None for the most complete one.
+        keep: the broker whose log is kept; None for the one that loses least.
         without: brokers that are not waited for. They later discard what a kept log lacks.
 
     Attributes:
-        incomplete: after `survey`, the partitions with a replica outside the ISR, apart from `without`.
+        incomplete: set by `survey`: partitions without a leader, or with an awaited replica outside the ISR.
     """
 
     def __init__(
@@ -261,9 +261,9 @@ class Recovery:
         return notices if self._stopping else [*notices, *self._obstacles(stuck)]
 
     def withdraw(self) -> list[str]:
-        """Undo an unfinished recovery: withdraw the chosen replicas, and request leader elections.
+        """Cancel an unfinished recovery: delete the stored replica choices, and request leader elections.
 
-        Returns the partitions that had a leader before the recovery and had none when checked.
+        Returns the partitions that lost their leader in the recovery and had none before these elections.
         """
         handovers = self._handing_over.values()
         keys = ((one.topic_id, one.partition) for one in handovers)
@@ -283,7 +283,7 @@ class Recovery:
     def _wait_for(self, rivals: set[int], stuck: StuckPartition, kept: int) -> Iterator[str]:
         """Count a step of waiting for `rivals` to go offline; after too many, yield advice to stop them.
 
-        Only one set of brokers is stopped at a time, because another partition may need them.
+        The advice covers one set of brokers at a time, because another partition may need them.
         """
         name = stuck.topic, stuck.partition
         self._waited[*name, kept] += 1

@@ -14,8 +14,8 @@ class ShareOffset(NamedTuple):
     """A share group's progress in one partition. A value is None while it is unknown.
 
     Attributes:
-        start_offset: all records before it are finished. It may omit the latest acknowledgement.
-        lag: the records that are not finished.
+        start_offset: all records before it are finished. It may lag behind the latest acknowledgement.
+        lag: the number of unfinished records.
     """
 
     start_offset: int | None
