@@ -18,7 +18,7 @@ _PARTITIONS_PER_STEP: Final = 500
 
 
 def activity(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
-    """Yield, as JSON, the record, byte and fetch counters since startup, and the times of Fetch requests."""
+    """Yield, as JSON, the record, byte and fetch counters since startup, and Fetch latency statistics."""
     services = local.services
     retired = services.replicas.partitions.retired_traffic
     records, bytes_in, bytes_out = retired.messages_in, retired.bytes_in, retired.bytes_out

@@ -8,7 +8,7 @@ from barnabas.fetch.share.in_flight import ACQUIRED
 
 
 def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the in-flight ranges of `group`, `topic` and `partition`, which this broker must lead."""
+    """Return a share group's in-flight offset ranges in one partition, which this broker must lead."""
     group, topic, number = (arguments.get(name) for name in ("group", "topic", "partition"))
     if not (isinstance(group, str) and isinstance(topic, str) and isinstance(number, int)):
         raise ValueError("group, topic and partition are required")

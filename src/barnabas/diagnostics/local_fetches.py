@@ -30,7 +30,7 @@ _RECORDING_US: Final = 30_000_000
 
 
 class _Completions:
-    """Records why each recent client's last parked fetch completed. Unregisters when no longer polled."""
+    """Records why each recent client's last parked fetch completed, until 30 s after the last `fetches`."""
 
     def __init__(self, services: Services) -> None:
         self._services = services
@@ -151,7 +151,7 @@ def _cause(partition: Partition, offset: int, isolation: FetchIsolation) -> str:
 
 
 def _describe(services: Services, fetch: DelayedOperation, wait: _Wait, topic: str) -> dict[str, Any]:
-    """Describe a parked fetch as a dict. Its most lagging partition gives the reason for the wait."""
+    """Describe a parked fetch. Its most lagging partition gives the reason for the wait."""
     params, shown, cause, largest_lag = wait.params, None, "records", -1
     for request in wait.requested:
         partition = services.replicas.partitions.by_name.get((request.topic, request.partition))

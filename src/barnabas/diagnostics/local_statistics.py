@@ -178,7 +178,6 @@ def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
 
 
 def _plain(value: object) -> object:
-    """Convert a statistics object to JSON-serializable values: objects to dicts, enums to names."""
     if value is None or isinstance(value, str | int | float):
         return value.name if isinstance(value, Enum) else value
     if isinstance(value, Enum):

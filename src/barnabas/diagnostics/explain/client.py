@@ -9,7 +9,7 @@ from barnabas.timing.token_bucket import Bucket
 
 
 def authorization(authorizer: Authorizer, question: FetchQuery) -> tuple[Permitted | None, ExplainStep]:
-    """Return the topics that the client may read (None for all), and the explanation's step on ACLs."""
+    """Return (the topics that the client may read or None for all, the ExplainStep about ACLs)."""
     if not question.user:
         return None, ExplainStep(name="acl", rule="F9", text="not checked; give --user", facts={})
     access = authorizer.access(question.principal, question.client_host)
@@ -25,7 +25,7 @@ def authorization(authorizer: Authorizer, question: FetchQuery) -> tuple[Permitt
 
 
 def throttling(bucket: Bucket, now_ms: int, size_bytes: int) -> ExplainStep:
-    """Return the explanation's step on whether the read would be throttled. The quota is not charged."""
+    """Return an ExplainStep that says whether the read would be throttled. The quota is not charged."""
     wait_ms, credit = size_bytes and bucket.wait_ms(now_ms, size_bytes), int(bucket.credit(now_ms))
     result = f"throttled for {wait_ms} ms, and the response has no topics" if wait_ms else "not throttled"
     return ExplainStep(

@@ -90,7 +90,7 @@ def explain_log_read(log: Log, read: LogRead, result: FetchPartitionResult) -> t
 
 
 def _find(log: Log, offset: int) -> tuple[list[LogStep], _BatchLocation | None]:
-    """Find an offset's batch; return the explanation's steps, and its location or None (F18)."""
+    """Return the steps that describe the search for an offset's batch, and its location or None (F18)."""
     steps: list[LogStep] = []
     segment = log.segments.floor(offset)
     why = "the last one whose base offset is at or below the fetch offset"
@@ -113,7 +113,7 @@ def _find(log: Log, offset: int) -> tuple[list[LogStep], _BatchLocation | None]:
 def _position_steps(
     segment: LogSegment, offset: int, found: tuple[int, int] | None, *, in_memory: bool
 ) -> list[LogStep]:
-    """Return the explanation's steps on finding an offset's file position, in memory or by index (F19)."""
+    """Return the steps that describe how an offset's file position is found, in memory or by index (F19)."""
     if in_memory:
         where = (
             "none reaches the offset" if found is None else f"batch at byte {found[0]}, {found[1]} bytes long"

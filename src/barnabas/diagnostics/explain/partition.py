@@ -55,7 +55,7 @@ _REASON_TEXTS: Final = {
 
 
 class _RemainingLimit(NamedTuple):
-    """What earlier partitions left of a fetch's max_bytes, and whether they were all empty (F6, F7)."""
+    """The part of a fetch's max_bytes that earlier partitions left, and whether all were empty (F6, F7)."""
 
     left_bytes: int
     is_first: bool
@@ -73,7 +73,7 @@ class ExplainStep:
         name: machine-readable, such as `segment`.
         rule: the id of the fetch rule that applies, such as `F18`.
         text: one line: what happens, and why.
-        facts: the same as JSON-serializable values.
+        facts: the values in `text`, JSON-serializable.
     """
 
     name: str
@@ -153,7 +153,6 @@ def _partition_steps(
     result: FetchPartitionResult,
     share: _RemainingLimit,
 ) -> list[ExplainStep]:
-    """Return the explanation's steps for one partition, from its lookup to its records or an early end."""
     partition = partitions.by_name.get((request.topic, request.partition))
     steps = [_lookup(partition, request, result)]
     if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
@@ -227,7 +226,7 @@ def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
 
 
 def _failed_read(log: Log, read: LogRead, result: FetchPartitionResult) -> ExplainStep:
-    """Repeat a failed log read, and return the explanation's step with the cause."""
+    """Repeat a failed log read to learn its cause, and return an ExplainStep that reports it."""
     code = result.error_code
     why = f"{code.name} ({int(code)})"
     try:
@@ -407,7 +406,7 @@ def _bound(partition: Partition, params: FetchParams) -> ExplainStep:
 def _divergence(
     partition: Partition, request: FetchPartition, result: FetchPartitionResult
 ) -> tuple[bool, ExplainStep]:
-    """Return whether the fetcher's log diverges, which ends the read, and the leader epoch step."""
+    """Return (whether the fetcher's log diverges from this one, the ExplainStep that says so)."""
     diverging = partition.diverging_epoch(request.last_fetched_epoch, request.fetch_offset)
     subject = f"last fetched epoch {request.last_fetched_epoch} at offset {request.fetch_offset}"
     facts: dict[str, object] = {"last_fetched_epoch": request.last_fetched_epoch, "diverging": diverging}
@@ -477,7 +476,7 @@ def _recheck(
     results: Sequence[FetchPartitionResult],
     records_bytes: int,
 ) -> tuple[FetchReason | None, ExplainStep]:
-    """Run the check before a fetch is parked (F25); return why it completes (or None), and the step."""
+    """Run the last check before parking (F25); return (why the fetch completes or None, its ExplainStep)."""
     watched = [partitions.by_name[request.topic, request.partition] for request in requests]
     positions = [result.offset_metadata for result in results]
     reason = reason_to_respond(params, requests, watched, positions, None)

@@ -78,7 +78,7 @@ _HOW_SENT: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainedBroker:
-    """The broker state that a fetch explanation reads. `sessions` and `holder_of` need a running broker."""
+    """The broker state that a fetch explanation reads. `sessions` and `holder_of` are None offline."""
 
     image: MetadataImage
     settings: HandlerSettings
@@ -276,7 +276,7 @@ class _ExplanationBuilder:
         )  # fmt: skip
 
     def _session(self) -> FetchSession | None:
-        """Add the step on the fetch session. Return an updated copy of it if it continues, else None."""
+        """Add the step about the fetch session; for a valid incremental fetch, return an updated copy."""
         request = self.request
         session_id, epoch = request.session_id, request.session_epoch
         facts = {"session_id": session_id, "session_epoch": epoch}

@@ -49,7 +49,7 @@ def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> Ho
 
 
 def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep | None:
-    """Return an explanation step on the transaction that keeps the last stable offset back, if any.
+    """Return an ExplainStep about the transaction that holds back the last stable offset, if any.
 
     `holder_of` is None without a running coordinator.
     """
