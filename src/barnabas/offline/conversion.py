@@ -52,7 +52,7 @@ def convert(
     clock: Clock,
     entropy: Entropy,
 ) -> MetaProperties:
-    """Move the metadata of `source` to a controller in `target`; return the broker's identity.
+    """Move a broker's metadata to the new controller directory `target`; return the broker's identity.
 
     Raises:
         MetadataError: the conversion is not possible; nothing was changed.

@@ -46,7 +46,7 @@ class DirectoryViewError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DirectoryView:
-    """One partition as a broker started on its files would serve it. `notes` say how that may differ."""
+    """The in-memory broker state for explaining a fetch from files, with `notes` (caveats) for the user."""
 
     broker: ExplainedBroker
     notes: tuple[str, ...]
@@ -192,7 +192,7 @@ def elect(image: MetadataImage, node_id: int, topic_id: bytes, partition: int) -
 
 
 def state_note(disk: Disk, log_dirs: list[str]) -> str:
-    """Return a note that the result is that of a restarted broker, warning if shutdown was unclean."""
+    """Return the caveat that results are those of a restarted broker, extended after an unclean shutdown."""
     if all(disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in log_dirs):
         return "as a broker started on these files would respond"
     return (

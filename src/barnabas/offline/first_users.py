@@ -24,10 +24,10 @@ from barnabas.system.disk import OsDisk
 
 
 def add_first_user(settings: Settings, credentials: Sequence[messages.UserScramCredentialRecord]) -> str:
-    """Format the metadata directory if needed, add one user to its bootstrap records, and return its path.
+    """Add a SCRAM user to the bootstrap snapshot; return the metadata directory, formatted first if needed.
 
     Raises:
-        MetadataError, OSError: the directory has been used, or cannot be.
+        MetadataError, OSError: a broker has already run on the directory, or it is unusable.
     """
     if settings.is_clustered:
         raise MetadataError("a cluster's users are stored by its controllers; add the first one there")

@@ -14,7 +14,7 @@ LINKED_ENDINGS = (".log",)
 
 
 class Backup:
-    """The backup of the data directory `root`. `target` is created on first use, which sets `used`."""
+    """Backs up files of the data directory `root` into `target`. `used` says whether that was created."""
 
     def __init__(self, root: str, target: str) -> None:
         self.root = root

@@ -69,7 +69,7 @@ class SegmentPlace:
 
     Attributes:
         limit: the next segment's base offset; None for the last segment.
-        gaps: whether offsets may be missing: the topic is compacted.
+        gaps: whether offsets may be missing, as in a compacted topic.
         synced_to: data at or after this offset was never guaranteed to be on disk.
     """
 
@@ -93,7 +93,7 @@ class SegmentScan:
     """
 
     def __init__(self, file: DiskFile, place: SegmentPlace, next_offset: int) -> None:
-        """Start at `next_offset`: the previous segment's end, or this base offset if higher or unknown."""
+        """`next_offset` is expected first: the base offset or, if higher, the previous segment's end."""
         self.findings: list[Finding] = []
         self.next_offset = next_offset
         self._file = file
@@ -119,7 +119,7 @@ class SegmentScan:
     # Finding batches
 
     def _batch_at(self, position: int) -> tuple[GoodBatch | None, int, tuple[str, str]]:
-        """Return the batch at a position or None, the next position, and any corruption's (kind, cause)."""
+        """Return (a valid or repaired batch or None, the next position, any corruption's kind and cause)."""
         header = self._header(position)
         if header is not None and (content := self._verified(position, header)):
             batch = GoodBatch(position=position, header=header, content=content)
@@ -190,7 +190,7 @@ class SegmentScan:
         return header is not None and self._verified(position, header) is not None
 
     def _restored(self, position: int, end: int) -> GoodBatch | None:
-        """Try to repair the bytes as one batch. On success, record a finding and return the batch."""
+        """Try to repair a byte range in memory as one batch; if that works, add a finding and return it."""
         size = end - position
         if size < HEADER_BYTES or size > WHOLE_BATCH_BYTES_MAX:
             return None
@@ -230,7 +230,7 @@ class SegmentScan:
     # Order
 
     def _in_order(self, batch: GoodBatch) -> Iterator[GoodBatch]:
-        """Yield the batches whose offsets are now confirmed, and hold this one back if it is out of order."""
+        """Resolve any held-back batch; then yield this one, or hold it back if its offsets are unexpected."""
         yield from self._resolve_suspect(batch.header.base_offset)
         if batch.header.base_offset == self.next_offset and self._below_limit(batch.header.last_offset):
             yield self._accept(batch)

@@ -53,7 +53,7 @@ class Cluster:
         return None if known is None else known.topic_id
 
     def is_compacted(self, topic: str) -> bool:
-        """Whether compaction may have left gaps in a topic's logs."""
+        """Whether a topic's logs may have gaps from compaction; assumed so without a metadata log."""
         if topic in _INTERNAL_COMPACTED:
             return True
         if self.image is None:

@@ -57,7 +57,7 @@ class RootReport:
     def start_is_wrong(self, key: TopicPartition, log: PartitionReport) -> bool:
         """Return whether the checkpointed log start offset is beyond any offset that the log ever reached.
 
-        If the log did reach it, the checkpoint is right and the log has lost its end.
+        If another checkpoint shows that the log reached it, it is right and the log has lost its end.
         """
         others = (checkpoint_file.RECOVERY_POINT_FILE, checkpoint_file.HIGH_WATERMARK_FILE)
         reached = max(self.offsets.get(name, {}).get(key, 0) for name in others)
@@ -66,7 +66,7 @@ class RootReport:
 
 
 def examine_root(disk: Disk, root: str) -> RootReport:
-    """Read the clean shutdown marker and the checkpoints of a log directory."""
+    """Read and check a log directory's clean shutdown marker, checkpoints and bootstrap snapshot."""
     report = RootReport(path=root)
     marker = f"{root}/{CLEAN_SHUTDOWN_FILE}"
     report.clean = disk.exists(marker)

@@ -22,8 +22,6 @@ _RUN_BATCHES_MAX = 64
 
 @dataclass(slots=True, kw_only=True)
 class _Run:
-    """Consecutive batches with the same epoch."""
-
     epoch: int
     first_offset: int
     places: list[tuple[str, int]] = field(default_factory=list)

@@ -61,7 +61,7 @@ class Examination:
 
     @property
     def is_clean(self) -> bool:
-        """Whether all findings are only notes."""
+        """Whether there are no findings other than notes."""
         return all(finding.severity is Severity.NOTE for finding in self.all_findings())
 
     def release(self) -> None:
@@ -184,7 +184,7 @@ def _examine_one(target: PartitionToExamine) -> PartitionReport:
 
 
 def _refuse_special_files(root: str) -> None:
-    """Raise OSError if the log directory has a pipe or device, or its metadata log an irregular file."""
+    """Raise OSError for a pipe or device in the log directory, or a special file in its metadata log."""
     with os.scandir(root) as entries:
         for entry in entries:
             if stat.S_IFMT(os.lstat(entry.path).st_mode) in _SPECIAL:

@@ -91,7 +91,7 @@ class Finding:
     patches: tuple[Patch, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
-        """Return the finding as JSON, whose keys are stable across releases."""
+        """Return the finding as a JSON-serializable dict, whose keys are stable across releases."""
         return {
             "kind": "finding",
             "severity": self.severity.value,
@@ -115,7 +115,7 @@ class PartitionReport:
     """A partition's totals and findings.
 
     Attributes:
-        log_start_offset: of the first segment.
+        log_start_offset: the first segment's base offset.
         log_end_offset: the offset after the last valid batch.
         cut_loss: what truncating the log at its first corrupt batch would lose.
         more_findings: the number of findings dropped because of the limit.

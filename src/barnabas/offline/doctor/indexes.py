@@ -185,7 +185,7 @@ class TimeIndexCheck(_IndexCheck):
 
 
 def _is_record(batch: GoodBatch, offset: int, timestamp: int) -> bool:
-    """Return whether the batch has a record with this offset and timestamp, as Kafka before 3 indexed."""
+    """Return whether the batch has a record with this offset and timestamp; Kafka before 3 indexed those."""
     if not batch.header.base_offset <= offset <= batch.header.last_offset:
         return False
     try:

@@ -21,7 +21,7 @@ _FIELDS = {
 
 
 def check_metadata_files(disk: Disk, path: str, last_epoch: int) -> Iterator[Finding]:
-    """Check a metadata log's snapshots and quorum-state. `last_epoch` is its last batch's, or -1."""
+    """Check a metadata log's snapshots and quorum-state. `last_epoch` is its last leader epoch, or -1."""
     snapshots = [name for name in disk.list_dir(path) if name.endswith(SUFFIX)]
     for name in snapshots:
         yield from check_snapshot(disk, f"{path}/{name}", is_newest=name == snapshots[-1])

@@ -268,7 +268,6 @@ class _Examination:
         return EVERYTHING if target.clean else max(target.recovery_point or 0, 0)
 
     def _collect_findings(self, scan: SegmentScan) -> None:
-        """Move the scan's findings into the report."""
         for found in scan.findings:
             finding = self._with_lost_end(replace(found, leader_epoch=self._epoch))
             self._report.add(finding)
@@ -278,7 +277,7 @@ class _Examination:
         scan.findings.clear()
 
     def _with_lost_end(self, finding: Finding) -> Finding:
-        """Turn a finding that would truncate a corrupt tail into one that drops it and keeps the end offset.
+        """Change a corrupt tail's repair from truncating to dropping, which preserves the log end offset.
 
         That needs a recovery point or a snapshot that shows where the log ended; otherwise it is unchanged.
         """
@@ -304,7 +303,7 @@ class _Examination:
             self._decode_records(batch, path)
 
     def _compare_snapshots(self, next_base: int | None) -> None:
-        """Check the producer snapshots up to `next_base`; None checks all that remain."""
+        """Check the producer snapshots up to the offset `next_base`; None checks all that remain."""
         end = self._next_offset if next_base is None else next_base
         while self._snapshots and (self._snapshots[0] <= end or next_base is None):
             offset = self._snapshots.pop(0)
@@ -399,7 +398,6 @@ class _Examination:
         return None if target.clean and not target.live else max(target.recovery_point or 0, 0)
 
     def _cut_loss(self) -> Loss:
-        """Return what truncating the log at its first corrupt batch would lose."""
         first = self._first_damage
         if first is None or first.offset is None:
             return Loss()

@@ -23,7 +23,7 @@ SNAPSHOT_BYTES_MAX = 256 * 1024 * 1024
 
 
 class Known(Enum):
-    """How much of a transaction index entry can be derived from the log's batches."""
+    """Which fields of an expected transaction index entry are certain, given the batches that were read."""
 
     ALL = "all"
     END = "end"
@@ -36,7 +36,7 @@ class ProducerTracker:
     """Replays a partition's batches into producer state, to check snapshots and transaction indexes.
 
     Attributes:
-        aborted: the transactions aborted since the caller last cleared it, each with its certainty.
+        aborted: the transactions aborted since the caller last cleared it, each with its `Known` level.
     """
 
     def __init__(self, disk: Disk, path: str, *, knows_all: bool, gaps: bool) -> None:

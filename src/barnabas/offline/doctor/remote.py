@@ -18,7 +18,7 @@ from barnabas.tiered.store import CorruptObjectError, ObjectStore
 
 
 def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> None:
-    """Check the partitions' data in tiered storage and add findings; without a store, only add a note.
+    """Download and check the partitions' tiered data, adding findings; without a store, only add notes.
 
     Raises:
         StoreError: the store is unavailable.

@@ -81,10 +81,10 @@ class _Plan:
 
 
 def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
-    """Apply the repairs that the mode allows.
+    """Back up the affected files, then apply the repairs that `mode` allows.
 
     Args:
-        found: still holding the directories' locks.
+        found: an examination that still holds the directories' locks.
         mode: "lossless", "drop-batches" or "truncate".
         backup_to: the directory for backups; None puts each next to its data directory.
 
@@ -139,7 +139,7 @@ def _repair_root(  # noqa: PLR0917 - called once
 def _drop_invalid_log_starts(
     disk: Disk, root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]], done: Repaired
 ) -> None:
-    """Remove impossible log start offsets from the checkpoint, or recovery would delete the records."""
+    """Remove checkpointed log start offsets past the log end, or recovery would delete the records."""
     starts = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
     wrong = {
         key
@@ -157,7 +157,7 @@ def _drop_invalid_log_starts(
 
 
 def _force_recovery(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
-    """Force the next startup to fully recover the logs that are about to change."""
+    """Remove the clean shutdown marker and the planned logs' recovery points, so a startup rechecks them."""
     marker = f"{root.path}/{CLEAN_SHUTDOWN_FILE}"
     if disk.exists(marker):
         disk.unlink(marker)
@@ -222,7 +222,7 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
 
 
 def _missing_end(target: PartitionToExamine, report: PartitionReport) -> list[Finding]:
-    """Return the findings about synced batches missing from a log, moved to its last segment's end."""
+    """Return the findings about a log's lost end, relocated to the end of its last segment file."""
     return [
         replace(finding, file=last, position=os.path.getsize(last))
         for finding in report.findings
@@ -324,7 +324,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
 def _write_checkpoints(
     disk: Disk, found: Examination, root: RootReport, done: Repaired, *, reported: set[str]
 ) -> None:
-    """Rewrite the checkpoints so that they are consistent with the logs."""
+    """Rewrite the checkpoints to be consistent with the logs."""
     logs = {
         TopicPartition(target.topic, target.partition): report
         for target, report in found.partitions

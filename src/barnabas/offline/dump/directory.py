@@ -48,10 +48,10 @@ _KNOWN_NAMES = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DumpOptions:
-    """What dump-log shows. Files are checked in any case, but records only with `deep`.
+    """What dump-log shows. Files are always checked, but their records only with `deep`.
 
     Attributes:
-        deep: records too.
+        deep: show and check records.
         print_data: keys, values and headers of records.
         decode: decode the records of internal topics.
         topic: selects the record decoder; None derives it from the directory name.
@@ -64,7 +64,7 @@ class DumpOptions:
 
 
 def files_under(disk: Disk, path: str) -> Iterator[str]:
-    """Yield the files that can be dumped: the path itself, or those in it and its partition directories."""
+    """Yield `path` if it is a file; otherwise the log files in it and in its partition directories."""
     if not disk.is_dir(path):
         yield path
         return

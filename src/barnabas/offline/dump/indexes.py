@@ -119,7 +119,7 @@ def dump_transaction_index(file: DiskFile, base_offset: int, log: SegmentSpans |
 
 
 def _entries(file: DiskFile, layout: Struct) -> Iterator[tuple[int, tuple[int, ...] | Problem]]:
-    """Yield (position, fields) up to the padding, and Problems about the file as a whole."""
+    """Yield (position, fields) per entry before the zero padding, then (position, Problem) for the rest."""
     size = file.size()
     whole = size - size % layout.size
     zero = bytes(layout.size)
