@@ -33,8 +33,6 @@ _OPERATIONS = {_word(Operation, one): one for one in Operation}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Selection:
-    """The users, resources, operations and hosts that an `acls` command line names."""
-
     user: tuple[str, ...]
     topic: tuple[str, ...]
     group: tuple[str, ...]

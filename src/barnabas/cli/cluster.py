@@ -342,7 +342,7 @@ def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: flo
 
 
 def _withdraw(recovery: Recovery) -> None:
-    """Undo an interrupted recovery until its partitions have leaders again, or warn that they may not.
+    """Cancel an interrupted recovery, retrying until its partitions have leaders again; warn if that fails.
 
     It checks repeatedly, since a replica may be about to go offline.
     """

@@ -16,7 +16,7 @@ _KEY_PREFIXES = ("security.", "ssl.", "sasl.", "client.", "config.providers")
 
 
 def command_config_option(command: Command) -> Command:
-    """Add --command-config, whose settings `client_options` returns."""
+    """Add the --command-config option; `client_options` returns what its file sets."""
     return click.option(
         "--command-config",
         metavar="FILE",

@@ -56,7 +56,7 @@ class StartOffset(ParamType):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Where to start consuming. Exactly one is given: `offset` as StartOffset parses it, or `time_ms`."""
+    """Where to start: either `offset` (earliest, latest, N, or -N from the end) or the time `time_ms`."""
 
     offset: str | int | None
     time_ms: int | None
@@ -294,7 +294,7 @@ def _consume(
     idle_s: float | None,
     progress: Progress,
 ) -> bool:
-    """Write records to standard output until `ends`, `records_max` or `idle_s` is reached.
+    """Write records to standard output until the offsets `ends`, `records_max`, or `idle_s` without any.
 
     Returns True then, or False earlier if the member must rejoin its group.
     """
@@ -304,7 +304,7 @@ def _consume(
     rendered = dict(consumer.positions)
 
     def flush() -> bool:
-        """Write the output, then mark it for commit. Return False if the member must rejoin its group."""
+        """Write the output, then commit its offsets if due. Return False if the member must rejoin."""
         _write(sys.stdout.buffer, pending)
         if member is not None:
             member.processed |= rendered

@@ -40,7 +40,7 @@ def command() -> None:
 
 
 def _write(line: bytes) -> None:
-    """Write to standard output unbuffered: a thread that held the buffer's lock would abort Python's exit."""
+    """Write to standard output unbuffered: Python aborts at exit if a thread holds the buffer's lock."""
     rest = memoryview(line)
     while rest:
         rest = rest[os.write(1, rest) :]

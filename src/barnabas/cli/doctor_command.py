@@ -139,8 +139,6 @@ def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -
 
 
 class _Progress:
-    """A progress line on standard error, shown only at a terminal."""
-
     def __init__(self, *, quiet: bool) -> None:
         self._live = not quiet and sys.stderr.isatty()
         self._bytes = 0

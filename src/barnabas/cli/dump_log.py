@@ -81,7 +81,7 @@ def command(
 
 
 def _readable(disk: OsDisk, path: str, options: DumpOptions) -> Findings:
-    """Yield a file's findings. An I/O error becomes a Problem, so that the other files are still read."""
+    """Yield a file's rows and problems. An I/O error becomes a Problem, so other files are still read."""
     if os.path.exists(path) and not os.path.isfile(path):
         yield Problem(text="is not a regular file")  # a pipe would look empty, and a device may never end
         return

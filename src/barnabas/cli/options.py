@@ -97,7 +97,7 @@ class Moment(ParamType):
 
 
 def completing(ctx: click.Context, ask: Callable[[Cluster], list[str]]) -> list[str]:
-    """Query the cluster for shell completions; return none if it does not respond within a second."""
+    """Return the shell completions that `ask` gets from the cluster; [] on an error or after a second."""
     bootstrap = ctx.params.get("bootstrap_server") or "localhost:9092"
     try:
         addresses = parse_bootstrap(bootstrap) if isinstance(bootstrap, str) else bootstrap
@@ -153,7 +153,7 @@ def _output_option(command: Command, help_text: str) -> Command:
 def filter_option(
     name: str, parameter: str, values: Sequence[str], help_text: str
 ) -> Callable[[Command], Command]:
-    """Return a repeatable option that takes one of `values`, in any case. Its help lists them."""
+    """Return a repeatable option that takes one of `values`, ignoring case. Its help lists them."""
     return click.option(
         name,
         parameter,

@@ -62,7 +62,7 @@ class Escaped(ParamType):
 
 @dataclass(slots=True, kw_only=True)
 class Delivered:
-    """Acknowledged offsets by partition, for the summary."""
+    """The count and offset range of the acknowledged records per partition, for the summary."""
 
     partitions: dict[int, dict[str, int]] = field(default_factory=dict)
 

@@ -10,7 +10,7 @@ _INTERVAL_S = 0.2
 
 
 class Progress:
-    """Counts records and bytes, and reports them after a `verb` such as "produced"."""
+    """Counts records and bytes, and prints progress lines that start with `verb`, such as "produced"."""
 
     def __init__(
         self, verb: str, *, quiet: bool = False, now_s: Callable[[], float] = time.monotonic
@@ -30,7 +30,7 @@ class Progress:
         return self._now_s() - self._began
 
     def add(self, size_bytes: int) -> None:
-        """Count one record, and update the live line if that is due."""
+        """Count one record, and redraw the terminal's progress line if due."""
         self.records += 1
         self.bytes += size_bytes
         if self._live and self._now_s() - self._shown_at >= _INTERVAL_S:
@@ -55,7 +55,7 @@ class Progress:
 
 
 def size_text(size_bytes: int) -> str:
-    """Return a size in decimal units with three digits at most."""
+    """Return a size in decimal units, such as `1.5 MB` or `250 kB`."""
     if size_bytes < 1000:
         return f"{size_bytes} B"
     value = float(size_bytes)

@@ -133,7 +133,7 @@ def parse_time(text: str) -> int:
 
 
 def compile_template(template: str, null: bytes) -> Callable[[ConsumedRecord], bytes]:
-    """Return a function that formats a record by a template.
+    """Return a function that formats a record with a template.
 
     Args:
         template: text with {field}s and escapes; {{ and }} stand for braces.
@@ -212,7 +212,7 @@ def record_from_json(
 
     Args:
         warn: called for unknown fields, and for decoded data that is stored as JSON.
-        as_json: which of "key" and "value" keep their JSON text even if they are strings.
+        as_json: the fields ("key", "value") to store as JSON text even if they are strings.
     Raises:
         InputError: not such a line.
     """
@@ -294,7 +294,6 @@ def _headers_from_json(headers: Any) -> Headers:
 
 
 def _shown(separator: bytes) -> str:
-    """Return a separator quoted and escaped, as it can be written on the command line."""
     return repr(separator)[1:]
 
 
@@ -313,7 +312,7 @@ class LineFormat:
     null: bytes | None = None
 
     def is_blank(self, line: bytes) -> bool:
-        """Whether a line is only whitespace where a separator is required, so that it holds no record."""
+        """Whether to skip a line: it is only whitespace, and lacks a required separator."""
         separator = self.headers_separator or self.key_separator
         return separator is not None and not line.strip() and separator not in line
 
@@ -376,7 +375,7 @@ class DelimitedReader:
         return pieces
 
     def finish(self) -> bytes | None:
-        """Return the last record if it has no trailing delimiter, or else None."""
+        """Return the input after the last delimiter as a final record; None if there is none."""
         rest = bytes(self._rest)
         self._rest.clear()
         return rest or None

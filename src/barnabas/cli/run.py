@@ -186,8 +186,8 @@ class _Runs:
     """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
     Attributes:
-        is_observed: whether to inject faults, and to set the next two after each run.
-        is_hit: a request met the fault.
+        is_observed: whether to inject faults, and to set `is_hit` and `seen` after each run.
+        is_hit: the fault affected a request.
         seen: the brokers' request counts by API.
     """
 
@@ -243,7 +243,7 @@ def _explore(
 ) -> int:
     """Rerun the command with up to `budget` faults, one at a time, and return an exit code.
 
-    It is 0 only if a fault hit a request, and the command neither failed twice with one nor once without.
+    It is 1 if no fault hit a request, the command failed twice with one fault, or it failed without any.
     """
 
     def run(fault: Fault | None) -> Outcome:

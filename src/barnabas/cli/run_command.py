@@ -61,7 +61,7 @@ def _is_in_foreground() -> bool:
 
 @contextmanager
 def _kill_group_if_orphaned(group: int) -> Iterator[None]:
-    """Kill a process group if this process dies within the block, even by SIGKILL."""
+    """Kill a process group if this process dies within the block, even if it dies by SIGKILL."""
     command = ["/bin/sh", "-c", f"read -r _; kill -s KILL -- -{group}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, start_new_session=True) as guard:
         try:

@@ -122,7 +122,7 @@ def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
 
 
 class Encoder:
-    """Encodes JSON keys and values with registry schemas. `parts` names which of the two it encodes."""
+    """Serializes JSON input with registry schemas. `parts` lists the encoded fields ("key", "value")."""
 
     def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
         self._encoders: dict[str, Callable[..., bytes]] = {}

@@ -178,7 +178,7 @@ def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
 
 
 def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | None":
-    """Bind the listeners of metrics, console and schema registry, and schedule the process that serves them.
+    """Bind the metrics, console and schema registry listeners; a separate process will serve them.
 
     Raises:
         UsageError: an address is invalid or cannot be bound, or packages are missing.
@@ -257,7 +257,7 @@ def bind_address(option: str, text: str) -> tuple[str, int]:
 
 
 def default_data_dir(environ: Mapping[str, str]) -> str:
-    """Return `barnabas` under the user's data home, as the XDG base directories define it.
+    """Return $XDG_DATA_HOME/barnabas, by default ~/.local/share/barnabas.
 
     Apache Kafka's own default is below /tmp, which the next boot may empty.
     """
@@ -276,7 +276,7 @@ def _make_scratch() -> str:
 
 
 def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
-    """Stop the broker on a signal. A second one abandons requests in flight, and a third exits at once.
+    """Install handlers: one signal stops the broker, two abandon requests in flight, three exit at once.
 
     SIGHUP counts only as a first signal, because a closing terminal may send it more than once.
 

@@ -12,7 +12,6 @@ _COLUMNS = (
 
 
 def print_explanation(explanation: dict[str, Any]) -> None:
-    """Print a fetch explanation's steps and response."""
     print_line(_title(explanation), bold=True)
     for note in explanation["notes"]:
         print_line(f"({note})")

@@ -48,7 +48,7 @@ def list_sessions(bootstrap: list[tuple[str, int]] | None) -> list[dict[str, Any
 
 
 def share_state(bootstrap: list[tuple[str, int]] | None, key: dict[str, Any]) -> dict[str, Any]:
-    """Ask a broker on this machine for the records in flight of a `group`, `topic` and `partition`."""
+    """Ask a broker on this machine for a share group's in-flight records in one partition."""
     return dict(_query_running(bootstrap, "explain_share", key, otherwise="")[1])
 
 
