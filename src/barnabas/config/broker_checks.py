@@ -53,7 +53,7 @@ def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: Bro
 
 
 def static_problems(static: Mapping[str, str]) -> Iterator[str]:
-    """Yield what is invalid in the static cordoned directories, cleaner buffer, retention or roll time."""
+    """Yield error messages about the static cordoned directories, cleaner buffer, retention and roll time."""
     configs = BrokerConfigs(broker={}, cluster={}, static=static)
     for check in (_check_cordoned, _check_cleaner_buffer, _check_retention_ms, _check_roll_ms):
         try:

@@ -39,7 +39,7 @@ def _address(key: str, text: str) -> tuple[str, int]:
 
 
 def inter_broker_listener(settings: Settings) -> ListenerAddress:
-    """Return the listener that brokers use among themselves; unless configured, PLAINTEXT or the only one."""
+    """Return the inter-broker listener: the configured one, else the only one, else PLAINTEXT."""
     name, has_protocol = (
         settings.text("inter.broker.listener.name"),
         settings.is_set("security.inter.broker.protocol"),

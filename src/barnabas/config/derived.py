@@ -43,7 +43,7 @@ _CONTAINER: Final = "CONTAINER"
 def resolve_values(
     values: Values, files: Collection[str], environ: Mapping[str, str], read_text: ReadText
 ) -> frozenset[str]:
-    """Decode file values and resolve provider references in place; return the keys that were resolved."""
+    """Decode file values and resolve provider references in place; return the keys that providers changed."""
     texts, provided = texts_of(values), set()
     for name, (raw, source) in values.items():
         text = as_latin_1(raw) if source.text in files else raw
@@ -65,7 +65,7 @@ def resolve_values(
 
 
 def set_data_dir(values: Values, path: str, source: SettingSource) -> str | None:
-    """Set log.dirs to `path`. Return it, or None if it is a comma-separated list of existing log dirs."""
+    """Set log.dirs to `path` and return `path`, or None if it is really a list of formatted directories."""
     values["log.dirs"] = (path, source)
     if _is_formatted(path) or not _are_formatted(path):
         return path
@@ -82,7 +82,7 @@ def _are_formatted(paths: str) -> bool:
 
 
 def derive_node_id(values: Values, broker_id: int, metadata_dir: str) -> None:
-    """Take node.id from broker.id if only that is set, unless the data belongs to the default node.id."""
+    """Copy broker.id to an unset node.id, unless the data was formatted with the default node.id."""
     node_id, source = values["node.id"]
     if broker_id == -1 or broker_id == int(node_id):
         return
@@ -103,7 +103,7 @@ def _stored_node_id(path: str) -> str | None:
 
 
 def derive_listeners(values: Values) -> None:
-    """Let KAFKA_ADVERTISED_LISTENERS stand in for listeners that are not set, as the container images do.
+    """If `listeners` is not set, derive it from KAFKA_ADVERTISED_LISTENERS, as the container images do.
 
     They bind all interfaces. A loopback address stays on loopback, since no container shields this process.
     """
@@ -116,7 +116,7 @@ def derive_listeners(values: Values) -> None:
 
 
 def move_listener(values: Values, address: str) -> None:
-    """Apply --listen: one client listener at HOST:PORT, never less protected than the configured ones."""
+    """Apply --listen: replace the client listeners with one at `address`; refuse to drop a secured one."""
     if values["listeners"][1] == OVERRIDE:
         _log.warning("--listen is ignored: --override sets listeners")
         return
@@ -140,7 +140,7 @@ def move_listener(values: Values, address: str) -> None:
 
 
 def add_container_listener(values: Values, host: str, port: int) -> None:
-    """Apply --container-listener: copy a client listener, a secured one if any, to all interfaces."""
+    """Apply --container-listener: add a copy of a client listener (secured, if any is) on all interfaces."""
     protocols = client_protocols(texts_of(values))
     if not protocols or _CONTAINER in protocols:
         raise SettingsError(f"--container-listener needs a client listener, and none named {_CONTAINER}")

@@ -111,7 +111,7 @@ class Environment:
         """Return the `ssl.*` defaults of Bitnami's image, which require client certificates; {} elsewhere.
 
         Args:
-            given: the keys that are set; a store that they name is not looked for.
+            given: the keys that are set. A keystore or truststore among them gets no default file.
         """
         if not self._is_bitnami:
             return {}

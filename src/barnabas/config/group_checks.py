@@ -57,7 +57,6 @@ def _check_limits(name: str, value: int, brokers: BrokerConfigs) -> None:
 
 
 def _check_session(kind: str, parsed: Mapping[str, Any], brokers: BrokerConfigs) -> None:
-    """Require the effective session timeout to exceed the effective heartbeat interval."""
     session, heartbeat = f"{kind}.session.timeout.ms", f"{kind}.heartbeat.interval.ms"
     if session not in parsed and heartbeat not in parsed:
         return

@@ -88,14 +88,14 @@ def listener_names(text: str) -> list[str]:
 
 
 def protocol_map(texts: Mapping[str, str]) -> dict[str, SecurityProtocol]:
-    """Return listener name -> protocol under these settings; a controller listener defaults to plaintext."""
+    """Return listener name -> protocol; a controller listener defaults to plaintext."""
     controllers = listener_names(texts.get("controller.listener.names", ""))
     entries = [entry for entry in texts.get("listener.security.protocol.map", "").split(",") if entry.strip()]
     return dict.fromkeys(controllers, SecurityProtocol.PLAINTEXT) | parse_protocol_map(entries)
 
 
 def client_protocols(texts: Mapping[str, str]) -> dict[str, SecurityProtocol | None]:
-    """Return the protocol of each client listener under these settings; None for a name that has none."""
+    """Return client listener name -> protocol, or None for a name that is not in the protocol map."""
     protocols, controllers = protocol_map(texts), listener_names(texts.get("controller.listener.names", ""))
     names = listener_names(texts.get("listeners", ""))
     return {name: protocols.get(name) for name in names if name not in controllers}
@@ -153,7 +153,7 @@ def advertised_address(bound: ListenerAddress, advertised: Sequence[ListenerAddr
 
 
 def reach_warning(bound: ListenerAddress, told: ListenerAddress) -> str | None:
-    """Return a warning if clients may be unable to reach the advertised address, or else None."""
+    """Return a warning if clients may be unable to reach the advertised address `told`, or else None."""
     if bound.is_wildcard and told.is_loopback:
         return (
             f"{bound.name} listens on all interfaces but advertises {told.host}:{told.port}:"

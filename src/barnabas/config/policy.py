@@ -70,7 +70,7 @@ def nearest_key(name: str) -> str | None:
 
 
 def is_meant_as_key(name: str) -> bool:
-    """Whether a name is or resembles a broker key, and so is safe to print rather than a stray secret."""
+    """Whether a name is or resembles a broker key. Only then is it safe to print: others may be secrets."""
     return bool(
         name in BROKER
         or name in _REPLACED
@@ -93,7 +93,7 @@ def unknown_reason(name: str) -> str:
 
 
 def value_status(definition: ConfigDefinition, text: str) -> Status:
-    """Return whether a value is applied, ignored or refused; a harmless value of a refused key is ignored."""
+    """Return the key's status, except that a refused key with an empty or default value is only ignored."""
     if definition.status.effect is Effect.REFUSED and (
         text.strip().lower() in ("", (definition.default_text or "").lower())
         or re.fullmatch(_NO_RESTRICTION.get(definition.name, ""), text.strip())
@@ -154,7 +154,7 @@ class BrokerPolicy:
     def dynamic_status(self, name: str, text: str) -> Status:
         """Return whether a dynamic config is applied, ignored or refused, and why.
 
-        It runs on the event loop, so it searches for no similar names.
+        It does not look for misspellings, because it runs on the event loop.
         """
         if self._is_clustered and name.startswith(RECOVERY_PREFIX):
             return APPLIED

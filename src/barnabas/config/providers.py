@@ -27,7 +27,7 @@ def provider_names(texts: Mapping[str, str]) -> list[str]:
 
 
 def provider_keys(texts: Mapping[str, str]) -> set[str]:
-    """Return the keys that configure the declared providers, as far as these are built in."""
+    """Return the valid `config.providers.NAME.*` keys of the declared providers that are supported."""
     return {
         f"config.providers.{name}.{suffix}"
         for name in provider_names(texts)

@@ -136,13 +136,13 @@ class Settings:
         return value
 
     def text(self, name: str) -> str | None:
-        """Return a STRING; None when it is unset and has no default."""
+        """Return a STRING config's value; None if it is unset and has no default."""
         value = self.value(name)
         assert value is None or isinstance(value, str), f"{name} is no string"
         return value
 
     def strings(self, name: str) -> list[str]:
-        """Return a LIST; empty when unset."""
+        """Return a LIST config's value; empty if it is null."""
         value = self.value(name)
         assert value is None or isinstance(value, (list, tuple)), f"{name} is no list"
         return [str(item) for item in value or ()]
@@ -286,7 +286,7 @@ def load_settings(
         read_text: returns a file's text; None reads the file system.
         listen: HOST:PORT to move the client listener to.
         container: the advertised host and the port of an additional listener on all interfaces.
-        data_dir: a literal path and its source. An override wins over it; if BUILT_IN, any source does.
+        data_dir: a literal path and its source. It wins over all but overrides; if BUILT_IN, over nothing.
 
     Raises:
         SettingsError: a file cannot be read, a value is invalid, or a key is refused.
@@ -360,7 +360,6 @@ def _adjust_defaults(values: Values, draft: Settings) -> None:
 
 
 def _name_assignors(values: Values) -> None:
-    """Replace the Java class names in `group.consumer.assignors` with the assignors' short names."""
     if given := values.get("group.consumer.assignors"):
         pattern = r"org\.apache\.kafka\.coordinator\.group\.assignor\.(\w+)Assignor"
         values["group.consumer.assignors"] = (re.sub(pattern, lambda m: m[1].lower(), given[0]), given[1])
@@ -440,7 +439,6 @@ def _check_supported(settings: Settings) -> None:
 
 
 def _check_groups(settings: Settings) -> None:
-    """Refuse contradictory consumer group settings and unknown assignors."""
     unknown = [name for name in settings.strings("group.consumer.assignors") if name not in _ASSIGNORS]
     if unknown:
         raise SettingsError(

@@ -29,7 +29,7 @@ class ShareGroupConfig:
     """`compatibility.strict`."""
 
     def reset_timestamp(self, now_ms: int) -> int:
-        """Return `now_ms` minus the duration in an `auto_offset_reset` of `by_duration:`, at least 0."""
+        """Return the start timestamp under `by_duration:`: `now_ms` minus the duration, at least 0."""
         duration = self.auto_offset_reset.removeprefix("by_duration:")
         parts = re.findall(r"([0-9.]+)([DHMS])", duration.upper().replace(",", "."))
         return int(max(0, now_ms - sum(float(number) * _UNIT_MS[unit] for number, unit in parts)))

@@ -70,7 +70,7 @@ def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | No
     """Return what a properties file sets, or raise SettingsError.
 
     Args:
-        is_key: recognizes config keys. With it, a line that may be part of a secret gets the name
+        is_key: recognizes config keys. With it, a key that may be part of a secret is renamed to
             "line N of PATH", so that all names are safe to print.
     """
     content = read_file(path, read_text)
