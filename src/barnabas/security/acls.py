@@ -50,7 +50,7 @@ class Acl(NamedTuple):
 
 
 class AclFilter(NamedTuple):
-    """Selects ACLs, with the field names of DescribeAcls and DeleteAcls. The defaults select all."""
+    """An ACL filter with the field names of DescribeAcls and DeleteAcls. The defaults match all."""
 
     resource_type_filter: int = ANY
     resource_name_filter: str | None = None
@@ -75,7 +75,7 @@ class AclFilter(NamedTuple):
         return found
 
     def select(self, records: SecurityRecords) -> Steps[dict[bytes, Acl]]:
-        """Return the stored ACLs that match, by id. Yields after each ACL to let the event loop run."""
+        """Return id -> ACL for the stored ACLs that match. Yields after each to let the event loop run."""
         kind, name, pattern = self[:3]
         if kind != ANY and name is not None and pattern not in (ANY, MATCH):
             by_principal = records.acls_by_pattern.get((kind, pattern, name), {})

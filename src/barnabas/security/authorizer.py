@@ -51,7 +51,7 @@ class Authorizer:
         self._log_second = self._lines = 0
 
     def access(self, principal: str, host: str) -> "Access":
-        """Return a client's permissions. After any change of the ACLs this is a new object."""
+        """Return a client's cached `Access`; an ACL change or a full cache replaces it with a new object."""
         records = self._image.security
         if records.acls_revision is not self._revision:
             self._revision = records.acls_revision
@@ -63,12 +63,12 @@ class Authorizer:
         return access
 
     def make_room(self) -> None:
-        """Count one more cache entry, emptying the cache if it is full."""
+        """Count one more cache entry, first emptying the cache if it is full."""
         self.reserve(1)
         self._cached += 1
 
     def reserve(self, count: int) -> None:
-        """Clear the cache unless `count` more entries fit."""
+        """Empty the whole cache if `count` more entries would not fit."""
         if self._cached + count > _CACHED_MAX:
             self._clear()
 
@@ -124,7 +124,7 @@ class Access:
         self._is_super = principal in authorizer.super_users
 
     def allows(self, operation: Operation, resource: Resource, name: str | None) -> bool:
-        """Return whether the operation is allowed on the named resource or, for None, on at least one."""
+        """Return whether the operation is allowed on a resource; for name None, on any one of that type."""
         allowed = self._is_super or self.decisions.get((operation, resource, name))
         if allowed is None:
             allowed = (
@@ -193,7 +193,7 @@ class _Topics(dict[str, bool]):
 
 
 def _host_keys(host: str, records: SecurityRecords) -> set[HostKey]:
-    """Return the keys under which ACLs for this host can be indexed."""
+    """Return the ACL index keys that match a host: the wildcard, its address, and its CIDR networks."""
     keys: set[HostKey] = {WILDCARD, host}
     with suppress(ValueError):
         address = ip_address(host)

@@ -65,7 +65,7 @@ class ClientSecurity:
 
 
 def provider_tls(url: str, options: Mapping[str, str]) -> "ssl.SSLContext | None":
-    """Return the TLS context for an identity provider's URL from a login module's `ssl.*` options.
+    """Return a TLS context for an identity provider's URL, built from a login module's `ssl.*` options.
 
     None without HTTPS or such options. Raises SecurityConfigError.
     """

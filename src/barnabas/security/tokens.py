@@ -85,7 +85,7 @@ def parse_keys(document: bytes) -> Keys:
 
 
 def can_verify(keys: Keys) -> bool:
-    """Whether any token can be accepted with these keys."""
+    """Whether at least one of the keys can verify a signature."""
     return any(algorithms for _, algorithms in keys.values())
 
 
@@ -127,7 +127,7 @@ class KeySet:
         start()
 
     def refresh(self, done: Callable[[], None]) -> Cancel:
-        """Call `done` after the next attempt to download the keys; return a function that cancels that."""
+        """Download the keys once the backoff allows, then call `done`; return a cancel function."""
         waiting, ticket = self._waiting, object()
         waiting[ticket] = done
         if not self._is_busy:
@@ -170,7 +170,7 @@ class TokenValidator:
     clock_skew_s: int = 30
 
     def prepare(self, token: str, done: Callable[[], None]) -> Cancel | None:
-        """Call `done`, after a refresh of the keys if the token names an unknown one."""
+        """Call `done` now or, for an unknown key, after a key refresh, which the result can cancel."""
         try:
             is_unknown = self._key(token) is None
         except _MALFORMED:

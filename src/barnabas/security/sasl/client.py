@@ -38,7 +38,9 @@ class Credentials:
         return scram_client(SCRAM[self.mechanism], self.user, self.password, secrets.token_hex(16))
 
     def login(self) -> Login:
-        """Yield the requests of a SASL login; return the ms until the next one (KIP-368), or None for never.
+        """Yield a SASL login's requests and blocking calls; return the ms until re-authentication (KIP-368).
+
+        Returns None if the session never expires.
 
         Raises:
             AuthenticationError: the login failed.

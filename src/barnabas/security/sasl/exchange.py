@@ -42,7 +42,7 @@ class ServerExchange(ABC):
 
 
 def check_mechanism(key: str, mechanism: str) -> None:
-    """Raise SecurityConfigError unless the mechanism that a config key names is implemented."""
+    """Raise SecurityConfigError, naming the config `key`, if `mechanism` is not implemented."""
     if mechanism not in MECHANISMS:
         name = "Kerberos (GSSAPI, the default)" if mechanism == "GSSAPI" else repr(mechanism)
         raise SecurityConfigError(f"{key}: {name} is not supported; use one of {', '.join(MECHANISMS)}")
@@ -55,5 +55,5 @@ def check_authorization_id(requested: str | None, user: str) -> None:
 
 
 def unescape_name(name: str | None) -> str:
-    """Decode a name in a GS2 header or a SCRAM message."""
+    """Replace the escapes =2C and =3D in a GS2 or SCRAM name."""
     return (name or "").replace("=2C", ",").replace("=3D", "=")

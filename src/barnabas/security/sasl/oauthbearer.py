@@ -25,7 +25,7 @@ _REJECTION: Final = '{"status":"invalid_token"}'
 
 
 class OAuthBearerServer(ServerExchange):
-    """Validates a token. A rejection is a challenge, and the login fails when the client acknowledges it."""
+    """The server's side of a login. A bad token gets an error challenge, and any reply then fails."""
 
     def __init__(self, validator: "TokenValidator") -> None:
         self._validator = validator

@@ -75,7 +75,7 @@ class ScramServer(ServerExchange):
 
     Args:
         find: returns a user's UserScramCredentialRecord, or None.
-        secret: makes up stable credentials for unknown users, who then fail like a wrong password.
+        secret: the seed of fake credentials for unknown users, who then fail like a wrong password.
     """
 
     def __init__(self, scram: Scram, find: Callable[[str], Any], nonce: str, secret: bytes) -> None:
