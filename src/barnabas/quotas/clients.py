@@ -35,7 +35,7 @@ _Buckets = OrderedDict[tuple[object, ...], Bucket]
 
 
 class Window(NamedTuple):
-    """`quota.window.num` and `quota.window.size.seconds`, or their counterparts for other quotas."""
+    """A quota window's sample count and length, such as `quota.window.num` and `.size.seconds`."""
 
     samples: int = 11
     sample_s: int = 1
@@ -45,16 +45,16 @@ class Window(NamedTuple):
         return cls(settings.integer(f"{prefix}.num"), settings.integer(f"{prefix}.size.seconds"))
 
     def bucket(self, rate: float, now_ms: int, *, full: bool = False) -> Bucket:
-        """Return a token bucket for `rate` that holds the credit of all samples but one, and at least one.
+        """Return a token bucket for `rate` per second, with room for max(1, samples - 1) samples.
 
-        It starts with one sample's credit, or with all of it if `full`.
+        It starts with one sample's credit, or at capacity if `full`.
         """
         window_s = max(1, self.samples - 1) * self.sample_s
         return Bucket(rate, window_s=window_s, initial_s=window_s if full else self.sample_s, now_ms=now_ms)
 
 
 def applicable(image: MetadataImage, principal: str, client_id: str) -> dict[str, tuple[QuotaEntity, float]]:
-    """Return, for each quota key that limits a client, the most specific entity with it and its value."""
+    """Return quota key -> (the client's most specific entity that sets the key, its rate)."""
     found: dict[str, tuple[QuotaEntity, float]] = {}
     for entity in candidates(principal.partition(":")[2], client_id):
         for key, rate in image.security.quotas.get(entity, {}).items():
@@ -82,7 +82,7 @@ class ClientQuotas:
         self._address_rates: dict[str | None, float] = {}
 
     def of(self, principal: str, client_id: str) -> Mapping[str, Bucket]:
-        """Return a client's buckets by quota key."""
+        """Return quota key -> token bucket, for the quotas that apply to a client."""
         self._follow_image()
         client = hash(client_id)  # an id can be 32 KiB long
         buckets = self._clients.get((principal, client))
@@ -105,7 +105,7 @@ class ClientQuotas:
         return int(max(bucket.credit(self.clock.monotonic_ms()), share, 1))
 
     def admits(self, address: str) -> bool:
-        """Count a new connection and return True; False if its address is over its rate (KIP-612)."""
+        """Return whether an address is within its connection rate; if so, count the connection (KIP-612)."""
         self._follow_image()
         rate = self._address_rates.get(address, self._address_rates.get(None))
         if rate is None:
