@@ -62,7 +62,7 @@ class CertificateGate:
 
 @dataclass(frozen=True, slots=True)
 class Mechanism:
-    """A SASL mechanism on one listener, with its `connections.max.reauth.ms`."""
+    """A listener's SASL mechanism: its exchange factory and its `connections.max.reauth.ms`."""
 
     start: Callable[[], ServerExchange]
     session_ms_max: int = 0
@@ -70,10 +70,10 @@ class Mechanism:
 
 @dataclass(slots=True, kw_only=True)
 class SaslGate:
-    """Lets only ApiVersions and SASL through until a client has logged in.
+    """A connection handler that allows only ApiVersions and SASL requests until a client has logged in.
 
     Attributes:
-        frame_bytes_max, timeout_ms: the limits of a login.
+        frame_bytes_max, timeout_ms: the largest request during a login, and the time allowed for it.
         failure_delay_ms: slows down password guessing.
     """
 
@@ -114,7 +114,8 @@ class SaslSession:
 
     Attributes:
         is_permanent: whether it is authenticated and never expires.
-        is_redelivering: the next frame was admitted before a quota held it back.
+        is_redelivering: the next frame was admitted once and then throttled, so it skips the expiration
+            check.
         deadline: closes the connection if a login takes too long.
     """
 
@@ -152,7 +153,7 @@ class SaslSession:
         self._requests_left = LOGIN_REQUESTS_MAX
 
     def close(self) -> None:
-        """Cancel pending login work, whose memory no limit counts once the connection is closed."""
+        """Cancel the login timeout and pending login work, which no memory limit counts after a close."""
         self.deadline.cancel()
         if self._cancel_wait is not None:
             self._cancel_wait()
@@ -167,10 +168,10 @@ class SaslSession:
         return max(0, self._expires_ms - self._gate.clock.monotonic_ms())
 
     def admit(self, frame: memoryview) -> bool:
-        """Return True for a frame to dispatch, and False for a bare SASL message, which is handled here.
+        """Return True to dispatch a frame; handle a raw SASL token (handshake v0) here and return False.
 
         Raises:
-            ProtocolError: the frame is not allowed now.
+            ProtocolError: the session has expired, or the frame is not allowed before login.
         """
         if self.is_authenticated and (
             self.is_redelivering or self._gate.clock.monotonic_ms() < self._expires_ms

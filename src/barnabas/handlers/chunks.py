@@ -31,7 +31,7 @@ class Chunking:
         request_path: the nested arrays that hold the entries, outermost first.
         response_path: the corresponding arrays of the response.
         key: outermost entries with equal keys stay in one chunk, so that the handler sees the duplicate.
-        first_version: older versions have another layout.
+        first_version: the oldest API version that this chunking applies to.
         response_bytes_max: a response limit to use instead of RESPONSE_BYTES_MAX.
         is_quick: returns True for a request that is cheap enough to serve whole, despite its entry count.
     """
@@ -55,7 +55,7 @@ class Chunking:
         return len(entries) > self.size or self._weight(request, path) > self.size
 
     def chunks(self, parent: Any, path: Sequence[str]) -> Iterator[tuple[Any, int]]:
-        """Yield each chunk, with the number of nesting levels at which it continues the previous chunk."""
+        """Yield (chunk, depth): `depth` levels of its first entry continue the previous chunk's last one."""
         name, below = path[0], path[1:]
         taken: list[Any] = []
         room = self.size
@@ -182,7 +182,7 @@ def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunkin
 
 
 class _JoinedResponse:
-    """Joins the responses to all chunks: their entries, with the first response's other fields."""
+    """Concatenates the entries of all chunks' responses; the other fields come from the first response."""
 
     def __init__(self, path: Sequence[str], version: int) -> None:
         self.size_bytes = 0

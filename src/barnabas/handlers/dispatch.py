@@ -61,8 +61,9 @@ class Dispatcher:
         """Create a dispatcher.
 
         Args:
-            complete_parked_fetches: a connection's next request ends its fetch's wait, and Produce requests
-                overlap (F33). With False, each request waits for the previous one, as in Apache Kafka.
+            complete_parked_fetches: a waiting fetch completes when its connection sends another request, and
+                Produce requests are pipelined (F33). With False, each request waits for the previous one, as
+                in Apache Kafka.
             steps: spreads long requests over loop iterations; without it they run at once.
         """
         self._routes = routes
@@ -80,7 +81,7 @@ class Dispatcher:
         self.services.connection_gone(connection)
 
     def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:
-        """Serve one request, now or later.
+        """Parse a request frame and pass it to the fast path or its handler, which may respond later.
 
         Raises:
             ProtocolError: the frame is malformed, or its API or version is not supported.
@@ -112,7 +113,7 @@ class Dispatcher:
         decode_and_serve(context, frame, body_offset)
 
     def statistics(self, api_key: int | None = None) -> list[RequestTimesStatistics]:
-        """Return request duration histograms by API and version, for all APIs or only `api_key`."""
+        """Return the request duration histograms of each API version, or only of those of `api_key`."""
         return [
             replace(one.times.statistics(), from_followers=one is not served)
             for key, served in sorted(self._served.items())
@@ -142,7 +143,7 @@ class Dispatcher:
         """React to a request queued behind another: complete a parked fetch, or start a Produce early (F33).
 
         Another fetch does not complete the parked one, unless it closes the session: a client that pipelines
-        fetches would spin. `pipeline` decides about Produce.
+        fetches would busy-loop. `pipeline` decides about Produce.
         """
         if not self._complete_parked_fetches:
             return
@@ -220,7 +221,7 @@ def _serve(context: RequestContext, request: messages.Message, size_bytes: int) 
 
 
 def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -> Steps[None]:
-    """Decode on a worker thread, then serve the request or refuse it for its size."""
+    """Decode a request on a worker thread and serve it, or reject it if it exceeds its API's size limits."""
     route = context.served.route
     bound = route.bound
 

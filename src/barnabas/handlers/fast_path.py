@@ -60,7 +60,7 @@ class FastPath:
         return True
 
     def statistics(self) -> dict[str, dict[str, int]]:
-        """Return request counts by API and by why the fast path declined them; "" counts those it served."""
+        """Return API name -> reason for declining -> request count; the reason "" means served in C."""
         return {
             name: {str(decline or ""): count for decline, count in counts.items()}
             for name, counts in (("Produce", self.produces.paths), ("Fetch", self._fetches.paths))

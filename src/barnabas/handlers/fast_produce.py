@@ -36,10 +36,10 @@ DeferredProduce = tuple[RequestContext, memoryview, int, Mapping[str, bool] | No
 
 
 class FastProduces:
-    """Serves Produce requests with the extension, and passes those that it declines to the Python path.
+    """Serves Produce requests with the C extension, and passes those that it declines to the Python path.
 
     Attributes:
-        deferred: requests that wait for the others that arrived with them.
+        deferred: requests queued to be served in one batch with others that arrive together.
         paths: counts requests by their `Decline`; None is the fast path.
     """
 
@@ -51,7 +51,7 @@ class FastProduces:
         self._python_path = python_path
 
     def serve(self, context: RequestContext, frame: memoryview, offset: int) -> None:
-        """Queue a Produce, whose body starts at `offset`; serve it now or with those that arrived with it."""
+        """Serve a Produce, whose body starts at `offset`: now, or batched with others that arrived too."""
         services, connection = self._services, context.connection
         writable = None
         if services.authorizer is not None:

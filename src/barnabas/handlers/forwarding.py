@@ -49,7 +49,7 @@ Serve = Callable[[RemoteController, RequestContext, Any], Steps[None]]
 class ForwardedRoute(Route):
     """A route that forwards to the controller, with the local route's limits and error responses.
 
-    The local handler is not loaded before use.
+    The local handler is imported lazily.
     """
 
     __slots__ = ("_local",)

@@ -52,8 +52,8 @@ def each(
 
     Args:
         requested, returned: the array's field in the request and in the response.
-        failed: makes the result of a rejected entry, for an API whose error response has no entries. Its
-            handler runs even if no entry is left.
+        failed: makes the result of a rejected entry, for an API whose error response has no entries. With it,
+            the handler runs even if no entry is left.
     """
 
     def guard(context: RequestContext, request: Any) -> Amend | None:

@@ -41,7 +41,8 @@ class Metering:
     """Enforces the client quotas of one broker.
 
     Attributes:
-        throttled, throttled_ms: responses that had a throttle time, and its sum, by quota key.
+        throttled, throttled_ms: quota key -> the number of throttled responses, and their total throttle
+            time.
     """
 
     def __init__(self, quotas: ClientQuotas, call_later: Callable[[int, Callable[[], None]], Timer]) -> None:
@@ -58,7 +59,7 @@ class Metering:
     ) -> RequestContext | None:
         """Return the context to serve a request with: a metered one if the client has quotas.
 
-        Returns None if the connection is throttled; the request is delivered again afterwards.
+        Returns None if the connection is throttled; it delivers the request again when the throttle ends.
         """
         connection = context.connection
         if connection in self._muted:
@@ -103,16 +104,16 @@ class Metering:
             timer.cancel()
 
     def fetch_bytes_max(self, connection: ClientConnection, bucket: Bucket) -> int:
-        """Return how many bytes the quota lets a connection's fetch read, including those reserved for it."""
+        """Return the most bytes that a fetch may read under the quota, including its reserved bytes."""
         reserved = self._reserved.get(connection)
         if reserved is None or reserved.bucket is not bucket:
             return self.quotas.fetch_bytes_max(bucket)
         return reserved.size_bytes + max(0, int(bucket.credit(self.quotas.clock.monotonic_ms())))
 
     def charge_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> int:
-        """Charge a fetch to the quota; return 0 to send it now, or else the ms to wait for its bytes.
+        """Charge a fetch to the quota; return the ms until the quota covers it, or 0 to send it now.
 
-        They stay reserved for the connection meanwhile.
+        Its bytes stay reserved for the connection meanwhile.
         """
         now_ms = self.quotas.clock.monotonic_ms()
         reserved = self._refund(connection)
@@ -131,7 +132,7 @@ class Metering:
         return wait_ms
 
     def pay_for_fetch(self, connection: ClientConnection, bucket: Bucket, size_bytes: int) -> bool:
-        """Charge a fetch to the quota and return True if it can be sent now; otherwise change nothing."""
+        """If the quota covers a fetch now, charge it and return True; else return False without charging."""
         now_ms = self.quotas.clock.monotonic_ms()
         if connection in self._reserved or (size_bytes and bucket.wait_ms(now_ms, size_bytes)):
             return False
@@ -254,7 +255,7 @@ class MeteredContext(RequestContext):
         return throttle_ms
 
     def _stamped(self, parts: Sequence[Any], throttle_ms: int, *, is_first: bool) -> list[Part]:
-        """Return an encoded response with the throttle time written in, so encoders can ignore quotas."""
+        """Return an encoded response with `throttle_time_ms` set, so that encoders can ignore quotas."""
         header = self.served.pack_header(self.correlation_id)
         if is_first:
             body, *rest = parts[1:] if len(parts[0]) == len(header) else (parts[0][len(header) :], *parts[1:])
@@ -272,7 +273,6 @@ def _is_replication(request: messages.Message) -> bool:
 
 @cache
 def _throttle_position(key: int, version: int) -> int | None:
-    """Return the index of `throttle_time_ms` among a response's fields; None if there is none."""
     fields = schema.load(messages.BY_KEY[key].response.__name__).root.fields
     names = [field.attribute for field in fields if version in field.versions]
     return names.index("throttle_time_ms") if "throttle_time_ms" in names else None

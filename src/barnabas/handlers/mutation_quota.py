@@ -18,7 +18,7 @@ def _bucket(context: RequestContext) -> Bucket | None:
 
 
 def affordable(context: RequestContext, names: list[str]) -> list[str]:
-    """Return the leading topics that the mutation quota allows to be auto-created, and charge for them."""
+    """Return the prefix of `names` that the mutation quota lets the client auto-create, and charge for it."""
     bucket, now_ms = _bucket(context), context.services.clock.monotonic_ms()
     if bucket is not None:
         for position in range(len(names)):
@@ -40,7 +40,7 @@ class _Charge:
     """Charges a request's topics to the mutation quota in advance, and refunds those that fail.
 
     Attributes:
-        strict_from: from this version on, topics are rejected while the client is in debt.
+        strict_from: from this version on, topics are rejected while the client is over its quota.
         cost: returns an entry's topic and the number of partitions that it creates or deletes.
     """
 

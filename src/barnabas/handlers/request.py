@@ -38,7 +38,6 @@ DECODED_FACTOR = 32
 
 
 def _release_slices(response: Struct) -> None:
-    """Release all file slices in a response that will not be sent."""
     left: list[object] = [response]
     while left:
         found = left.pop()
@@ -57,7 +56,7 @@ class RequestContext:
 
     Attributes:
         client_id: empty if the client sent none.
-        parked_us: when it began to wait; -1 if it did not.
+        parked_us: when its handler returned without a response; -1 if it did not.
         responded_us: when its response was ready; unset until then.
         log_entry: its future line in the request log; None while that is off.
     """
@@ -172,10 +171,10 @@ class RequestContext:
             self.respond(response)
 
     def run(self, request: "Message | None", steps: Steps[None]) -> None:
-        """Run the rest of a request as a generator, which must respond; other clients are served in between.
+        """Finish a request with a generator that must respond; other clients are served at each yield.
 
-        The steps run to their end even if the client disconnects, unless its connection is evicted. What
-        they raise becomes an error response to `request`, or closes the connection if there is none.
+        The steps run to their end even if the client disconnects, unless the memory limit evicts its
+        connection. An exception becomes an error response, or closes the connection if `request` is None.
         """
         steps = self._guarded(request, steps)
         if (memory := self.connection.memory) is not None:
@@ -183,7 +182,7 @@ class RequestContext:
         self.served.steps.run(steps)
 
     def hold(self, size_bytes: int) -> None:
-        """Count memory that this request keeps until its response. The connection may be evicted for it."""
+        """Charge memory to the connection until the response; over the memory limit it may be closed."""
         if (memory := self.connection.memory) is not None:
             memory.hold(size_bytes)
 
@@ -209,7 +208,7 @@ class RequestContext:
             self.services.connection_gone(self.connection)
 
     def refuse(self, request: "Message", error: ApiError) -> Steps[None]:
-        """Build and send the error response on a worker thread, because the request may be huge."""
+        """Send an error response, built on a worker thread because the request may be huge."""
         make = partial(self.served.route.error_response, request, error, self.api_version)
         response = yield from in_thread(make)
         if response is None:

@@ -51,7 +51,7 @@ class RequestLog:
     """Writes one JSON line for each of a broker's requests, to a file or the request logger.
 
     Attributes:
-        lines, dropped: lines written and lost.
+        lines, dropped: the numbers of lines written and lost.
     """
 
     __slots__ = (
@@ -174,7 +174,6 @@ class RequestLog:
             self._is_torn = False
 
     def _write_all(self, data: bytes) -> None:
-        """Write the data to the file. If that fails partway, mark the last line as incomplete."""
         written = os.write(self._fd, data)
         self._written_bytes += written
         self._is_torn = written < len(data)
@@ -230,7 +229,7 @@ class RequestLogEntry:
         self._response = _hide_secrets(self._as_json(response, self._version), None)
 
     def answered_encoded(self, response: type[Message], body: bytes) -> None:
-        """Record an encoded response; of a large one, only the size."""
+        """Decode and record a pre-encoded response; for a large one, record only its size."""
         if len(body) > 4 * INLINE_RESPONSE_BYTES_MAX:
             self._response = {"sizeInBytes": len(body)}
             return
@@ -296,7 +295,7 @@ class RequestLogEntry:
 
 
 def _hide_secrets(request: dict[str, Any], api_key: int | None) -> dict[str, Any]:
-    """Return a logged message with its credentials and possibly secret config values masked in place."""
+    """Mask a logged message's credentials and any config values that may be secret, in place; return it."""
     for fields in (request, *request.get("upsertions", ())):
         if isinstance(fields, dict):
             fields.update(dict.fromkeys(_SECRET_FIELDS & fields.keys(), _HIDDEN))

@@ -18,8 +18,8 @@ class RequestTimesStatistics:
 
     Attributes:
         requests: completed, with or without a response.
-        remote: only of the requests that waited.
-        from_followers: in a cluster, their fetches are counted separately from those of consumers.
+        remote: time spent waiting, such as for replication; only of requests that waited.
+        from_followers: these are followers' fetches, which a cluster counts separately.
     """
 
     api_key: int
@@ -36,7 +36,7 @@ class RequestTimes:
     """Counts the requests of one API and version in duration histograms.
 
     Attributes:
-        local_us, send_us: sums.
+        local_us, send_us: total handler time and total send time.
     """
 
     __slots__ = (

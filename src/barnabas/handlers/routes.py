@@ -32,8 +32,8 @@ class Bound:
 
     Attributes:
         entries_max: array entries and tagged fields in the request, on all levels together.
-        chunkings: how it is divided, oldest layout first. Without any, the handler must be quick at the
-            limits or use `RequestContext.run`.
+        chunkings: how to split it, for each range of versions, oldest first. Without any, the handler must be
+            quick at the limits or use `RequestContext.run`.
     """
 
     entries_max: int

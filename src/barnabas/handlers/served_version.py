@@ -19,8 +19,8 @@ class ServedVersion:
         api_version: -1 for all unsupported versions.
 
     Attributes:
-        decode: see `Message.decoder`. None for an unsupported version, which only ApiVersions responds to
-            (KIP-511).
+        decode: see `Message.decoder`. None for an unsupported version, to which only ApiVersions sends a
+            response (KIP-511).
         pack_header: returns the response header for a correlation id.
         followers: a copy that counts the fetches of followers separately, once there are any.
     """

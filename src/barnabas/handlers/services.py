@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HandlerSettings:
-    """The broker settings that handlers read, by Kafka's names."""
+    """The broker settings that handlers read, named as in Kafka."""
 
     fetch_max_bytes: int = 57671680
     auto_create_topics_enable: bool = True
@@ -51,7 +51,7 @@ class Services:
     """The components of one broker that request handlers use.
 
     Attributes:
-        controller: in a cluster a `RemoteController`, which lacks what only forwarded routes call.
+        controller: in a cluster a `RemoteController`, which lacks the methods for forwarded requests.
         peers, replication: None on a standalone broker.
         advertised: the address to report to clients, by listener name.
         advertised_apis: the versions that ApiVersions reports, by API key.

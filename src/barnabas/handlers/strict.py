@@ -30,7 +30,7 @@ def create_later(
     call_later: Callable[[int, Callable[[], None]], object],
     creations: list[TopicCreation],
 ) -> None:
-    """Create topics after a short delay, so that a client's immediate retry fails as on Apache Kafka."""
+    """Create topics after a short delay, so that an immediate retry still misses them, as on Apache Kafka."""
 
     def create() -> None:
         with suppress(ApiError):  # the client asks again
@@ -98,7 +98,7 @@ def _join_group(handle: Handle, context: RequestContext, request: m.JoinGroupReq
 
 
 def _controller_write(handle: Handle, context: RequestContext, request: Any) -> m.Message | None:
-    """Run an admin request's handler, or raise REQUEST_TIMED_OUT if its timeout is not positive.
+    """Raise REQUEST_TIMED_OUT if an admin request's timeout is not positive; otherwise run its handler.
 
     Apache Kafka's controller does the same, except for a request without entries.
     """

@@ -29,7 +29,7 @@ def is_internal(topic: str) -> bool:
 
 
 def cluster_operations(context: RequestContext) -> int:
-    """Return the client's authorized cluster operations as a bit field; 0 without Describe on it."""
+    """Return a bit field of the client's authorized cluster operations; 0 without Describe on the cluster."""
     may_describe = context.allows(Operation.DESCRIBE, Resource.CLUSTER, quiet=True)
     return context.authorized_operations(CLUSTER_OPERATIONS, Resource.CLUSTER) if may_describe else 0
 

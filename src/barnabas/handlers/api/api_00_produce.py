@@ -50,8 +50,8 @@ def handle(context: RequestContext, request: messages.ProduceRequest) -> message
     """Append the records, and respond once `acks` is met.
 
     Raises:
-        ApiError: TRANSACTIONAL_ID_AUTHORIZATION_FAILED; INVALID_PRODUCER_ID_MAPPING: transactions of several
-            producers.
+        ApiError: TRANSACTIONAL_ID_AUTHORIZATION_FAILED; INVALID_PRODUCER_ID_MAPPING: transactional batches
+            come from several producers.
     """
     pending = _PendingProduce(context, request)
     if _is_quick(pending):
@@ -74,7 +74,7 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 
 
 def _is_quick(pending: _PendingProduce) -> bool:
-    """Return whether a Produce can run inline: small, without compression, and needing no fsync first.
+    """Return whether a Produce can run inline: it is small, uncompressed, and needs no fsync first.
 
     The first append to a log must make its topic id durable.
     """

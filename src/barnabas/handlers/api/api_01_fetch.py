@@ -21,7 +21,7 @@ from barnabas.protocol import messages
 
 
 def handle(context: RequestContext, request: messages.FetchRequest) -> None:
-    """Start the fetch, which responds later. A follower's is counted and throttled as replication."""
+    """Start a fetch, which responds itself. A follower's fetch is counted and throttled as replication."""
     replication, counting = context.services.replication, None
     if replication is not None and (request.replica_id >= 0 or request.replica_state.replica_id >= 0):
         context.served = context.served.for_followers()

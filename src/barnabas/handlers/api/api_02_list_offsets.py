@@ -112,7 +112,7 @@ def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
 def _encode_latest(
     services: Services, params: ListOffsetsParams, request: messages.ListOffsetsRequest
 ) -> bytes:
-    """Return the encoded response body for a request of latest offsets, without message objects.
+    """Return the encoded response body for latest offsets, without building message objects.
 
     Lag exporters request every partition, and message objects would double the cost.
     """

@@ -169,7 +169,7 @@ def _by_name(
 def _create_missing(
     context: RequestContext, request: messages.MetadataRequest, names: list[str]
 ) -> Steps[dict[str, ErrorCode]]:
-    """Auto-create unknown topics if allowed; return the error codes known so far, by topic name."""
+    """Auto-create unknown topics if allowed; return topic name -> error code of its creation."""
     services = context.services
     if not (request.allow_auto_topic_creation and services.settings.auto_create_topics_enable):
         return {}
@@ -207,7 +207,6 @@ def _missing_topic_error(name: str) -> ErrorCode:
 def _encoded(
     context: RequestContext, request: messages.MetadataRequest, found: list[TopicImage | bytes]
 ) -> Steps[list[bytes]]:
-    """Return each topic's encoded response entry, from the cache if possible."""
     image = context.services.image
     key = (ApiKey.METADATA, context.api_version, OPERATIONS_NOT_ASKED)
     topics = []

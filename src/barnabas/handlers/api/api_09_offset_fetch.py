@@ -96,7 +96,7 @@ def _fetch_group(
 
 
 def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[TopicResponse]:
-    """Remove unknown topic ids from the request and return their errors; give known topics name and id."""
+    """Fill in known topics' names and ids; remove unknown ids from the request and return their errors."""
     unknown: list[TopicResponse] = []
     for topic in group.topics or ():
         known = image.topics_by_id.get(topic.topic_id) if by_id else image.topics.get(topic.name)
@@ -121,7 +121,6 @@ def _with_ids(image: MetadataImage, topics: list[TopicResponse]) -> list[TopicRe
 
 
 def _only_group(request: messages.OffsetFetchRequest) -> Group:
-    """Convert a single-group request (before v8) to the multi-group form."""
     topics = None
     if request.topics is not None:
         topics = [

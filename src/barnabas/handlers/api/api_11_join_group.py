@@ -58,6 +58,5 @@ def error_response(
 
 
 def _for_version(response: messages.JoinGroupResponse, version: int) -> messages.JoinGroupResponse:
-    """Return the response with a missing protocol name set to empty before v7, and to null from v7 on."""
     response.protocol_name = response.protocol_name or ("" if version < _FIRST_WITHOUT_EMPTY_NAMES else None)
     return response

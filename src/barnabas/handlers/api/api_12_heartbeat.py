@@ -35,6 +35,6 @@ def handle(context: RequestContext, request: messages.HeartbeatRequest) -> None:
 def error_response(
     request: messages.HeartbeatRequest, error: ApiError, version: int
 ) -> messages.HeartbeatResponse:
-    """Return the error, except that COORDINATOR_LOAD_IN_PROGRESS becomes a success."""
+    """Return a response with the error, or a successful one for COORDINATOR_LOAD_IN_PROGRESS."""
     is_loading = error.code is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
     return messages.HeartbeatResponse(error_code=ErrorCode.NONE if is_loading else error.code)

@@ -37,7 +37,6 @@ SUPPORTED_FEATURES = {
 
 
 def _is_valid_software_field(text: str) -> bool:
-    """Return whether the text has only ASCII letters and digits, with dashes and dots allowed inside."""
     return (
         text[:1].isalnum() and text[-1:].isalnum() and text.isascii()
         and text.replace("-", "").replace(".", "").isalnum()
@@ -84,7 +83,7 @@ def unsupported_version(context: RequestContext) -> messages.ApiVersionsResponse
 
 
 def _is_misrouted(context: RequestContext, request: messages.ApiVersionsRequest) -> bool:
-    """Whether the client expects another cluster or node. It sends both ids or neither."""
+    """Whether the cluster id or node id that the client expects differs from this broker's."""
     if request.cluster_id is None or request.node_id < 0:
         return False
     return request.cluster_id != context.services.cluster_id or request.node_id != context.services.node_id

@@ -70,7 +70,6 @@ def error_response(
 
 
 def _duplicate_assignment(topic: messages.CreateTopicsRequestCreatableTopic) -> int | None:
-    """Return the first partition that the manual replica assignment lists twice, or None."""
     seen: set[int] = set()
     for part in topic.assignments:
         if part.partition_index in seen:

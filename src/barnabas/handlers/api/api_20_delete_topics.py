@@ -62,7 +62,6 @@ def handle(context: RequestContext, request: messages.DeleteTopicsRequest) -> No
 
 
 def _request_error(name: str | None, topic_id: bytes, count: int) -> ApiError | None:
-    """Return the error for a malformed or duplicate entry, or None."""
     if name is not None and topic_id != NULL_UUID:
         return ApiError(ErrorCode.INVALID_REQUEST, "You may not specify both topic name and topic id.")
     if name is None and topic_id == NULL_UUID:

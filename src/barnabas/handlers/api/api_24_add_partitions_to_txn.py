@@ -147,7 +147,7 @@ def _verify(
 def _is_refused(
     context: RequestContext, partitions: list[TopicPartition], done: Callable[[Codes], None]
 ) -> bool:
-    """Return whether a partition is unknown or not allowed; if so, call `done` with every one's error."""
+    """If any partition is unknown or not allowed, fail them all through `done` and return True."""
     refused = {
         partition: code
         for partition in partitions

@@ -134,7 +134,6 @@ class _Admission:
 
 
 def _client_error(code: ErrorCode, version: int) -> ErrorCode:
-    """Translate a coordinator error into one that this request version supports."""
     if code is ErrorCode.PRODUCER_FENCED:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     if code is ErrorCode.TRANSACTION_ABORTABLE and version < _FIRST_WITH_TRANSACTION_ABORTABLE:

@@ -109,7 +109,6 @@ def _configs(
     entries: Sequence[ConfigEntry],
     keys: frozenset[str],
 ) -> list[_Config]:
-    """Convert entries to response configs, filtered by `keys` unless that is empty."""
     return [
         _config(
             entry,

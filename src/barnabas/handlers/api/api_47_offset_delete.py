@@ -47,7 +47,6 @@ def error_response(
 
 
 def _remove_unknown(context: RequestContext, request: messages.OffsetDeleteRequest) -> list[TopicResponse]:
-    """Remove unknown partitions from the request and return their errors."""
     failed = []
     for topic in request.topics:
         known = context.services.image.topics.get(topic.name)

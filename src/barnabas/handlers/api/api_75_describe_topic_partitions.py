@@ -76,7 +76,7 @@ def error_response(
 def _names(
     context: RequestContext, request: messages.DescribeTopicPartitionsRequest
 ) -> tuple[list[str], int]:
-    """Return the sorted topic names from the cursor on, and the partition at which the first one starts."""
+    """Return the sorted topic names from the cursor on, and the first partition to describe."""
     topics = context.services.image.topics
     names = sorted({topic.name for topic in request.topics} or topics)
     cursor = request.cursor

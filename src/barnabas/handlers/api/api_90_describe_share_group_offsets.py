@@ -95,7 +95,6 @@ def _topic(context: RequestContext, group_id: str, name: str, numbers: Sequence[
 
 
 def _high_watermark(context: RequestContext, name: str, number: int, done: Done) -> None:
-    """Call `done` with a partition's high watermark from its leader, local or remote; -1 if unavailable."""
     services = context.services
     partition = services.image.partition(name, number)
     if partition is None or partition.leader < 0:

@@ -115,7 +115,7 @@ _NOT_SET: Final = 0
 
 
 def logger_levels() -> dict[str, str]:
-    """Return each logger's name and effective level, the root's first."""
+    """Return logger name -> effective level, with the root logger first."""
     found = {ROOT: _level_name(_logger(ROOT).getEffectiveLevel())}
     for name in sorted(_known()):
         found[name] = _level_name(_logger(name).getEffectiveLevel())
@@ -125,7 +125,7 @@ def logger_levels() -> dict[str, str]:
 def alter_loggers(
     resource_name: str, node_id: int, alterations: Sequence[ConfigAlteration], *, validate_only: bool
 ) -> None:
-    """Set or reset log levels, all or none.
+    """Set or reset log levels. If one change is invalid, none is applied.
 
     Args:
         resource_name: the broker id, which must be `node_id`.
@@ -149,7 +149,6 @@ def _logger(name: str) -> logging.Logger:
 
 
 def _known() -> set[str]:
-    """Return all logger names: modules, their parent packages, and the request and authorizer logs."""
     found = {LOGGER_NAME, "kafka.authorizer.logger"}
     for name in MODULES:
         parts = name.split(".")

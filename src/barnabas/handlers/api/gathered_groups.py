@@ -22,7 +22,7 @@ def ask_all(
     failed: Callable[[str, ApiError], Part],
     done: Callable[[list[Part]], None],
 ) -> None:
-    """Call `ask` for every group id, then `done`, perhaps at once, with the results in the same order.
+    """Call `ask` for each group id, then `done` with the results in that order, perhaps synchronously.
 
     `failed` builds a failed group's result.
     """

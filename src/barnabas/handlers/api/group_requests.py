@@ -21,7 +21,7 @@ _IPV6_GROUPS = 8
 
 
 def group_client(context: RequestContext) -> GroupClient:
-    """Return the client's id, host and topic Describe check, for the group coordinator."""
+    """Return the client's id, its host, and a function that tells which topics it may describe."""
     may_describe = None
     if context.services.authorizer is not None:
         may_describe = partial(context.allows, Operation.DESCRIBE, Resource.TOPIC, quiet=True)

@@ -21,7 +21,6 @@ _NO_TOPICS: Final = messages.MetadataResponse()
 
 
 def _tail_bytes(version: int) -> int:
-    """Return the size of a Metadata response's fields after the topics."""
     return (
         4 * (version in _CLUSTER_OPERATIONS_VERSIONS)
         + 2 * (version >= _FIRST_WITH_ERROR)

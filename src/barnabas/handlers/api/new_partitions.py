@@ -18,7 +18,7 @@ def _is_standalone(context: RequestContext) -> bool:
 
 
 def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
-    """Return a topic's partitions whose logs are still to be opened, so that they show no leader.
+    """Return a topic's partitions whose logs are not open yet; responses report them without a leader.
 
     Empty in a cluster and under `compatibility.strict`.
     """
@@ -28,7 +28,7 @@ def unopened(context: RequestContext, topic_id: bytes) -> Collection[int]:
 
 
 def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -> Steps[None]:
-    """Open the logs of these topics' new partitions, at most until the monotonic time `until_ms`."""
+    """Open the logs of these topics' new partitions; stop early at the monotonic time `until_ms`."""
     for name in names:
         topic = context.services.image.topics.get(name)
         if topic is not None and unopened(context, topic.topic_id):

@@ -73,7 +73,7 @@ def topic_name(context: RequestContext, topic_id: bytes) -> str:
 
 
 def check_readable(context: RequestContext, name: str) -> None:
-    """Raise ApiError unless the client may read the topic; an empty name means UNKNOWN_TOPIC_ID."""
+    """Raise UNKNOWN_TOPIC_ID for an empty name, or TOPIC_AUTHORIZATION_FAILED without Read on the topic."""
     if not name:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_ID)
     if not context.allows(Operation.READ, Resource.TOPIC, name):
@@ -96,7 +96,7 @@ def acknowledge(
     *,
     may_renew: bool,
 ) -> Steps[dict[PartitionKey, ApiError | None]]:
-    """Apply each partition's acknowledgements, all or none; once stored, return its error or None."""
+    """Apply and store acknowledgements, atomically per partition; return partition -> error or None."""
     service = context.services.shares.service
 
     def start(key: PartitionKey, done: Done) -> None:
@@ -141,7 +141,7 @@ def add_partitions(
     make_topic: Callable[..., Any],
     make_endpoint: Callable[..., Any],
 ) -> None:
-    """Add partition entries to a response, by topic, with the current leader for NOT_LEADER_OR_FOLLOWER."""
+    """Add partition entries to a response, grouped by topic; name the leader on NOT_LEADER_OR_FOLLOWER."""
     topics: dict[bytes, list[Any]] = {}
     leaders = set()
     for (topic_id, number), entry in entries:

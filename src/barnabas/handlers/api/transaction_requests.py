@@ -11,7 +11,7 @@ TRANSACTIONS_KIP_890: Final = 2
 
 
 def client_error(code: ErrorCode, *, is_fencing_known: bool) -> ErrorCode:
-    """Return the code, but INVALID_PRODUCER_EPOCH for PRODUCER_FENCED if the client predates KIP-588."""
+    """Return `code`; PRODUCER_FENCED becomes INVALID_PRODUCER_EPOCH for clients before KIP-588."""
     if code is ErrorCode.PRODUCER_FENCED and not is_fencing_known:
         return ErrorCode.INVALID_PRODUCER_EPOCH
     return code

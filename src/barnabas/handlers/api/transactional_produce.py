@@ -52,11 +52,12 @@ def admit(
     transactional: Sequence[int],
     append: Callable[[Refused], None],
 ) -> None:
-    """Check batches with the transaction coordinator, then call `append` with the rejections by index.
+    """Check batches with the transaction coordinator, then call `append` with index -> error result.
 
     Args:
         append: may run before this returns.
-        partitions: of the whole request; those that begin a transaction are replaced by verified ones.
+        partitions: of the whole request; those new to the transaction are replaced by copies with a
+            verification guard.
         transactional: the indexes in `partitions` of the transactional batches.
 
     Raises:
@@ -76,7 +77,7 @@ def admit(
 
 
 def _header(partition: AppendPartition) -> BatchHeader | None:
-    """Return the header of a batch with a producer id; None for any other, which the append rejects."""
+    """Return a batch's header; None if it is malformed or has no producer id, which the append rejects."""
     assert partition.records is not None
     try:
         header = parse_header(partition.records)
@@ -124,7 +125,7 @@ class Admission:
             )
 
     def verify(self, transactional_id: str, done: Callable[[], None]) -> None:
-        """Have the coordinator add or verify the queued partitions, then call `done`, perhaps at once."""
+        """Have the coordinator add or verify the queued partitions; call `done`, perhaps synchronously."""
 
         def verified(codes: Mapping[TopicPartition, ErrorCode]) -> None:
             for key in self._guards:
@@ -141,7 +142,7 @@ class Admission:
             done()
 
     def apply(self, partitions: list[AppendPartition], transactional: Iterable[int]) -> Refused:
-        """Return the error results of batches that failed the transaction check, by index.
+        """Return index in `partitions` -> error result, for batches that failed the transaction check.
 
         Newly verified entries of `partitions` are replaced by ones that carry their verification guard.
         """
@@ -189,7 +190,6 @@ class Admission:
 
 
 def _refusal(code: ErrorCode, version: int) -> AppendPartitionResult:
-    """Translate a coordinator error into one that this Produce version handles correctly."""
     if code in _TRANSIENT_ERRORS:
         return AppendPartitionResult(
             ErrorCode.NOT_ENOUGH_REPLICAS,

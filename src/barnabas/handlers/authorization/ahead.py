@@ -23,7 +23,7 @@ _TOPICS: Final[dict[int, tuple[Operation, str, str]]] = {
 
 
 def decide_ahead(authorizer: Authorizer, context: RequestContext, request: Any) -> Steps[None]:
-    """Cache the ACL decisions for a large request's topics, in steps. The request is checked later."""
+    """Fill the ACL cache for a large request's topics, yielding in between. Nothing is rejected here."""
     if context.spec.key not in _TOPICS:
         return
     operation, array, field = _TOPICS[context.spec.key]

@@ -28,7 +28,7 @@ def denial(resource: Resource) -> ApiError:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A required ACL permission. Calling it raises if a request lacks it; `verdict` checks one entry.
+    """A required ACL permission. Calling it raises ApiError if the client lacks it; `verdict` returns it.
 
     Attributes:
         field: the entry's attribute with the resource name; unused if the entry is itself a name.

@@ -36,7 +36,7 @@ def subscription(context: RequestContext, request: Any) -> None:
 
 
 def operations(context: RequestContext, _: Any) -> Amend:
-    """Return a response filter that cuts each group's authorized operations to those the ACLs allow."""
+    """Return a response filter that limits each group's authorized operations to those the ACLs allow."""
 
     def amend(response: Any) -> None:
         for one in response.groups:
@@ -69,7 +69,7 @@ def assigned_topics(context: RequestContext, _: Any) -> Amend:
 
 
 def _offsets(need: Need, failed: Callable[[Any, ApiError], Any]) -> Guard:
-    """Return the topic ACL check for one group's offsets: denied topics fail if named, else are hidden."""
+    """Return the topic ACL check for a group's offsets: denied topics fail if requested, else are omitted."""
 
     def guard(context: RequestContext, entry: Any) -> Amend:
         add_rejected = each("topics", "topics", need.verdict, failed)(context, entry)

@@ -16,7 +16,7 @@ _CONFIG_OWNERS = {ConfigResourceType.TOPIC: Resource.TOPIC, ConfigResourceType.G
 
 
 def configs(operation: Operation, returned: str) -> Guard:
-    """Return the ACL check of config requests: on the topic or group itself, otherwise on the cluster."""
+    """Return a check that needs `operation` on each topic or group, and on the cluster for other configs."""
 
     def verdict(context: RequestContext, entry: Any) -> ApiError | None:
         owner = _CONFIG_OWNERS.get(entry.resource_type, Resource.CLUSTER)

@@ -40,7 +40,7 @@ def producer_id(context: RequestContext, request: messages.InitProducerIdRequest
 
 
 def added_partitions(context: RequestContext, request: messages.AddPartitionsToTxnRequest) -> None:
-    """Authorize AddPartitionsToTxn: Write on the transactional id and topics; ClusterAction from v4 on.
+    """Authorize AddPartitionsToTxn: Write on the transactional id and topics; from v4 only ClusterAction.
 
     One denied topic keeps all partitions out of the transaction.
     """

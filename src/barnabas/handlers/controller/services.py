@@ -12,7 +12,7 @@ from barnabas.handlers.services import Services
 
 @dataclass(slots=True, kw_only=True)
 class ControllerServices(Services):
-    """`Services` of a dedicated controller. `forwarded` serves the requests inside an Envelope."""
+    """`Services` of a dedicated controller. `forwarded` dispatches the requests that arrive in Envelopes."""
 
     members: Membership
     feed: MetadataFeed
