@@ -17,7 +17,7 @@ def assign_range(
     homogeneous: bool,  # noqa: ARG001 - the same rule serves both
     partition_counts: Mapping[bytes, int],
 ) -> dict[str, Partitions]:
-    """Divide each topic among its subscribers; the first ones get one leftover partition each."""
+    """Give each subscriber a contiguous range of each topic; the first ones get one partition more."""
     ordered = sorted(members, key=lambda member_id: _order_of(member_id, members[member_id]))
     subscribers: dict[bytes, int] = {}
     for spec in members.values():

@@ -7,7 +7,7 @@ from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 
 
 def assign_simple(members: Mapping[str, MemberSpec], assignable: Partitions) -> dict[str, Partitions]:
-    """Return each share group member's partitions, spread evenly and mostly kept where they are.
+    """Return member id -> partitions for a share group: evenly spread, moving few from their owners.
 
     Topics with the same set of subscribers are balanced together.
     """

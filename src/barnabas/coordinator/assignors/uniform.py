@@ -76,7 +76,7 @@ def _unowned(
 def _trim_to_quota(
     spec: MemberSpec, topic_ids: frozenset[bytes], quota: int
 ) -> tuple[Partitions, int, list[tuple[bytes, int]]]:
-    """Return the partitions a member keeps, how many more fit its quota, and those it gives up."""
+    """Return (partitions that a member keeps, how many more its quota allows, partitions it gives up)."""
     if spec.target.keys() <= topic_ids and sum(map(len, spec.target.values())) <= quota:
         return spec.target, quota - sum(map(len, spec.target.values())), []
     keeps = {}

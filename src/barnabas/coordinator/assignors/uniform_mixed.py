@@ -84,7 +84,7 @@ class _AssignmentBuilder:
                     last_moved = topic_id
 
     def _balance_topic(self, topic_id: bytes) -> bool:
-        """Balance the subscribers of one topic by moving its partitions; return whether any moved."""
+        """Move a topic's partitions from its most to least loaded subscribers; return whether any moved."""
         loads = _Loads(self._subscribers[topic_id], self._sizes)
         if loads.difference <= 1:
             return False
@@ -136,7 +136,7 @@ class _AssignmentBuilder:
 
 
 class _Loads:
-    """Yields the least and the most loaded members while partitions move between them.
+    """Picks the members with the fewest and the most partitions, while partitions move between them.
 
     Members are sorted once by load. Those with the lowest load form a range at the front. After each of them
     has been returned once, the level rises by one and the range grows to include the members at that level.
@@ -158,7 +158,6 @@ class _Loads:
         self._most_next = len(self._sorted) - 1
 
     def is_even(self) -> bool:
-        """Whether no further move can improve the balance."""
         return self._most_level - self._least_level <= 1
 
     def next_least(self) -> int:

@@ -100,7 +100,6 @@ class ClassicMember:
         return self.group_instance_id is not None
 
     def metadata(self, protocol_name: str) -> bytes:
-        """Return the member's metadata for a protocol; empty if it does not support the protocol."""
         for name, metadata in self.protocols:
             if name == protocol_name:
                 return metadata
@@ -237,7 +236,7 @@ class ClassicGroup:
             raise ApiError(ErrorCode.NON_EMPTY_GROUP)
 
     def is_subscribed_to(self, topic: str) -> bool:
-        """Whether a member subscribes to the topic; assumed true for consumers with unknown topics."""
+        """Whether a member subscribes to the topic; True if the consumers' subscriptions are unknown."""
         if self.subscribed is None:
             return self.speaks_consumer_protocol
         return topic in self.subscribed
@@ -256,7 +255,7 @@ class ClassicGroup:
         return [CoordinatorRecord(key=messages.GroupMetadataKey(group=self.group_id), value=None)]
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Treat an offset commit as a heartbeat: extend the session deadline, which its timer rechecks."""
+        """Treat an offset commit as a heartbeat: extend the member's session deadline."""
         member = self.members.get(member_id)
         if member is not None and self.state in (_STABLE, _PREPARING):
             member.session_deadline_ms = self._clock.monotonic_ms() + member.session_timeout_ms
@@ -267,7 +266,7 @@ class ClassicGroup:
         """Check that a request comes from a current member.
 
         Raises:
-            ApiError: UNKNOWN_MEMBER_ID; FENCED_INSTANCE_ID when another member took the instance over.
+            ApiError: UNKNOWN_MEMBER_ID; FENCED_INSTANCE_ID if its instance id belongs to another member.
         """
         if group_instance_id is not None:
             owner = self.static_members.get(group_instance_id)
@@ -356,12 +355,11 @@ class ClassicGroup:
 
     @property
     def all_joined(self) -> bool:
-        """Whether every member has rejoined and no member id is pending."""
+        """Whether every member has rejoined and every issued member id has been used to join."""
         return self.awaiting_join == len(self.members) and not self.pending_join
 
     @property
     def rebalance_timeout_ms(self) -> int:
-        """The longest rebalance timeout of any member; 0 without members."""
         return max((member.rebalance_timeout_ms for member in self.members.values()), default=0)
 
     # State transitions
@@ -402,7 +400,7 @@ class ClassicGroup:
         return select_protocol(candidates, (member.protocols for member in self.members.values()))
 
     def note_subscriptions(self) -> None:
-        """Recompute the group's subscribed topics (`subscribed`) from the members' metadata."""
+        """Recompute `subscribed`, the group's topics, from the members' metadata."""
         if not self.speaks_consumer_protocol or (self.members and self.protocol_name is None):
             self.subscribed = None
             return

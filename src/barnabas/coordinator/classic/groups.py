@@ -29,7 +29,7 @@ _log = logging.getLogger(__name__)
 class ClassicGroupStatistics:
     """Metrics of a shard's classic groups.
 
-    `rebalances` counts those begun since loading, and `completed_rebalances` those that became stable.
+    `rebalances` and `completed_rebalances` count since the shard was loaded.
     """
 
     groups: dict[ClassicGroupState, int]
@@ -39,7 +39,7 @@ class ClassicGroupStatistics:
 
 
 class ClassicGroups:
-    """One shard's classic groups. `groups` holds all its groups, of every type."""
+    """Handles requests and replay for a shard's classic groups. `groups` includes other group types."""
 
     __slots__ = ("_context", "_downgraded", "_groups", "_is_loaded", "_joins", "_rebalances")
 
@@ -133,7 +133,7 @@ class ClassicGroups:
         api_version: int,  # noqa: ARG002
         now_ms: int,
     ) -> Outcome[messages.LeaveGroupResponse]:
-        """Handle a LeaveGroup: remove its members and rebalance. Versions 0 to 2 must fill `members` too."""
+        """Handle a LeaveGroup: remove `request.members`, required in every version, and rebalance."""
         if not request.group_id:
             return Outcome(response=messages.LeaveGroupResponse(error_code=ErrorCode.INVALID_GROUP_ID))
         group = self._groups.get(request.group_id)
@@ -176,8 +176,8 @@ class ClassicGroups:
         """Apply a GroupMetadata record, during loading or right after its append.
 
         A tombstone deletes a classic group: its timers are cancelled and pending requests fail with
-        REBALANCE_IN_PROGRESS, so that members rejoin and find the consumer group that replaced it. A value
-        with no matching classic group creates one, which `resume` then activates.
+        REBALANCE_IN_PROGRESS, so that members rejoin and find the consumer group that replaced it. Any other
+        record updates or creates the group; `resume` starts a new one's sessions.
 
         Args:
             is_downgrade: the record is in the batch that deletes a consumer group with this id.
@@ -199,10 +199,10 @@ class ClassicGroups:
             self._groups[key.group] = group_of_record(key.group, value, self._context.clock)
 
     def loaded(self, now_ms: int) -> None:
-        """Start a full session for every member after loading.
+        """After loading, start every member's session timeout and rebalance the groups that need it.
 
-        Groups above group.max.size rebalance. So do downgraded groups that have not rebalanced since, or the
-        partitions of their departed consumers would stay unassigned.
+        Those are groups above group.max.size, and downgraded groups that have not rebalanced since, whose
+        departed consumers' partitions would stay unassigned.
         """
         self._is_loaded = True
         for group in self._classic():

@@ -87,7 +87,7 @@ class JoinAttempt:
         self.session_timeout_ms = request.session_timeout_ms
 
     def why(self, what: str) -> str:
-        """Return the rebalance reason to log: `what`, plus the client's own reason if it gave one."""
+        """Return the rebalance reason to log: `what`, plus the client's reason if any."""
         return f"{what}; client's reason: {self.reason!r}" if self.reason else what
 
 
@@ -127,7 +127,7 @@ class ClassicJoins:
         return _error_outcome(ErrorCode.MEMBER_ID_REQUIRED, member_id)
 
     def _admit(self, group: ClassicGroup, attempt: JoinAttempt) -> None:
-        """Charge a join to the member memory limit, or raise ApiError. An unchanged rejoin is exempt."""
+        """Count a join against the memory limit or raise POLICY_VIOLATION; an unchanged rejoin is exempt."""
         instance_id, client_id = attempt.group_instance_id, attempt.client.client_id
         member = group.members.get(attempt.member_id)
         if member is None or member.protocols != attempt.protocols:
@@ -136,7 +136,7 @@ class ClassicJoins:
             self._context.admit_member(names, attempt.protocols, not (group.members or attempt.member_id))
 
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
-        """Whether group.max.size admits this member. During a rebalance, the first to join are kept."""
+        """Whether group.max.size admits this member. During a rebalance, only rejoined members count."""
         size_max = self._context.config_of(group.group_id).group_max_size
         member = group.members.get(member_id)
         if group.state is _PREPARING:
@@ -319,8 +319,8 @@ def _static_rejoin_response(
 ) -> messages.JoinGroupResponse:
     """Return the response for a static member that rejoined without a rebalance.
 
-    The member must not compute a new assignment. A leader that supports it gets SkipAssignment (KIP-814).
-    Older clients are given the previous leader id, so that they do not consider themselves the leader.
+    The member must not compute a new assignment. From v9 on, a leader gets SkipAssignment (KIP-814). Older
+    clients are given the previous leader id, so that they do not consider themselves the leader.
     """
     if api_version >= _FIRST_WITH_SKIP_ASSIGNMENT:
         members = described_members(group) if is_leader else []

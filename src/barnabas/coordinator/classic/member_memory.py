@@ -19,7 +19,7 @@ _MEASURE_INTERVAL_MS: Final = 1000
 
 
 class MemberMemory:
-    """Limits the memory of all shards' classic members. `groups` may yield other group types too."""
+    """Limits the total memory of classic group members in all shards. `groups()` yields every group."""
 
     def __init__(self, limit: StateLimit, groups: Callable[[], Iterable[object]], clock: Clock) -> None:
         self._limit = limit
@@ -28,7 +28,7 @@ class MemberMemory:
         self._measure_from_ms = 0
 
     def admit(self, names: Iterable[str | None], protocols: GroupProtocols, is_new: bool) -> None:
-        """Count a joining member against the memory limit, or raise POLICY_VIOLATION if it is used up."""
+        """Raise POLICY_VIOLATION if the memory limit is reached; otherwise add a joining member's size."""
         limit, now_ms = self._limit, self._clock.monotonic_ms()
         if limit.used_bytes >= limit.bytes_max and now_ms >= self._measure_from_ms:
             limit.used_bytes = sum(_measure(one) for one in self._groups() if isinstance(one, ClassicGroup))

@@ -131,7 +131,7 @@ class ClassicRebalances:
         return self._context.config_of(group.group_id).group_initial_rebalance_delay_ms
 
     def _wait_initial_delay(self, group: ClassicGroup, delay_ms: int, remaining_ms: int) -> None:
-        """Schedule the end of the first join phase; new members extend the delay by up to `remaining_ms`."""
+        """End a first join phase after `delay_ms`; new members can add up to `remaining_ms` in total."""
 
         def on_delay_expired(now_ms: int) -> Outcome[None]:
             if not group.new_member_added or remaining_ms == 0:
@@ -219,7 +219,6 @@ class ClassicRebalances:
         self.prepare(group, f"the assignment could not be written: {error}", self._context.clock.wall_ms())
 
     def respond_to_syncs(self, group: ClassicGroup, error_code: ErrorCode) -> None:
-        """Complete every pending SyncGroup with the member's assignment or with the error."""
         is_good = error_code is ErrorCode.NONE
         for member in list(group.members.values()):
             reply = member.sync_reply
@@ -260,7 +259,7 @@ class ClassicRebalances:
             sync_reply(messages.SyncGroupResponse(error_code=ErrorCode.UNKNOWN_MEMBER_ID))
 
     def session_expired(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> Outcome[Any]:
-        """Remove an expired member and rebalance. One with a pending request stays, unless it is new."""
+        """Remove an expired member and rebalance, unless it awaits a response and is not a new member."""
         is_waiting = member.join_reply is not None or member.sync_reply is not None
         if is_waiting and not member.is_new:
             return NOTHING
@@ -300,7 +299,6 @@ class ClassicRebalances:
 
 
 def described_members(group: ClassicGroup) -> list[messages.JoinGroupResponseJoinGroupResponseMember]:
-    """Return the member list for the leader's JoinGroup response."""
     name = group.protocol_name or ""
     return [
         messages.JoinGroupResponseJoinGroupResponseMember(

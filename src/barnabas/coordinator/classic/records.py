@@ -72,7 +72,7 @@ def generation_record(
 def assigned_members(
     group: ClassicGroup, assignments: Mapping[str, bytes]
 ) -> list[messages.GroupMetadataValueMemberMetadata]:
-    """Return the record entries of all members. One missing from `assignments` gets an empty assignment."""
+    """Return each member's entry for the group record; one not in `assignments` is assigned nothing."""
     return [
         member_metadata(group, member, assignments.get(name, b"")) for name, member in group.members.items()
     ]

@@ -134,7 +134,7 @@ def leave(
     request: messages.LeaveGroupRequest,
     now_ms: int,
 ) -> Outcome[messages.LeaveGroupResponse]:
-    """Remove members, with an error code for each, and rebalance the rest."""
+    """Remove the requested members and start a rebalance; the response has an error code per member."""
     if group.state is _DEAD:
         return Outcome(response=messages.LeaveGroupResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE))
     responses = []

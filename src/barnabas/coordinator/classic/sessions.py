@@ -54,7 +54,7 @@ class ClassicSessions:
         self.restart_for(group, member, member.session_timeout_ms)
 
     def restart_for(self, group: ClassicGroup, member: ClassicMember, timeout_ms: int) -> None:
-        """Reset a member's deadline to `timeout_ms` from now."""
+        """Set a member's session deadline to `timeout_ms` from now."""
         now_ms = self._clock.monotonic_ms()
         deadline_ms = now_ms + timeout_ms
         member.session_deadline_ms = deadline_ms

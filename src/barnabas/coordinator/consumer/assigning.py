@@ -48,7 +48,7 @@ class Assigner:
         is_homogeneous: bool,
         counts: Mapping[bytes, int],
     ) -> dict[str, Partitions] | None:
-        """Return the named assignor's result by member id, or None if it is not ready yet (see `run`)."""
+        """Run the named assignor; return member id -> target assignment, or None if not ready (see `run`)."""
         work = partial(ASSIGNORS[name], members, is_homogeneous, counts)
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
         return self.run(group_id, work, size)
@@ -88,7 +88,7 @@ class Assigner:
         return run.targets
 
     def _make_room(self, size: int) -> bool:
-        """Drop old unused results so that a run of `size` fits the limit; return whether it may start."""
+        """Drop old uncollected results to fit the size limit; return whether a run of `size` may start."""
         runs = self._runs
         excess = size + sum([run.size for run in runs.values()]) - PENDING_ASSIGNMENTS_SIZE_MAX
         now_ms = self._context.clock.monotonic_ms()

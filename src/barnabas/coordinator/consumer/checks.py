@@ -64,7 +64,7 @@ def _invalid(message: str) -> ApiError:
 
 
 def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instance_id: str | None) -> None:
-    """Raise GROUP_MAX_SIZE_REACHED if the group is full and the member or instance id is not in it."""
+    """Raise GROUP_MAX_SIZE_REACHED if the group is full and has neither this member id nor instance id."""
     if instance_id is not None and instance_id in group.static_members:
         return
     if len(group.members) >= config.group_consumer_max_size and member_id not in group.members:
@@ -77,7 +77,8 @@ def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instan
 def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions | None) -> None:
     """Check a heartbeat's epoch: 0 (join), the current one, or the previous if a response was lost.
 
-    With the previous epoch, the client must own only assigned partitions; otherwise it is a zombie.
+    With the previous epoch, the client may report owning only partitions still assigned to it; otherwise it
+    is a zombie.
 
     Raises:
         ApiError: FENCED_MEMBER_EPOCH.
@@ -113,7 +114,7 @@ def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: s
 
 
 def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) -> ConsumerGroupMember:
-    """Return an instance id's member; raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if the id differs."""
+    """Return an instance id's member; raise UNKNOWN_MEMBER_ID if none, FENCED_INSTANCE_ID if another."""
     member = group.static_member(instance_id)
     if member is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"No member has instance id {instance_id}.")

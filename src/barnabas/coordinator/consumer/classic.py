@@ -114,7 +114,7 @@ def _join_downgraded(  # noqa: PLR0917
     owned: dict[bytes, list[int]],
     now_ms: int,
 ) -> Outcome[messages.JoinGroupResponse]:
-    """Downgrade the group because its last consumer-protocol member, a static one, rejoined as classic."""
+    """Convert the group to classic, as its last consumer-protocol member (static) rejoined by JoinGroup."""
     group = update.group
     epoch = group.assignment_epoch
     reason = None
@@ -212,7 +212,6 @@ def _response(member: ConsumerGroupMember) -> messages.JoinGroupResponse:
 
 
 def _classic_metadata(member: ConsumerGroupMember) -> ClassicMetadata:
-    """Return a member's classic metadata, or raise UNKNOWN_MEMBER_ID if it uses the consumer protocol."""
     if member.classic is None:
         raise ApiError(
             ErrorCode.UNKNOWN_MEMBER_ID,
@@ -339,7 +338,7 @@ def heartbeat(
 def leave(
     core: ConsumerGroupCore, request: messages.LeaveGroupRequest, now_ms: int
 ) -> Outcome[messages.LeaveGroupResponse]:
-    """Remove members of either protocol, with an error code for each. Admin tools also use this."""
+    """Handle a LeaveGroup: remove members of either protocol, with an error code per member."""
     group = core.group(request.group_id)
     leaving: dict[str, ConsumerGroupMember] = {}
     responses = []

@@ -37,7 +37,7 @@ _MEMBER_TIMERS: Final = (SESSION, REBALANCE, JOIN, SYNC)
 
 
 class ConsumerGroupCore:
-    """The groups of one shard, with the lookup, timers and member removal that consumer groups share.
+    """Operations shared by a shard's consumer groups: group lookup, member timeouts and member removal.
 
     Attributes:
         topics_created: counts topic creations during the shard's life, to detect stale regex resolutions.
@@ -54,7 +54,7 @@ class ConsumerGroupCore:
         self.topics_created = 0
 
     def group(self, group_id: str, kind: str = "Group") -> ConsumerGroup:
-        """Return a consumer group, or raise GROUP_ID_NOT_FOUND; `kind` is the noun in its message."""
+        """Return a consumer group, or raise GROUP_ID_NOT_FOUND with the message "<kind> <id> not found"."""
         found = self.groups.get(group_id)
         if found is None:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"{kind} {group_id} not found.")
@@ -68,7 +68,7 @@ class ConsumerGroupCore:
     # Timeouts
 
     def start_session(self, group_id: str, member_id: str, timeout_ms: int | None = None) -> None:
-        """Restart a member's session timeout. Only classic members give their own `timeout_ms`."""
+        """Restart a member's session timeout; `timeout_ms` defaults to the group's configured one."""
         if timeout_ms is None:
             timeout_ms = self.config(group_id).consumer_session_timeout_ms
         self.fence_after(SESSION, group_id, member_id, timeout_ms, "its session expired")

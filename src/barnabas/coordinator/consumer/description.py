@@ -93,7 +93,6 @@ def _member(
 def _assignment(
     several: Sequence[PartitionEpochs | Partitions], image: MetadataImage
 ) -> messages.ConsumerGroupDescribeResponseAssignment:
-    """Merge partition sets into one assignment, omitting deleted topics."""
     numbers: dict[bytes, set[int]] = {}
     for partitions in several:
         for topic_id, some in partitions.items():

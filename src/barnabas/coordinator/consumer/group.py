@@ -52,13 +52,15 @@ class ConsumerGroup:
     Attributes:
         group_epoch: bumped when members or topics change.
         metadata_hash: of the subscribed topics at the last bump.
-        assignment_epoch: the group epoch that the targets are for; -1 after its tombstone.
+        assignment_epoch: the group epoch that the target assignments were computed for; -1 after its
+            tombstone.
         assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
         static_members: member id by instance id.
         targets: target assignment by member id; an empty one may be missing.
         resolved_regexes: the topics that each subscription regex matched.
         has_partition_metadata_record: Kafka before 4.1 wrote one; it is deleted at the next change.
-        checked_at_epoch: the epoch of the last topic metadata check; None forces one. Not stored.
+        checked_at_epoch: the group epoch when topic metadata was last checked; None forces a check. Not
+            stored.
         resolved_topics_created: `ConsumerGroupCore.topics_created` at the last regex resolution; None forces
             one. Not stored.
     """
@@ -146,7 +148,6 @@ class ConsumerGroup:
         return self.subscriptions.are_homogeneous(len(self.members))
 
     def member(self, member_id: str) -> ConsumerGroupMember:
-        """Return a member, or raise UNKNOWN_MEMBER_ID."""
         found = self.members.get(member_id)
         if found is None:
             raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {self.group_id} has no member {member_id}.")
@@ -160,7 +161,7 @@ class ConsumerGroup:
         return self.targets.get(member_id, _NO_TARGET)
 
     def target_for(self, member_id: str, instance_id: str | None) -> Partitions:
-        """Return the target assignment of a member, or of the static member it is about to replace."""
+        """Return a member's target assignment, looked up through `instance_id` if it is static."""
         if instance_id is None:
             return self.target(member_id)
         return self.target(self.static_members.get(instance_id, ""))

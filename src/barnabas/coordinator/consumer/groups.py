@@ -163,7 +163,7 @@ class ConsumerGroups:
                     self._core.start_rebalance_timeout(group.group_id, member)
 
     def metadata_changed(self, delta: MetadataDelta, now_ms: int) -> None:  # noqa: ARG002
-        """Make groups whose topics changed recheck them at their next heartbeat."""
+        """Mark groups whose subscribed topics changed, so that the next heartbeat rehashes their metadata."""
         self._core.topics_created += len(delta.topics_created)
         names = {topic.name for topic in (*delta.topics_created.values(), *delta.topics_deleted.values())}
         for topic in delta.topics_deleted.values():

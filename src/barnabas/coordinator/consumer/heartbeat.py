@@ -50,7 +50,7 @@ def heartbeat(
 ) -> Outcome[Response]:
     """Handle a ConsumerGroupHeartbeat: a member joins, leaves or moves towards its target assignment.
 
-    Raises ApiError with the error for the response.
+    Raises ApiError; see `ConsumerGroups.heartbeat`.
     """
     config = core.config(request.group_id)
     check_heartbeat(request, api_version, config.group_consumer_assignors)
@@ -144,7 +144,7 @@ def _find_member(
 def replace_static_member(
     group: ConsumerGroup, existing: ConsumerGroupMember, member_id: str, made: list[CoordinatorRecord]
 ) -> ConsumerGroupMember:
-    """Return a static member under a new member id, adding the records that transfer its state to `made`."""
+    """Return a static member with a new member id; append the records of that replacement to `made`."""
     member = replace(existing, member_id=member_id, member_epoch=JOIN_EPOCH, previous_member_epoch=JOIN_EPOCH)
     group_id = group.group_id
     made.extend(records.member_tombstones(group_id, existing.member_id))

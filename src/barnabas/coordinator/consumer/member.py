@@ -56,7 +56,8 @@ class ConsumerGroupMember:
     """An immutable member of a consumer group.
 
     Attributes:
-        member_epoch: 0 when joining, -2 after a temporary static leave, else the epoch of its target.
+        member_epoch: 0 when joining, -2 after a temporary static leave, else the assignment epoch it has
+            reached.
         previous_member_epoch: the epoch that its client may still send if a response was lost.
         subscribed_topic_regex: empty for none.
         assigned: partitions that it owns and may keep.

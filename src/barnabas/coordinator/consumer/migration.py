@@ -173,7 +173,7 @@ def may_downgrade(
 def may_downgrade_for(
     group: ConsumerGroup, replaced: ConsumerGroupMember | None, config: GroupConfig
 ) -> bool:
-    """Whether to downgrade because a classic member replaces the last consumer-protocol member."""
+    """Whether `replaced` is the last consumer-protocol member, and the config allows a downgrade."""
     return (
         replaced is not None
         and not replaced.uses_classic_protocol

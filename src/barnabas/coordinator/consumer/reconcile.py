@@ -31,9 +31,9 @@ class Goal:
     """The inputs for moving a member towards its target assignment.
 
     Attributes:
-        target_epoch: of the group's targets.
+        target_epoch: the group's assignment epoch.
         topic_ids: existing topics that the member subscribes to now; the target may be older than that.
-        subscription_changed: by the current request.
+        subscription_changed: the current request changed it.
         partition_epoch: (topic id, partition) -> its owner's member epoch; -1 if it has no owner.
     """
 
@@ -48,7 +48,7 @@ def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | 
     """Return the member moved one step towards its target assignment; the same object if nothing changes.
 
     Args:
-        owned: from the request; None if omitted, which acknowledges nothing.
+        owned: the partitions that the client reports owning; None if omitted, which acknowledges nothing.
     Raises:
         ApiError: FENCED_MEMBER_EPOCH, a newer broker wrote the member's state and it still owns partitions.
     """
@@ -71,7 +71,7 @@ def reconcile(member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | 
 
 
 def _may_own_any(owned: OwnedPartitions | None, partitions: PartitionEpochs) -> bool:
-    """Whether the client may still own any of these partitions."""
+    """Whether the client reports owning any of these partitions, or sent no report."""
     if owned is None:
         return True
     return any(
@@ -117,7 +117,7 @@ def _without_unsubscribed(
 def _next_assignment(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
-    """Return the member's next state: revoking what is outside its target, or else at the target epoch.
+    """Return the member told to revoke partitions outside its target or, if none, at the target epoch.
 
     In the second case it gets those partitions of its target that no other member owns.
     """

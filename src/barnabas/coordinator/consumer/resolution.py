@@ -48,7 +48,7 @@ def note_regex(
     now_ms: int,
     may_describe: Callable[[str], bool] | None = None,
 ) -> RegexChange:
-    """Return how a member's regex changed; schedule matching the group's regexes to topics if that is due.
+    """Validate a member's regex and return how it changed; schedule matching it to topics when due.
 
     Raises:
         ApiError: INVALID_REGULAR_EXPRESSION.

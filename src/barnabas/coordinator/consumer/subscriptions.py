@@ -38,7 +38,7 @@ class Counts:
         return self._counts.values()
 
     def most_frequent(self, candidates: Iterable[str]) -> str | None:
-        """Return the most frequent candidate, the first one on a tie, or None if none occurs."""
+        """Return the candidate with the highest count, the first on a tie; None if all counts are zero."""
         best = None
         for name in candidates:
             if self.get(name) > (0 if best is None else self.get(best)):
@@ -58,7 +58,7 @@ class Counts:
 class Subscriptions:
     """How many members of a consumer group use each topic name, regex and preferred assignor.
 
-    `by_regex` counts the matching regexes per topic instead.
+    `by_regex` maps each topic to the number of regexes that match it.
     """
 
     __slots__ = ("assignors", "by_name", "by_regex", "regexes")
@@ -120,8 +120,6 @@ class Subscriptions:
 
 
 class _Names(Collection[str]):
-    """A view of the union of the names in several Counts."""
-
     __slots__ = ("_counts",)
 
     def __init__(self, *counts: Counts) -> None:

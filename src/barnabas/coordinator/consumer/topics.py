@@ -55,7 +55,7 @@ class GroupTopics:
 
 
 def topic_hash(topic: TopicImage, image: MetadataImage) -> int:
-    """Return the hash of one topic, unsigned: its id, name, and the racks of every partition's replicas."""
+    """Return an unsigned hash of a topic's id, name, partition count and replica racks."""
     most, least = struct.unpack(">QQ", topic.topic_id)
     count = len(topic.partitions)
     parts = [struct.pack("<BQQ", _MAGIC, most, least), _string(topic.name), struct.pack("<i", count)]
@@ -84,7 +84,6 @@ def _utf16(text: str) -> bytes:
 
 
 def _java_order(text: str) -> bytes:
-    """Return a key that sorts strings as Java does, by UTF-16 code units."""
     return text.encode("utf-16-be", "surrogatepass")
 
 

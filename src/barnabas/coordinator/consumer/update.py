@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 
 class ConsumerGroupUpdate:
-    """One member's pending change to its group.
+    """Collects the records for one member's change: its metadata, the group epoch and assignments.
 
     Attributes:
         before: the member's current state; it has epoch 0 if it is new.
@@ -58,14 +58,14 @@ class ConsumerGroupUpdate:
         self._now_ms = now_ms
 
     def note_member(self) -> bool:
-        """Add a member metadata record if that changed; return whether its subscribed topic names changed."""
+        """Add a member record if its metadata changed; return whether its subscribed topic names changed."""
         if self.member is self.before or self.member == self.before:
             return False
         self.records.append(records.member_record(self.group.group_id, self.member))
         return self.member.subscribed_topic_names != self.before.subscribed_topic_names
 
     def changes_assignor(self) -> bool:
-        """Whether the member's new preference changes the group's assignor."""
+        """Whether the member's new preferred assignor changes which one most members prefer."""
         if self.member.server_assignor == self.before.server_assignor:
             return False
         candidates = self._core.config(self.group.group_id).group_consumer_assignors

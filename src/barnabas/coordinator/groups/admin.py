@@ -26,7 +26,7 @@ _TOMBSTONE_BYTES_MAX = 300
 def list_groups(
     shard: GroupShard, states: Collection[str], types: Collection[str]
 ) -> list[messages.ListGroupsResponseListedGroup]:
-    """Return ListGroups entries for the shard's groups in one of `states` and of one of `types`.
+    """Return ListGroups entries for the shard's groups that match both `states` and `types`.
 
     Args:
         states, types: in lower case; empty for all.
@@ -106,7 +106,7 @@ def delete_group(
 
 
 def delete_group_step(shard: GroupShard, group_id: str) -> Outcome[bool]:
-    """Delete a group, or the next chunk of a large group's offsets; the response is True when it is gone."""
+    """Delete an empty group and respond True, or only a chunk of its many offsets and respond False."""
     committed = shard.offsets.committed.by_group.get(group_id, {})
     most = min(TOMBSTONES_MAX, _STEP_BYTES // (len(group_id.encode()) + _TOMBSTONE_BYTES_MAX))
     keys = list(islice(((topic, number) for topic, numbers in committed.items() for number in numbers), most))

@@ -38,7 +38,7 @@ Response = TypeVar("Response")
 
 
 class GroupCoordinator:
-    """Runs operations on the groups that this broker coordinates, with a shard per partition.
+    """Runs operations on this broker's groups, with one shard per `__consumer_offsets` partition it leads.
 
     Args:
         config: of the runtime; `partition_count` applies only until the topic exists.

@@ -55,7 +55,7 @@ class GroupRecordCodec(RecordCodec):
 
 
 def encode_offset_commit_in_python(key: Any, value: Any, /) -> tuple[bytes, bytes] | None:
-    """Return an offset commit's encoded key and version 4 value; None if it needs the generated encoders.
+    """Return an offset commit's encoded key and version 4 value; None if it needs the general encoder.
 
     Args:
         key, value: OffsetCommitKey and OffsetCommitValue; a tombstone has version 0 and does not come here.
@@ -94,7 +94,7 @@ _encode_offset_commit = accelerated("encode_offset_commit", encode_offset_commit
 
 
 def _decode_offset_commit(key: bytes, value: bytes) -> CoordinatorRecord | None:
-    """Decode a version 4 offset commit; None leaves an unusual or corrupt one to the generated decoders."""
+    """Decode a version 4 offset commit; return None if it is unusual or corrupt, for the general decoder."""
     try:
         (group_length,) = _LENGTH.unpack_from(key, 2)
         topic_at = 4 + group_length

@@ -9,7 +9,7 @@ from barnabas.config.share_group import ShareGroupConfig
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupConfig:
-    """The broker's settings with a group's overrides (resource type GROUP) applied.
+    """One group's effective settings: the broker's, overridden by its own configs (resource type GROUP).
 
     Times are in milliseconds, except offsets_retention_minutes.
     """

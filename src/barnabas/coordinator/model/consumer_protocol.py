@@ -48,7 +48,7 @@ def read_assignment(message: bytes) -> messages.ConsumerProtocolAssignment:
 
 
 def write_assignment(partitions: Mapping[str, list[int]], version: int) -> bytes:
-    """Encode an assignment, given by topic name, in `version` of the consumer protocol."""
+    """Encode topic name -> partitions as a version-prefixed ConsumerProtocolAssignment."""
     assignment = messages.ConsumerProtocolAssignment(
         assigned_partitions=[
             messages.ConsumerProtocolAssignmentTopicPartition(topic=topic, partitions=numbers)
@@ -61,7 +61,7 @@ def write_assignment(partitions: Mapping[str, list[int]], version: int) -> bytes
 def named(
     partitions: Mapping[bytes, Mapping[int, int]] | Partitions, image: MetadataImage
 ) -> dict[str, list[int]]:
-    """Convert partitions by topic id to sorted partitions by topic name, omitting deleted topics."""
+    """Convert topic id -> partitions to topic name -> sorted partitions, omitting deleted topics."""
     return {
         image.topics_by_id[topic_id].name: sorted(numbers)
         for topic_id, numbers in partitions.items()

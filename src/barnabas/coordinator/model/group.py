@@ -50,7 +50,7 @@ class GroupContext:
     """The dependencies of a shard's groups.
 
     Attributes:
-        config_of: returns a group's configs (KIP-848) over the broker's.
+        config_of: returns a group's effective settings (KIP-848).
         admit_member: `MemberMemory.admit`.
         state_refusal: `StateLimit.refusal`.
         assignor_runs: the assignors running on worker threads and their results, for all shards.

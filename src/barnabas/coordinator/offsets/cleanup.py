@@ -90,7 +90,7 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
 def _expired_tombstones(
     offsets: GroupOffsets, group_id: str, group: Group, now_ms: int
 ) -> tuple[list[CoordinatorRecord], int]:
-    """Return the tombstones of a group's expired offsets, and how many offsets it has."""
+    """Return the tombstones of a group's expired offsets, and its total number of committed offsets."""
     retention_ms = offsets.context.config_of(group_id).offsets_retention_minutes * _MS_PER_MINUTE
     pending = offsets.pending.partitions(group_id)
     expired: list[CoordinatorRecord] = []

@@ -182,7 +182,7 @@ class _Commit:
             result: returns the entry for a partition index and, if it was refused, an error code.
 
         Raises:
-            ApiError: STALE_MEMBER_EPOCH for one partition, which fails the whole commit.
+            ApiError: STALE_MEMBER_EPOCH if any partition fails the epoch check; nothing is committed.
         """
         name, topic_id, check = topic.name, topic.topic_id, self._check
         version = VALUE_VERSION
@@ -221,7 +221,7 @@ class _Commit:
 
 
 def _java_length(text: str) -> int:
-    """Return the length in UTF-16 code units, which `offset.metadata.max.bytes` limits in Apache Kafka."""
+    """Return the length in UTF-16 code units, as Apache Kafka measures `offset.metadata.max.bytes`."""
     return len(text.encode("utf-16-le", "surrogatepass")) // 2
 
 

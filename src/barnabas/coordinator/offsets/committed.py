@@ -51,7 +51,7 @@ class CommittedOffset:
 
 
 class OffsetTable:
-    """Offsets by group, topic and partition; empty inner tables are removed.
+    """A nested map of group -> topic -> partition -> offset; empty inner maps are removed.
 
     Attributes:
         by_group: read-only for callers.
@@ -123,7 +123,7 @@ class PendingOffsets:
         return group_id in self._producers
 
     def partitions(self, group_id: str) -> dict[tuple[str, int], set[int]]:
-        """Return a group's partitions with pending offsets, each with its producer ids. Do not modify it."""
+        """Return a group's (topic, partition) -> ids of producers with pending offsets. Do not modify it."""
         return self._producers.get(group_id, {})
 
     def drop(self, group_id: str, topic: str, partition: int) -> None:

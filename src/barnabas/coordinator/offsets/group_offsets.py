@@ -18,7 +18,7 @@ class GroupOffsets:
     """The offsets of one shard's groups.
 
     Args:
-        get_or_create: creates a simple group for offsets of an unknown group.
+        get_or_create: creates a memberless group for offsets of an unknown group.
 
     Attributes:
         deleted_topics: name -> topic id of deleted topics whose offsets are still to be dropped.
@@ -85,7 +85,7 @@ class GroupOffsets:
             self.committed.put(key.group, key.topic, key.partition, CommittedOffset(value, offset))
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
-        """Commit or discard a transaction's offsets. A commit later in the log takes precedence."""
+        """Commit or discard a transaction's offsets, but keep any offset written later in the log."""
         ended = self.pending.take(producer_id)
         if not committed:
             return

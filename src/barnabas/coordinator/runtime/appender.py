@@ -44,7 +44,7 @@ class TransactionEnd:
 
 
 class Appender:
-    """Appends and replays coordinator records. Its counters run from startup."""
+    """Appends coordinator records to a shard's log and replays them into its state, counting both."""
 
     __slots__ = ("_clock", "_codec", "_config", "_replicas", "appends", "failures", "records")
 
@@ -122,7 +122,7 @@ class Appender:
         self._append(hosted, batch, replay, ended)
 
     def when_committed(self, hosted: AnyHosted, ended: Committed) -> None:
-        """Call back when the whole log is committed, including appends whose own requests timed out (R18)."""
+        """Call `ended` once the whole log is committed, even appends that timed out (R18), or on failure."""
         partition = hosted.partition
         if hosted.uncommitted or partition.high_watermark >= partition.log.log_end_offset:
             hosted.when_committed(ended)
@@ -225,7 +225,7 @@ class Appender:
 def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:
     """Return the append request for a batch that a coordinator built.
 
-    It skips validation unless compression, LogAppendTime or the topic's size limit comes into play.
+    It is marked as validated unless it involves compression or LogAppendTime, or is too large.
     """
     request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
     rules = partition.validation_rules()
@@ -239,7 +239,7 @@ def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE
 
 
 def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None) -> None:
-    """Run the callbacks of a completed append. Those of other pending appends keep waiting."""
+    """Remove a committed or failed append from the pending ones, and call its callbacks with `error`."""
     hosted.uncommitted = deque(waiting for waiting in hosted.uncommitted if waiting is not appended)
     for follows in appended:
         follows(error)

@@ -19,7 +19,7 @@ class RuntimeConfig:
         load_slice_ms: how long a load may block one event loop iteration.
         state_bytes_max: this coordinator's part of `coordinator.max.state.bytes`.
         uncounted_types: record types that do not count towards it, because no tombstone deletes them.
-        keeps_largest: whether a key keeps counting with its largest value after it has shrunk.
+        keeps_largest: count each key at the largest size that its value has had, not the latest.
     """
 
     topic: str

@@ -48,7 +48,7 @@ class HostedShard(Generic[ShardT]):
     """One partition's coordinator state machine, with its load state, timers and pending appends.
 
     Attributes:
-        uncommitted: for each append that waits for in-sync replicas, in log order: its callbacks.
+        uncommitted: a list of callbacks per append that waits for in-sync replicas, in log order.
     """
 
     __slots__ = ("leader_epoch", "loader", "partition", "shard", "size", "state", "timers", "uncommitted")
@@ -71,7 +71,7 @@ class HostedShard(Generic[ShardT]):
         self.state = to
 
     def is_current(self, partition: Partition | None) -> bool:
-        """Whether this shard belongs to the partition's current leader epoch and can still be hosted."""
+        """Whether this broker still leads the shard's partition, online and in the same leader epoch."""
         return (
             partition is self.partition
             and partition.leader_epoch == self.leader_epoch

@@ -25,7 +25,6 @@ class InternalTopic:
 
     @property
     def image(self) -> TopicImage | None:
-        """The topic's current metadata; None if it does not exist."""
         return self._controller.image.topics.get(self._creation.name)
 
     def ensure(self) -> None:

@@ -94,7 +94,7 @@ class LogLoader:
     def load(self, until_us: int) -> LoadProgress:
         """Replay until `until_us`, the end of the log, or data that is not in the page cache.
 
-        After COLD call `prefetch`, then call this again once the data is ready.
+        Returns TIME_UP, DONE or COLD. After COLD, call `prefetch` and then this again.
 
         Raises:
             ApiError: the log cannot be read: KAFKA_STORAGE_ERROR, CORRUPT_MESSAGE.
@@ -153,7 +153,7 @@ class LogLoader:
             offset = reached
 
     def _read(self, offset: int, *, may_wait: bool) -> bytes | None:
-        """Return raw batches from an offset; None at the end, or if `_cold` must first be read from disk."""
+        """Return raw batches from an offset; None at the end, or on a page cache miss (sets `_cold`)."""
         log = self._log
         self._cold = None
         try:

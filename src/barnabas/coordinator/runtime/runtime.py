@@ -158,8 +158,8 @@ class CoordinatorRuntime(Generic[ShardT]):
     ) -> None:
         """Run `operation(shard, wall time in ms)` on a key's shard; reply once its records are committed.
 
-        One of `reply` and `failed` is called, perhaps before this returns; neither after a success without a
-        response. `failed` gets any ApiError from the operation or its append, or NOT_COORDINATOR,
+        `reply` or `failed` is called, perhaps synchronously; `reply` only if the outcome has a response.
+        `failed` gets any ApiError from the operation or its append, or NOT_COORDINATOR,
         COORDINATOR_LOAD_IN_PROGRESS or COORDINATOR_NOT_AVAILABLE.
         """
         try:
@@ -192,7 +192,7 @@ class CoordinatorRuntime(Generic[ShardT]):
     def _fail_when_committed(
         self, hosted: HostedShard[ShardT], error: ApiError, failed: Callable[[ApiError], None]
     ) -> None:
-        """Fail a request once the log is committed: errors such as PRODUCER_FENCED also expose state."""
+        """Fail a request only once the log is committed, lest its error reveal uncommitted state."""
         if error.code is ErrorCode.INVALID_PRODUCER_ID_MAPPING and hosted.partition.is_under_min_isr:
             # This error is fatal for a producer, and this broker may be an isolated stale leader.
             error = ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
@@ -427,7 +427,6 @@ class CoordinatorRuntime(Generic[ShardT]):
             self.on_loaded()
 
     def _load_first(self, until_us: int) -> bool:
-        """Continue loading the first queued shard; return whether there is time for another."""
         hosted = self._loading[0]
         try:
             progress = hosted.loader.load(until_us)

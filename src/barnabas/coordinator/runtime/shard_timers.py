@@ -32,7 +32,7 @@ class _ShardTimer(Timer):
 
 
 class ShardTimers:
-    """One shard's timers by key; `run` runs an expired one's operation. Implements `outcome.Timers`."""
+    """One shard's keyed timers, which pass their operation to `run` when they fire. Implements `Timers`."""
 
     __slots__ = ("_clock", "_is_closed", "_run", "_timers", "_wheel")
 

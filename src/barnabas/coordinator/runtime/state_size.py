@@ -27,7 +27,7 @@ Encoded = tuple[Buffer, Buffer | None]
 
 
 class StateLimit:
-    """One coordinator's memory limit. Existing groups or ids may exceed `bytes_max` by a quarter."""
+    """One coordinator's memory limit: `bytes_max` for new groups or ids, 25% more for existing ones."""
 
     def __init__(self, name: str, bytes_max: int, throttle: LogThrottle) -> None:
         self.name = name
@@ -38,7 +38,7 @@ class StateLimit:
     def refusal(self, *, is_new: bool) -> ApiError | None:
         """Return POLICY_VIOLATION if the memory limit is reached, else None.
 
-        The limit is a quarter higher unless the request creates a group or id (`is_new`).
+        The limit is 25% higher unless the request creates a group or id (`is_new`).
         """
         if self.used_bytes < (self.bytes_max if is_new else self.bytes_max * 5 // 4):
             return None
@@ -62,7 +62,7 @@ class StateSize:
     def refusal(
         self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
     ) -> ApiError | None:
-        """Return POLICY_VIOLATION if the memory limit is reached and these records add state, else None."""
+        """Return POLICY_VIOLATION at the memory limit if the records add state or are transactional."""
         if self._limit.used_bytes < self._limit.bytes_max:
             return None
         growth, is_new = 0, True
@@ -125,7 +125,7 @@ class StateSize:
             self._limit.used_bytes += size - before
 
     def end_transaction(self, producer_id: int, *, committed: bool) -> None:
-        """Move a committed transaction's records from pending to permanent usage; free an aborted one's."""
+        """Count a transaction's pending records as permanent if it committed; release them if it aborted."""
         for name, (owner, size) in self._by_producer.pop(producer_id, {}).items():
             self._limit.used_bytes -= size
             self._writers[name].remove(producer_id)

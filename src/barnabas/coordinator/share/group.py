@@ -36,8 +36,8 @@ class ShareGroup:
     """A share group (KIP-932). Implements `Group`, but has no committed offsets and does not expire.
 
     Attributes:
-        initializing, initialized, deleting: partitions (for `deleting`, topic ids) by the status of their
-            state in the share coordinator. Only initialized partitions are assigned.
+        initializing, initialized, deleting: partitions whose state in the share coordinator is being created,
+            exists or (topic ids) is being deleted. Only initialized partitions are assigned.
         is_settled: heartbeats need not recheck topic metadata. Not stored.
         lacks_state: subscribed partitions were uninitialized at the last check. Not stored.
     """

@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class StateLifecycle:
-    """Creates, resets and deletes share state. Its generators raise ApiError if the group refuses."""
+    """Creates, resets and deletes a share group's delivery state. Its generators raise ApiError."""
 
     def __init__(
         self, groups: GroupCoordinator, persister: Persister, image: MetadataImage, steps: StepRunner
@@ -63,7 +63,7 @@ class StateLifecycle:
             self._steps.run(run())
 
     def reset(self, group_id: str, offsets: Mapping[PartitionKey, int]) -> Steps[dict[PartitionKey, Any]]:
-        """Set start offsets of an empty or new group. Returns the share coordinator's results."""
+        """Reset the start offsets of an empty or new share group; return partition -> result."""
 
         def choose(shard: GroupShard) -> ShareGroup:
             group = shard.shares.group(group_id, create=True)

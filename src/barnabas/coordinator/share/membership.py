@@ -30,7 +30,7 @@ _PENDING_INTERVAL_MS: Final = 250
 
 
 class ShareMembership:
-    """The share groups of a shard. Operations raise ApiError with the message for the response."""
+    """Handles heartbeats, sessions and assignment for a shard's share groups. Failures raise ApiError."""
 
     def __init__(self, context: GroupContext, groups: dict[str, Group]) -> None:
         self._context = context
@@ -42,7 +42,7 @@ class ShareMembership:
     def group(self, group_id: str, *, create: bool = False, kind: str = "Group") -> ShareGroup:
         """Return a share group, or raise GROUP_ID_NOT_FOUND.
 
-        With `create`, a missing group is returned new; the shard has it only once a record of it is replayed.
+        With `create`, a missing group is created, but joins the shard only when its record is replayed.
         """
         group = self._groups.get(group_id)
         if group is None and create:

@@ -13,12 +13,12 @@ from barnabas.protocol import messages
 
 
 def entries(partitions: Partitions, make: Callable[..., Any]) -> list[Any]:
-    """Convert partitions by topic id to a message's list of topic entries, built with `make`."""
+    """Convert topic id -> partitions to a message's topic entries, built with `make`."""
     return [make(topic_id=key, partitions=sorted(numbers)) for key, numbers in partitions.items()]
 
 
 def named_entries(partitions: Partitions, make: Callable[..., Any], image: MetadataImage) -> list[Any]:
-    """Convert partitions by topic id to a message's topic entries with names, omitting deleted topics."""
+    """Convert topic id -> partitions to a message's topic entries with names, omitting deleted topics."""
     return [
         make(topic_id=key, topic_name=image.topics_by_id[key].name, partitions=sorted(numbers))
         for key, numbers in partitions.items()

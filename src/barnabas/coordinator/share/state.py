@@ -43,7 +43,7 @@ class ShareState:
     Attributes:
         fence_epoch: the highest leader epoch seen, which survives an offset reset.
         log_offset, written_ms: of the latest snapshot.
-        updates: records since then.
+        updates: the number of update records since then.
     """
 
     start_offset: int = -1
@@ -74,7 +74,7 @@ class StateShard:
         self._prunable = 0
 
     def initialize(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
-        """Create or reset a share partition. A start offset of -1 leaves the choice to its leader."""
+        """Create or reset a share partition's state. Start offset -1 lets the partition leader choose."""
         _check_not_negative(partition_id=key[2], state_epoch=request.state_epoch)
         before = self.states.get(key) or ShareState()
         _check_state_epoch(before, request.state_epoch)
@@ -104,7 +104,7 @@ class StateShard:
         return Outcome(records=[record], response=response, is_required=True)
 
     def write(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
-        """Store a share partition's delivery states. A late write cannot move the start offset back."""
+        """Store a share partition's delivery states. The start offset never decreases."""
         _check_not_negative(state_epoch=request.state_epoch)
         state = self._for_leader("Write", key, request.leader_epoch)
         _check_state_epoch(state, request.state_epoch)

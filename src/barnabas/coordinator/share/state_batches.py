@@ -15,7 +15,7 @@ _LAST: Final = itemgetter(1)
 
 
 def merge(batches: list[StateBatch], entries: Iterable[Any], start_offset: int) -> list[StateBatch]:
-    """Merge a message's state batches into sorted `batches` in place, dropping offsets below the start."""
+    """Merge `entries` into the sorted `batches` in place, dropping offsets below `start_offset`."""
     del batches[: bisect_left(batches, start_offset, key=_LAST)]
     if batches and batches[0][0] < start_offset:
         batches[0] = (start_offset, *batches[0][1:])

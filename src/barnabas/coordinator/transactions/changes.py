@@ -50,7 +50,7 @@ def next_producer(
 ) -> TransactionMetadata:
     """Return the metadata after InitProducerId: the next epoch, or a new producer id if it is exhausted.
 
-    A retry keeps the epoch. No transaction may be open.
+    A retry keeps the epoch. Requires that no transaction is open.
 
     Args:
         expected: the producer's current id and epoch, when it recovers from an error (KIP-360).
@@ -91,7 +91,7 @@ def next_producer(
 def check_expected_producer(metadata: TransactionMetadata, expected: ProducerIdAndEpoch | None) -> None:
     """Reject an InitProducerId with a stale producer id (KIP-360).
 
-    The previous id is accepted with an exhausted epoch, since the producer may have missed the id change.
+    The previous id is accepted if its epoch is exhausted, since the producer may have missed the id change.
 
     Raises:
         ApiError: PRODUCER_FENCED.
@@ -166,7 +166,7 @@ def should_end_transaction(
 def _needs_end_with_bump(
     metadata: TransactionMetadata, producer: ProducerIdAndEpoch, *, commit: bool
 ) -> bool:
-    """Validate an EndTxn that bumps the epoch; return False for a retry, which has the older epoch."""
+    """Validate a KIP-890 EndTxn; return True to end the transaction, False for a retry of a completed one."""
     check_not_ending(metadata)
     state = metadata.state
     is_same_epoch = producer.producer_epoch == metadata.producer_epoch
@@ -240,7 +240,7 @@ def fenced(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata that aborts an ongoing transaction and bumps the epoch to fence its producer.
+    """Return an ongoing transaction's metadata in PrepareAbort, with the epoch bumped to fence its producer.
 
     `server_version` is the finalized transaction.version.
     """

@@ -349,7 +349,7 @@ class TransactionCoordinator:
                 self._abort_unknown()
 
     def metadata_changed(self) -> None:
-        """Follow `__transaction_state` after a metadata change, and unload shards no longer led here.
+        """Pick up the id and partition count of `__transaction_state`; unload shards no longer led here.
 
         The image and the local partitions already reflect the change.
         """
@@ -410,7 +410,7 @@ class TransactionCoordinator:
     # After a power failure
 
     def _abort_unknown(self) -> None:
-        """Once all shards are loaded, abort open transactions whose producer has no transactional id."""
+        """If all shards are loaded, abort open transactions of producer ids that none of them knows."""
         self._runtime.on_loaded = None
         if self._runtime.is_stopped or not self._runtime.has_all:
             return  # they may belong to a shard that is not loaded; the next startup checks again
@@ -423,7 +423,7 @@ class TransactionCoordinator:
         self._has_scanned_for_lost = True
 
     def _abort_lost(self, partition: int, found: ProducerInLog) -> None:
-        """Append an abort marker for a transaction that the coordinator has lost.
+        """Append an abort marker for an open transaction that the coordinator has no record of.
 
         Args:
             partition: the `__transaction_state` partition whose leader epoch is the coordinator epoch.

@@ -40,7 +40,7 @@ class ProducerInLog(NamedTuple):
 def producers_in_logs(
     replicas: ReplicaManager, producer_ids: Collection[int] | None
 ) -> Iterator[ProducerInLog]:
-    """Yield the state of these producers, or of all for None, in every local partition."""
+    """Yield each local partition's state of these producers; of all producers if None."""
     for name, partition in replicas.partitions.by_name.items():
         known = partition.log.producers.producers
         for producer_id in known if producer_ids is None else known.keys() & producer_ids:
@@ -49,7 +49,7 @@ def producers_in_logs(
 
 
 def accounts_for(metadata: TransactionMetadata, found: ProducerInLog) -> bool:
-    """Whether an open transaction in a partition is the one that the coordinator knows."""
+    """Whether `found`, an open transaction in a partition's log, is the one that `metadata` describes."""
     if found.partition not in metadata.partitions:
         return False
     epoch = metadata.producer_epoch

@@ -240,7 +240,7 @@ class TransactionShard:
     # After a power failure
 
     def _reconcile_with_logs(self) -> None:
-        """Abort open transactions that the coordinator lost, and bump epochs past those in the logs."""
+        """After a crash, abort open transactions that the coordinator lost, and fence their producers."""
         context = self._context
         if context.producers_in_logs is None or context.abort_lost is None:
             return
@@ -260,7 +260,7 @@ class TransactionShard:
             self._fence_lost(by_producer[producer_id], newest[producer_id])
 
     def _fence_lost(self, metadata: TransactionMetadata, newest_epoch: int) -> None:
-        """Bump a producer's epoch past `newest_epoch` and store it, because its latest records were lost."""
+        """Fence a producer whose coordinator records were lost: store an epoch above `newest_epoch`."""
         transactional_id = metadata.transactional_id
         _log.warning(
             "the outcome of transaction %r of producer %d is unknown; its latest epoch in the logs is %d",
