@@ -314,7 +314,7 @@ class Log:
                     self.log_end_offset,
                     may_wait=may_wait,
                 )
-            except ColdReadError:
+            except (ColdReadError, ApiError):
                 data.records.release()
                 raise
             except OSError as error:
@@ -414,6 +414,8 @@ class Log:
             repeated = check_producer(self.producers, head, marker, origin, verification)
             if repeated is not None:
                 return self._duplicate(repeated)
+        if marker is not None and not marker.commit:
+            self._load_transaction_index()
         self._index_batch(head, self._write(written, first_offset, head), marker)
         return self._advance_end(first_offset, head, head.size)
 
@@ -470,10 +472,19 @@ class Log:
             self.directory.check()
             end = self.log_end_offset
             return AppendInfo(end, end - 1, NO_TIMESTAMP, self.log_start_offset, 0)
+        if not all(marker.commit for marker in incoming.markers.values()):
+            self._load_transaction_index()
         position = self._write(incoming.parts, heads[0].base_offset, incoming, is_fetched)
         for number, head in enumerate(heads):
             self._index_batch(head, position, incoming.markers.get(number))
         return self._advance_end(heads[0].base_offset, heads[-1], incoming.size)
+
+    def _load_transaction_index(self) -> None:
+        """Call before writing an abort marker: once it is in the file, indexing it must not fail."""
+        try:
+            _ = self.segments.active.transaction_index
+        except OSError as error:
+            raise self.directory.failed(error, f"appending to {self.name}") from error
 
     def _duplicate(self, repeated: BatchMetadata) -> AppendInfo:
         first, last = repeated.first_offset, repeated.last_offset

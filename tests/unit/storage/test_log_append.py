@@ -3,6 +3,7 @@
 import errno
 import os
 import random
+from functools import partial
 from typing import Any
 
 import pytest
@@ -326,6 +327,26 @@ def transactional(producer_id: int, sequence: int = 0, count: int = 1) -> bytes:
     return batch(
         count, producer_id=producer_id, producer_epoch=0, base_sequence=sequence, is_transactional=True
     )
+
+
+@pytest.mark.parametrize("is_follower", [False, True])
+def test_a_corrupt_transaction_index_fails_aborts_and_committed_reads_and_changes_nothing(
+    is_follower,
+) -> None:
+    harness = LogHarness()
+    log = harness.open()
+    log.append([transactional(1)], leader_epoch=0)
+    log.close()
+    harness.disk.open(f"{harness.path}/{0:020d}.txnindex", create=True).write_at(0, [b"corrupt"])
+    log = harness.open(clean=True)
+    size, abort = log.size, (1).to_bytes(8) + marker(1, commit=False)[8:]
+    append = partial(log.append, [abort], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
+    read = partial(log.read, 0, log.log_end_offset_metadata, 1000, include_aborted=True)
+    for refused in (partial(log.append_as_follower, abort) if is_follower else append, read):
+        with pytest.raises(ApiError, match=r"CORRUPT_MESSAGE.*txnindex"):
+            refused()
+    assert (log.size, log.segments.active.may_be_leased) == (size, False)
+    assert log.append([batch()], leader_epoch=0).first_offset == 1
 
 
 def test_an_abort_is_indexed_with_the_last_stable_offset_after_it() -> None:

@@ -10,11 +10,16 @@ from operator import attrgetter
 from struct import Struct
 from typing import NamedTuple
 
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage.indexes.index_file import read_entries, write_entries
 from barnabas.system.disk import Disk
 
 ENTRY = Struct(">hqqqq")
 _VERSION = 0
+
+
+class CorruptTransactionIndexError(ApiError, ValueError):
+    """Fails what needs the index, for its partition alone, until `barnabas doctor` rebuilds the file."""
 
 
 class AbortedTransaction(NamedTuple):
@@ -43,17 +48,21 @@ class TransactionIndex:
 
     @classmethod
     def load(cls, disk: Disk, path: str) -> "TransactionIndex":
-        """Read an index file, which may be missing. Raise ValueError if it is corrupt."""
+        """Read an index file, which may be missing. Raises CorruptTransactionIndexError."""
         index = cls()
         if not disk.exists(path):
             return index
         content = read_entries(disk, path)
         if len(content) % ENTRY.size:
-            raise ValueError(f"{path} is {len(content)} bytes long, entries are {ENTRY.size}")
+            raise CorruptTransactionIndexError(
+                ErrorCode.CORRUPT_MESSAGE, f"{path} is {len(content)} bytes long, entries are {ENTRY.size}"
+            )
         last = -1
         for version, producer_id, first_offset, last_offset, stable in ENTRY.iter_unpack(content):
             if version != _VERSION or last_offset < last or first_offset > last_offset:
-                raise ValueError(f"{path} holds no aborted transaction at offset {last_offset}")
+                raise CorruptTransactionIndexError(
+                    ErrorCode.CORRUPT_MESSAGE, f"{path} holds no aborted transaction at offset {last_offset}"
+                )
             last = last_offset
             index._entries.append(AbortedTransaction(producer_id, first_offset, last_offset, stable))
         index._written = len(index._entries)
