@@ -6,10 +6,12 @@ One pytest with several workers keeps both cores busy and prints one summary; a 
 longer. conftest.py groups and orders the tests.
 """
 
+import compileall
 import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -120,6 +122,8 @@ def main(arguments: list[str]) -> int:
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     command = [sys.executable, "-m", "pytest", "-rs"]
     if not chosen:
+        # Brokers that run as an unprivileged user cannot write bytecode.
+        compileall.compile_dir(sysconfig.get_path("purelib"), quiet=2, workers=0)
         # Groups begin in the order of conftest.py, not by how many tests they have.
         command += ["-n", str(WORKERS), "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "8"]
     return subprocess.run([*command, *arguments], check=False).returncode
