@@ -442,7 +442,7 @@ def validate_client_metrics(values: Mapping[str, str]) -> None:
         key, equals, expression = pattern.partition("=")
         try:
             re.compile(expression)
-        except re.error:
+        except (re.error, OverflowError, RecursionError):
             equals = ""
         if not equals or key.strip() not in _MATCH_KEYS:
             raise ApiError(ErrorCode.INVALID_CONFIG, f"Illegal client matching pattern: {pattern}")

@@ -56,7 +56,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
             data_version=int(version),
             voters=tuple(int(voter["voterId"]) for voter in fields.get("currentVoters") or ()),
         )
-    except (ValueError, KeyError, TypeError) as error:
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
         raise MetadataError(f"{path} is corrupt: {error}") from error
     if state.data_version not in (0, 1) or state.leader_epoch < 0:
         raise MetadataError(f"{path} has data_version {version}; this broker reads versions 0 and 1")

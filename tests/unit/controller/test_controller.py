@@ -235,6 +235,13 @@ def test_create_topics_returns_kafkas_error_codes_and_messages(
             "Invalid value 5 for interval.ms, interval must be between 100 and 3600000 (1 hour)",
         ),
         (16, "s", ("match", 0, "client_id=["), 40, "Illegal client matching pattern: client_id=["),
+        (
+            16,
+            "s",
+            ("match", 0, "client_id=a{9999999999}"),
+            40,
+            "Illegal client matching pattern: client_id=a{9999999999}",
+        ),
         (16, "s", ("match", 0, "client_id=x.*"), 0, None),
         (99, "s", ("a", 0, "b"), 42, "Unknown resource type 99"),
     ],

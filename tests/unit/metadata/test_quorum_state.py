@@ -34,6 +34,8 @@ def test_quorum_state_versions_0_and_1_round_trip() -> None:
 @example("{")
 @example("[]")
 @example("1")
+@example("[" * 100_000)
+@example('{"data_version":1,"leaderId":Infinity}')
 @example('{"leaderId":1}')
 @example('{"data_version":7}')
 @example('{"data_version":"x"}')

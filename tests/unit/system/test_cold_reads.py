@@ -255,10 +255,10 @@ def test_a_pool_starts_threads_up_to_its_limit_and_closes() -> None:
     for _ in range(4):
         pool.run(lambda: None, outcomes.append)
     assert pool.threads == 3
-    pool.close()
+    pool.close(drain=True)
     for call in delivered:
         call()
-    assert len(outcomes) <= 6
+    assert (len(outcomes), outcomes.count(None)) == (6, 5)
     pool.close()
 
 
