@@ -29,6 +29,7 @@ def test_topics_creates_lists_describes_and_deletes_a_topic(run: Run, topic: str
     again = run("topics", "create", topic, code=1)
     assert again.stderr.decode().startswith(f"barnabas: topic {topic}: TOPIC_ALREADY_EXISTS")
     run("topics", "create", topic, "--if-not-exists")
+    assert b"exists already" in run("topics", "create", topic, "--if-not-exists", "--validate-only").stdout
     described = json.loads(run("topics", "describe", topic, "-o", "json").stdout)[0]
     assert [partition["end_offset"] for partition in described["partitions"]] == [0, 0, 0]
     run("topics", "delete", topic)

@@ -95,7 +95,7 @@ def create(
             created = False
     if output == "json":
         print_json({"name": topic, "created": created and not validate_only})
-    elif validate_only:
+    elif validate_only and created:
         print_line(f"{topic} could be created")
     else:
         print_line(f"created {topic}" if created else f"{topic} exists already")
