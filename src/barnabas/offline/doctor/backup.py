@@ -46,7 +46,10 @@ class Backup:
         Raises:
             OSError: it cannot be moved, for example across file systems.
         """
-        os.rename(path, self._backup_path(path))
+        if path in self._kept:
+            os.unlink(path)  # a rename onto its own hard link would do nothing
+        else:
+            os.rename(path, self._backup_path(path))
         _sync_dir(os.path.dirname(path))
 
     def sync(self) -> None:

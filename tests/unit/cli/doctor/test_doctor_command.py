@@ -217,6 +217,14 @@ def test_a_repair_that_was_interrupted_is_finished_by_the_next(
     assert offsets(data) == [offset for offset in range(2 * BATCHES) if not first <= offset <= last]
 
 
+def test_repair_moves_a_misnamed_log_file_out_of_its_partition(data: Path) -> None:
+    (data / "t-0" / "copy.log").write_bytes(b"not a segment")
+    code, rows = doctor(data, "--repair", "lossless")
+    assert code == 0, rows
+    assert not (data / "t-0" / "copy.log").exists()
+    assert Path(rows[-1]["copies"][0], "t-0", "copy.log").read_bytes() == b"not a segment"
+
+
 def test_repair_moves_unknown_files_away_and_fixes_corrupt_checkpoints_and_snapshots(data: Path) -> None:
     (data / "lost+found").mkdir()
     (data / checkpoint_file.HIGH_WATERMARK_FILE).write_text("0\n1\nt 0 x\n")
