@@ -26,7 +26,7 @@ ROWS_PER_PIECE: Final = 500
 
 
 def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
-    """Yield the group statistics as JSON, or null if no group has been used yet."""
+    """Yield the pieces of one JSON document of group statistics; it is null before any group is used."""
     groups = services.made_groups
     if groups is None:
         yield b"null"

@@ -37,7 +37,7 @@ def read_into(fd: int, buffer: memoryview, position: int) -> int:
 
 @contextmanager
 def private_file(content: bytes) -> Iterator[str]:
-    """Yield the path of a temporary file that only this user can read, kept in memory where possible."""
+    """Yield the path of a temporary file with `content`, private to this user and in memory if possible."""
     if features.HAS_MEMFD:
         with open(os.memfd_create("barnabas"), "wb") as memory:
             memory.write(content)

@@ -19,7 +19,7 @@ class Disconnecting(Protocol):
 
 @runtime_checkable
 class AwaitingResponses(Protocol):
-    """A request's owner that counts its requests in flight and is closed if one gets no response."""
+    """A client connection, which is closed if an internal error leaves its request without a response."""
 
     requests_in_flight: int
 

@@ -15,7 +15,10 @@ _LAST: Final = itemgetter(1)
 
 
 def merge(batches: list[StateBatch], entries: Iterable[Any], start_offset: int) -> list[StateBatch]:
-    """Merge `entries` into the sorted `batches` in place, dropping offsets below `start_offset`."""
+    """Merge `entries` into the sorted `batches` in place, dropping offsets below `start_offset`.
+
+    Where ranges overlap, the higher delivery count wins, and then the higher state.
+    """
     del batches[: bisect_left(batches, start_offset, key=_LAST)]
     if batches and batches[0][0] < start_offset:
         batches[0] = (start_offset, *batches[0][1:])

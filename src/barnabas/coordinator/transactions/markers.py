@@ -79,9 +79,9 @@ class MarkerWriter:
         partitions: Iterable[TopicPartition],
         done: Callable[[MarkerResults], None],
     ) -> None:
-        """Append a marker to each local partition; `done` gets the error codes once all have a result.
+        """Append a marker to each of `partitions`, which this broker should lead.
 
-        It is called once, perhaps before this returns.
+        `done` gets the error codes when all have a result. It is called once, perhaps before this returns.
         """
         results: MarkerResults = {}
         offsets: list[TopicPartition] = []
