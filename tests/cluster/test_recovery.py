@@ -401,7 +401,7 @@ def test_r24_recovery_asks_the_operator_to_restart_a_leader_that_does_not_resign
     def wait_for(notice):
         stage.run_until(lambda: any(one.startswith(notice) for one in step()))
 
-    with mock.patch.object(stage.services(1).replication, "_find_stepped_aside", set):
+    with mock.patch.object(stage.services(1).replication, "_find_awaiting_election", set):
         wait_for("stop broker 1: ")
     assert stage.state.leader == 1
     stage.stop(1)
