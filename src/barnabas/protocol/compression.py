@@ -236,9 +236,10 @@ def _decode_single_lz4_block(data: Buffer, bytes_max: int) -> bytearray | None:
 
     Setting up the frame decoder takes five times as long as decompressing a few kilobytes.
     """
-    block = data[11:-4]
-    if not 4 <= len(block) <= _LZ4_BLOCK_BYTES or data[-4:] != _LZ4_END_MARK:
+    start, end = len(_LZ4_FRAME_HEADER) + _U32.size, len(data) - len(_LZ4_END_MARK)
+    if not _U32.size <= end - start <= _LZ4_BLOCK_BYTES or data[end:] != _LZ4_END_MARK:
         return None
+    block = data[start:end]
     header, block_bytes, first_word = _LZ4_ONE_BLOCK.unpack_from(data)
     size_max = min(len(block) * _LZ4_LIKELY_RATIO_MAX, _LZ4_BLOCK_BYTES, bytes_max)
     # cramjam would accept a malformed block that starts with a size which fits the buffer. No consumer does.
