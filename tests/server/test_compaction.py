@@ -165,7 +165,10 @@ def test_a_topic_is_compacted_while_it_is_produced_to_and_read(tmp_path: Path) -
             produce(broker, "table", range(end - 2_000, end))
             reader = read(broker, "table")
             assert reader.last == {b"k%d" % key: end - keys + key for key in range(keys)}
-        wait_until(lambda: cleaned_to(broker.data_dir, "table") > count // 2, "compacted up to near the end")
+        # The cleaner is also idle between two cleanings, so wait until nothing is left for another one.
+        active_offset = int(files(broker, "table-0")[-1].removesuffix(".log"))
+        assert active_offset > count // 2
+        wait_until(lambda: cleaned_to(broker.data_dir, "table") == active_offset, "a complete cleaning")
         wait_until(lambda: not cleaner(broker)["running"], "at rest")
         reader = read(broker, "table")
         expected = {b"k%d" % key: count - keys + key for key in range(keys)}
