@@ -256,7 +256,7 @@ class ReplicaFetcher:
                         yield from self._truncate(one, offset, diverging.end_offset)
                     else:
                         if data.records:
-                            yield from self._prepare_write(one)
+                            yield from self._prepare_write(one, data.records)
                         if (start := _earlier_start(one.partition, data.records)) is not None:
                             yield from self._restart(one, start)
                         self._apply(one, data)
@@ -268,8 +268,8 @@ class ReplicaFetcher:
             self._call_later(backoff_ms, partial(self._resume, partitions))
         self._fetch()
 
-    def _prepare_write(self, one: Following) -> Steps[None]:
-        """Wait while worker threads sync the topic id and any truncation, so that an append does not block.
+    def _prepare_write(self, one: Following, records: Any = b"") -> Steps[None]:
+        """Sync the topic id and any truncation, and encode a roll's snapshot, so that an append is quick.
 
         Raises:
             ApiError: NOT_LEADER_OR_FOLLOWER if the partition has changed meanwhile.
@@ -283,6 +283,8 @@ class ReplicaFetcher:
             yield from wait_for(partial(logs.store_topic_id, log, is_wanted))
         if log.durability.is_cut_unsynced and is_wanted():
             yield from wait_for(partial(logs.sync_cut, log))
+        if is_wanted() and log.is_slow_roll_due(records):
+            yield from log.producers.draft_snapshot()
         if not is_wanted() or log.log_end_offset != one.requested:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 

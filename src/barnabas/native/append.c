@@ -140,6 +140,10 @@ static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_o
         Py_XDECREF(metadata);
     }
     SET_INT(producer, last_timestamp, batch->max_timestamp);
+    PyObject *draft = SLOT(SLOT(SLOT(grant, log), producers), _draft);
+    if (draft == Py_None) return;
+    PyObject *changed = SLOT(draft, changed), *producer_id = SLOT(producer, producer_id);
+    if (!PyErr_Occurred()) PySet_Add(changed, producer_id);
 }
 
 void begin_notes(PyObject *grant) {

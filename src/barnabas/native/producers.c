@@ -1,5 +1,5 @@
-/* The entries of a producer snapshot and of its recent batches. A segment roll waits for them, and a partition may
- * know a million producers. The reference is pack_producers_in_python in storage/producer_state/entry.py. */
+/* The entries of a producer snapshot and of its recent batches. A partition may know a million producers.
+ * The reference is pack_producers_in_python in storage/producer_state/entry.py. */
 #include "fast_path.h"
 
 enum { RUN_MAX = 1 << 30 };

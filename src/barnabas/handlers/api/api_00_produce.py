@@ -74,9 +74,9 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 
 
 def _is_quick(pending: _PendingProduce) -> bool:
-    """Return whether a Produce can run inline: it is small, uncompressed, and needs no fsync first.
+    """Return whether a Produce can run inline: it is small and uncompressed, and its logs are ready.
 
-    The first append to a log must make its topic id durable.
+    The first append to a log must make its topic id durable, and a roll may have many producers to encode.
     """
     hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0
@@ -90,6 +90,7 @@ def _is_quick(pending: _PendingProduce) -> bool:
             records[_LOW_ATTRIBUTES_POSITION] & CODEC_MASK
             or log.config.compression_type != "producer"
             or not log.topic_id_durable
+            or log.is_slow_roll_due(records)
         ):
             return False
     return size_bytes <= QUICK_BYTES_MAX
@@ -108,6 +109,7 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
             continue
         records, rules = one.records, partition.validation_rules()
         version, now_ms = context.api_version, services.clock.wall_ms()
+        rolls_slowly = records is not None and partition.log.is_slow_roll_due(records)
         try:
             partition.log.prepare_append()
             try:
@@ -118,6 +120,8 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
                 one.validated = yield from in_thread(
                     partial(validate_produced_records, records, rules, api_version=version, now_ms=now_ms)
                 )
+            if rolls_slowly:
+                yield from partition.log.producers.draft_snapshot()
         except ApiError as error:
             # Its tracebacks would keep the decompressed records in memory.
             error.__context__ = None

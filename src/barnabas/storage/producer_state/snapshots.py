@@ -9,7 +9,7 @@ encoding, oldest first. Before a producer's last five, one entry may stand for a
 no gap between them. Kafka ignores that file.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from struct import Struct
 from typing import NamedTuple
 
@@ -50,18 +50,20 @@ class SnapshotError(ValueError):
 
 
 def encode(entries: Iterable[SnapshotEntry]) -> bytes:
-    packed = pack(entries)
-    return header_for(packed) + packed
+    return assemble([pack(entries)])
 
 
 def pack(entries: Iterable[SnapshotEntry]) -> bytes:
     return b"".join([_ENTRY.pack(*entry) for entry in entries])
 
 
-def header_for(packed: bytes) -> bytes:
-    """Return a snapshot file's header for these packed entries: version, CRC and count."""
-    count = _COUNT.pack(len(packed) // _ENTRY.size)
-    return _HEADER.pack(VERSION, crc32c(packed, crc32c(count, 0))) + count
+def assemble(packed: Sequence[bytes]) -> bytes:
+    """Return a snapshot file's content for packed entries, which are given in parts."""
+    checked = [_COUNT.pack(sum(map(len, packed)) // _ENTRY.size), *packed]
+    crc = 0
+    for part in checked:
+        crc = crc32c(part, crc)
+    return b"".join([_HEADER.pack(VERSION, crc), *checked])
 
 
 def decode(content: bytes) -> list[SnapshotEntry]:

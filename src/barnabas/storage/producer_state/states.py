@@ -21,13 +21,8 @@ from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state import snapshots
-from barnabas.storage.producer_state.entry import (
-    NO_EPOCH,
-    SEQUENCE_MAX,
-    BatchMetadata,
-    ProducerState,
-    pack_producers,
-)
+from barnabas.storage.producer_state.draft import SnapshotDraft
+from barnabas.storage.producer_state.entry import NO_EPOCH, SEQUENCE_MAX, BatchMetadata, ProducerState
 from barnabas.storage.producer_state.snapshots import SnapshotEntry
 from barnabas.storage.segment import file_stem
 from barnabas.system.disk import Buffer, Disk, rewrite
@@ -127,8 +122,8 @@ class ProducerStates:
     """
 
     __slots__ = (
-        "_completed", "_directory", "_disk", "_last_snapshot_offset", "_open", "_producers", "_snapshots",
-        "_verifications", "admit", "expiration_ms", "map_end_offset",
+        "_completed", "_directory", "_disk", "_draft", "_last_snapshot_offset", "_open", "_producers",
+        "_snapshots", "_verifications", "admit", "expiration_ms", "map_end_offset",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, directory: str, expiration_ms: int) -> None:
@@ -142,6 +137,7 @@ class ProducerStates:
         self._verifications: dict[int, VerificationState] = {}
         self._snapshots: set[int] = set()
         self._last_snapshot_offset = 0
+        self._draft: SnapshotDraft | None = None
         self.map_end_offset = 0
         """The offset up to which batches were applied."""
 
@@ -312,9 +308,7 @@ class ProducerStates:
     # Applying ----------------------------------------------------------------------------------
 
     def apply_batch(self, head: BatchHead, place: LogOffsetMetadata) -> None:
-        state = self._producers.get(head.producer_id)
-        if state is None:
-            state = self._producers[head.producer_id] = ProducerState(head.producer_id)
+        state = self._state_to_change(head.producer_id)
         state.raise_epoch(head.producer_epoch)
         offset_delta = head.last_offset - head.base_offset
         state.add_batch(BatchMetadata(head.last_sequence, head.last_offset, offset_delta, head.max_timestamp))
@@ -330,9 +324,7 @@ class ProducerStates:
 
         Call `complete` next, after adding any entry to the transaction index.
         """
-        state = self._producers.get(head.producer_id)
-        if state is None:
-            state = self._producers[head.producer_id] = ProducerState(head.producer_id)
+        state = self._state_to_change(head.producer_id)
         self._verifications.pop(head.producer_id, None)
         state.raise_epoch(head.producer_epoch)
         state.coordinator_epoch = marker.coordinator_epoch
@@ -341,6 +333,15 @@ class ProducerStates:
         if first_offset is None:
             return None
         return CompletedTransaction(head.producer_id, first_offset, head.last_offset, not marker.commit)
+
+    def _state_to_change(self, producer_id: int) -> ProducerState:
+        """Return a producer's state, creating it if needed, and mark it as changed in the snapshot draft."""
+        if self._draft is not None:
+            self._draft.changed.add(producer_id)
+        state = self._producers.get(producer_id)
+        if state is None:
+            state = self._producers[producer_id] = ProducerState(producer_id)
+        return state
 
     def last_stable_offset(self, completed: CompletedTransaction) -> int:
         """Return the last stable offset once this transaction is complete."""
@@ -374,6 +375,8 @@ class ProducerStates:
             state = self._producers.get(producer_id)
             if state is not None and self._expired(state, now_ms):
                 del self._producers[producer_id]
+                if self._draft is not None:
+                    self._draft.changed.add(producer_id)
         # No batch or marker ends a verification that the coordinator refused.
         for number, producer_id in enumerate(list(self._verifications)):
             if number % _PRODUCERS_PER_STEP == 0:
@@ -393,6 +396,7 @@ class ProducerStates:
         self._producers.clear()
         self._open.clear()
         self._completed.clear()
+        self._draft = None
         self.map_end_offset = end_offset
 
     # Snapshots ---------------------------------------------------------------------------------
@@ -415,21 +419,32 @@ class ProducerStates:
     def found_snapshots(self, offsets: Iterable[int]) -> None:
         self._snapshots = set(offsets)
 
+    @property
+    def has_large_snapshot(self) -> bool:
+        """Whether encoding a snapshot takes longer than one step."""
+        return len(self._producers) > _PRODUCERS_PER_STEP
+
+    def draft_snapshot(self) -> Steps[None]:
+        """Encode the next snapshot in steps, without I/O. Anything may happen to the log in between."""
+        if self._draft is None or len(self._draft.changed) > _PRODUCERS_PER_STEP:
+            self._draft = SnapshotDraft(self._producers)  # an old one would put new producers in one chunk
+        return self._draft.encode_in_steps()
+
     def take_snapshot(self) -> None:
         """Write a producer snapshot at the current offset, unsynced, unless one exists at or past it."""
         if self.map_end_offset <= self._last_snapshot_offset:
             return
-        # Sorted, so that equal states give equal files.
-        entries, batches = pack_producers(sorted(self._producers.values(), key=attrgetter("producer_id")))
-        if batches:
+        entries, batches = (self._draft or SnapshotDraft(self._producers)).finish()
+        self._draft = None
+        if any(batches):
             self._write(self.batches_path(self.map_end_offset), batches)  # first, in case of a kill
         self._write(self.path(self.map_end_offset), entries)
         self._snapshots.add(self.map_end_offset)
         self._last_snapshot_offset = self.map_end_offset
 
-    def _write(self, path: str, entries: bytes) -> None:
+    def _write(self, path: str, entries: list[bytes]) -> None:
         with closing(self._disk.open(path, create=True)) as file:
-            rewrite(file, snapshots.header_for(entries) + entries)
+            rewrite(file, snapshots.assemble(entries))
 
     def earlier_in_steps(
         self, first_offset: int, offset: int, now_ms: int
