@@ -18,6 +18,7 @@ import pytest
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
 from harness.wire import Wire, frame_of
 from tests.net.calm_client import read_numbers
 
@@ -198,10 +199,10 @@ def test_acknowledged_records_survive_kills_during_segment_rolls_and_recovery(
     for _ in range(ROUNDS_SLOW if slow else ROUNDS):
         before = state["acknowledged"]
         producing = while_it_lives(produce)
+        wait_until(lambda before=before: state["acknowledged"] >= before + 2, "two more batches")
         time.sleep(rng.uniform(0.1, 0.5))
         broker.kill()
         producing.join(30)
-        assert state["acknowledged"] > before, "nothing went through"
         for _ in range(2):
             broker.start_and_kill(rng.uniform(0.05, 0.4))
         broker.start()

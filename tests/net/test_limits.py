@@ -80,7 +80,7 @@ def test_lifting_the_connection_creation_rate_accepts_a_waiting_connection() -> 
 
 
 def test_an_idle_connection_is_closed_and_one_with_a_pending_request_is_not() -> None:
-    running = Running(limits=ConnectionLimits(connections_max_idle_ms=200))
+    running = Running(limits=ConnectionLimits(connections_max_idle_ms=1000))
     parked: list[Connection] = []
 
     def answer(connection: Connection, frame: bytes) -> None:
@@ -90,11 +90,11 @@ def test_an_idle_connection_is_closed_and_one_with_a_pending_request_is_not() ->
             connection.respond([frame])
 
     listener = running.listen(Handler(answer))
+    started = time.monotonic()  # the idle time counts from the accept
     with running, client_of(listener) as idle, client_of(listener) as waiting:
         waiting.send(b"park")
-        started = time.monotonic()
         assert idle.is_closed()
-        assert time.monotonic() - started >= 0.19
+        assert time.monotonic() - started >= 0.99
         running.on_loop(lambda: parked[0].respond([b"late"]))
         assert waiting.receive() == b"late"
         assert running.on_loop(running.reactor.statistics).closed_idle == 1

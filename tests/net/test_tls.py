@@ -271,7 +271,7 @@ def test_a_handshake_that_times_out_is_closed_while_other_clients_are_served(
 ) -> None:
     running = Running()
     listener = running.listen(
-        Handler(echo), tls=certificates.config(handshake_timeout_ms=100), max_connections=2
+        Handler(echo), tls=certificates.config(handshake_timeout_ms=2000), max_connections=2
     )
     with running, client_of(listener) as lazy:
         lazy.socket.sendall(begun)

@@ -23,7 +23,7 @@ from confluent_kafka.admin import (
 from barnabas.protocol import frames, messages
 from barnabas.protocol.record_batch import iter_batches
 from harness.broker import BarnabasBroker
-from harness.waiting import wait_until
+from harness.waiting import poll, wait_until
 from harness.wire import Wire
 from tests.server.running import broker_in
 
@@ -180,7 +180,12 @@ def test_f22_a_response_in_flight_is_complete_although_its_segments_are_unlinked
             case "topic":
                 admin = admin_of(broker)
                 admin.delete_topics([TOPIC])[TOPIC].result()
-        wait_until(lambda: not list(broker.data_dir.glob(f"{TOPIC}-0*/{0:020d}.log*")), manner)
+        poll(
+            lambda: list(broker.data_dir.glob(f"{TOPIC}-0*/{0:020d}.log*")),
+            lambda found: not found,
+            manner,
+            retry_on=FileNotFoundError,  # the topic's directory is removed during the search
+        )
         records = read_answer(peer)
         assert records == expected[: len(records)]
         assert len(list(iter_batches(records))) > 500
