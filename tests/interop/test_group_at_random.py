@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from barnabas.protocol import messages as m
-from tests.scenarios.groups.at_random import Conversation
+from tests.scenarios.groups.at_random import ComparedBroker, Conversation
 from tests.scenarios.groups.suite import GROUPS, TOPICS
 from tests.support.recording_client import RecordingClient
 
@@ -31,11 +31,11 @@ def test_both_brokers_respond_alike_to_random_consumer_group_requests(tmp_path: 
         GROUPS.running(tmp_path / "kafka", on_kafka=True) as theirs,
         GROUPS.running(tmp_path / "barnabas") as ours,
     ):
-        askers = [RecordingClient(theirs.port), RecordingClient(ours.port)]
-        for asker in askers:
-            learn_topics(asker)
+        brokers = [ComparedBroker(RecordingClient(one.port)) for one in (theirs, ours)]
+        for broker in brokers:
+            learn_topics(broker.client)
         for seed in SEEDS:
-            difference = Conversation(askers, seed).run(TURNS)
+            difference = Conversation(brokers, seed).run(TURNS)
             if seed in CONVERTED:
                 assert f"group 'at-random-{seed}': downgraded to a classic group" in ours.log_path.read_text()
                 for response in difference.theirs, difference.ours:
@@ -46,5 +46,6 @@ def test_both_brokers_respond_alike_to_random_consumer_group_requests(tmp_path: 
                 continue
             assert difference is None, (
                 f"seed {seed}: asked {difference.asked}\n"
-                f"Apache Kafka: {difference.theirs}\nBarnabas: {difference.ours}"
+                f"Apache Kafka: {difference.theirs}\nBarnabas: {difference.ours}\n"
+                f"error messages: {[broker.wordings for broker in brokers]}"
             )

@@ -8,6 +8,7 @@ brokers may differ.
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -15,14 +16,17 @@ from barnabas.protocol import messages as m
 from tests.support.recording_client import RecordingClient
 
 TOPICS = ("one", "three", "six")
-MEMBERS = ("a", "b", "c", "d")
-CLASSIC = ("x", "y")
-INSTANCES = {"c": "i", "d": "i"}
+MEMBERS = ("m1", "m2", "m3", "m4")
+CLASSIC = ("x1", "x2")
+INSTANCES = {"m3": "i1", "m4": "i1"}
 """Two members with the same instance id, as when a client is restarted."""
 
 REBALANCE_MS = 60_000
 SESSION_MS = 30_000
 PROTOCOL = "range"
+
+VALUE_IN_MESSAGE = re.compile(r"(?<! -)\b[a-z]?\d+\b")
+"""A member id, an instance id, or a number that is not negative."""
 
 Owned = dict[str, list[int]]
 
@@ -35,6 +39,37 @@ class Difference(NamedTuple):
     ours: Any
 
 
+class ComparedBroker:
+    """Turns one broker's responses into plain data that can be compared with the other's.
+
+    The brokers word their error messages differently. Each wording is numbered when it first appears, so
+    two messages are equal only if their wordings have always appeared together and they name the same values.
+    """
+
+    def __init__(self, client: RecordingClient) -> None:
+        self.client = client
+        self.wordings: dict[str, int] = {}
+
+    def plain(self, value: Any) -> Any:
+        """Replace topic ids by names and error messages by numbers, and sort lists."""
+        if isinstance(value, m.Message | m.Struct):
+            fields = {
+                name: self.plain(getattr(value, name)) for name in value.__slots__ if name != "unknown_tags"
+            }
+            if "assignment" in fields and isinstance(value, m.SyncGroupResponse) and value.assignment:
+                read, _ = m.ConsumerProtocolAssignment.decode_from(bytes(value.assignment), 3, 2)
+                fields["assignment"] = self.plain(read)
+            if text := fields.get("error_message"):
+                number = self.wordings.setdefault(VALUE_IN_MESSAGE.sub("_", text), len(self.wordings))
+                fields["error_message"] = number, sorted(VALUE_IN_MESSAGE.findall(text))
+            return fields
+        if isinstance(value, list | tuple):
+            return sorted(map(self.plain, value), key=repr)
+        if isinstance(value, bytes | bytearray | memoryview):
+            return self.client.names.get(bytes(value), bytes(value))
+        return value
+
+
 class Conversation:
     """One group, driven step by step on both brokers.
 
@@ -42,7 +77,7 @@ class Conversation:
         brokers: Apache Kafka and Barnabas, in this order.
     """
 
-    def __init__(self, brokers: Sequence[RecordingClient], seed: int) -> None:
+    def __init__(self, brokers: Sequence[ComparedBroker], seed: int) -> None:
         self._brokers = brokers
         self._draw = random.Random(seed)
         self._group = f"at-random-{seed}"
@@ -64,13 +99,11 @@ class Conversation:
 
     def _ask(self, version: int, *requests: m.Message) -> tuple[Any, Difference | None]:
         answers = [
-            recorder.exchange(version, request)
-            for recorder, request in zip(self._brokers, requests, strict=True)
+            broker.client.exchange(version, request)
+            for broker, request in zip(self._brokers, requests, strict=True)
         ]
-        theirs, ours = (
-            _plain(answer, recorder.names) for recorder, answer in zip(self._brokers, answers, strict=True)
-        )
-        asked = f"v{version} {_plain(requests[0], self._brokers[0].names)}"
+        theirs, ours = (broker.plain(answer) for broker, answer in zip(self._brokers, answers, strict=True))
+        asked = f"v{version} {self._brokers[0].plain(requests[0])}"
         return answers[1], None if theirs == ours else Difference(asked, theirs, ours)
 
     def _same(self, version: int, request: m.Message) -> tuple[Any, Difference | None]:
@@ -86,16 +119,16 @@ class Conversation:
                 group_id=self._group,
                 member_id=who,
                 member_epoch=epoch,
-                topic_partitions=None if owned is None else _partitions(recorder, owned),
+                topic_partitions=None if owned is None else _partitions(broker.client, owned),
                 **fields,
             )
-            for recorder in self._brokers
+            for broker in self._brokers
         ]
         answer, difference = self._ask(1, *requests)
         if difference is None and answer.error_code == 0:
             self._epochs[who] = answer.member_epoch
             if answer.assignment is not None:
-                names = {topic_id: name for name, topic_id in self._brokers[1].topic_ids.items()}
+                names = {topic_id: name for name, topic_id in self._brokers[1].client.topic_ids.items()}
                 self._told[who] = {
                     names[bytes(topic.topic_id)]: list(topic.partitions)
                     for topic in answer.assignment.topic_partitions
@@ -165,7 +198,7 @@ class Conversation:
                 generation_id_or_member_epoch=epoch,
                 topics=[
                     m.OffsetCommitRequestOffsetCommitRequestTopic(
-                        topic_id=recorder.topic_ids[topic],
+                        topic_id=broker.client.topic_ids[topic],
                         partitions=[
                             m.OffsetCommitRequestOffsetCommitRequestPartition(
                                 partition_index=number, committed_offset=1
@@ -176,7 +209,7 @@ class Conversation:
                     for topic, count in (("one", 1), ("three", 3), ("six", 6))
                 ],
             )
-            for recorder in self._brokers
+            for broker in self._brokers
         ]
         return self._ask(10, *requests)[1]
 
@@ -250,20 +283,3 @@ def _subscription(topics: list[str], owned: Owned) -> bytes:
         ],
     )
     return b"\0\3" + message.encode(3)
-
-
-def _plain(value: Any, names: dict[bytes, str]) -> Any:
-    """Return a message as plain data: topic ids as names, lists of structs in an order of their own."""
-    if isinstance(value, m.Message | m.Struct):
-        fields = {
-            name: _plain(getattr(value, name), names) for name in value.__slots__ if name != "unknown_tags"
-        }
-        if "assignment" in fields and isinstance(value, m.SyncGroupResponse) and value.assignment:
-            read, _ = m.ConsumerProtocolAssignment.decode_from(bytes(value.assignment), 3, 2)
-            fields["assignment"] = _plain(read, names)
-        return fields
-    if isinstance(value, list | tuple):
-        return sorted((_plain(item, names) for item in value), key=repr)
-    if isinstance(value, bytes | bytearray | memoryview):
-        return names.get(bytes(value), bytes(value))
-    return value
