@@ -100,3 +100,23 @@ def test_a_transactional_offset_commit_is_refused_if_the_abort_marker_overtakes_
     stage.run_until(lambda: late)
     assert requests.result(late[0]).error_code == E.COORDINATOR_NOT_AVAILABLE
     assert stage.partition(2, OFFSETS_TOPIC).log.first_unstable_offset is None
+
+
+@pytest.mark.parametrize("topic", ["data", OFFSETS_TOPIC])
+def test_a_write_of_the_next_transaction_succeeds_if_it_arrives_before_the_last_marker(stage, topic):
+    ids = begin(stage)
+    leader = 2 if topic == OFFSETS_TOPIC else 1
+    assert stage.result(2, requests.commit_in_transaction(stage.topic_id, "g", **ids)).error_code == E.NONE
+    with stage.holding(3, leader, ApiKey.WRITE_TXN_MARKERS):
+        ids["producer_epoch"] = stage.ask(3, m.EndTxnRequest(committed=True, **ids)).producer_epoch
+        if topic == OFFSETS_TOPIC:
+            request = requests.commit_in_transaction(stage.topic_id, "g", **ids)
+        else:
+            producer = {name: ids[name] for name in ("producer_id", "producer_epoch")}
+            batch = build_batch([b"b"], base_sequence=0, is_transactional=True, **producer)
+            request = requests.produce(stage.topic_id, 0, batch, transactional_id="t")
+        early = stage.send(leader, request)
+        stage.run_for(30)
+        assert not early
+    stage.run_until(lambda: early)
+    assert requests.result(early[0]).error_code == E.NONE

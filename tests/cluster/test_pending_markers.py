@@ -7,8 +7,16 @@ import pytest
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.replica.produce import TRANSACTION_TOPIC
+from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
-from harness.wire import Wire
+from harness.wire import Wire, produce_request
+
+pytestmark = [
+    pytest.mark.timeout(300),
+    pytest.mark.parametrize(
+        "kind", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.interop])]
+    ),
+]
 
 
 def add(wire, verify_only=False, **ids):
@@ -24,10 +32,6 @@ def init(wire, **ids):
     return wire.ask(m.InitProducerIdRequest(transaction_timeout_ms=600_000, **ids), 5)
 
 
-@pytest.mark.timeout(300)
-@pytest.mark.parametrize(
-    "kind", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.interop])]
-)
 def test_transaction_requests_get_kafkas_error_codes_while_a_marker_is_pending(tmp_path, kind):
     with Cluster(tmp_path, [kind, BARNABAS]) as cluster, Wire(cluster.brokers[1].port, 60) as wire:
         cluster.create_topic(TRANSACTION_TOPIC, [[1]] * 3, cleanup_policy="compact")
@@ -56,3 +60,31 @@ def test_transaction_requests_get_kafkas_error_codes_while_a_marker_is_pending(t
             for commit in (True, False):
                 end = m.EndTxnRequest(committed=commit, **ids)
                 assert [wire.ask(end, version).error_code for version in (4, 5)] == [strict, retry]
+
+
+def test_back_to_back_transactions_succeed_although_their_batches_overtake_markers(tmp_path, kind):
+    with (
+        Cluster(tmp_path, [kind, kind]) as cluster,
+        Wire(cluster.brokers[1].port, 60) as coordinator,
+        Wire(cluster.brokers[2].port, 60) as leader,
+    ):
+        cluster.create_topic(TRANSACTION_TOPIC, [[1]] * 3, cleanup_policy="compact")
+        cluster.create_topic("t", [[2]])
+        given = eventually(
+            lambda: not (one := init(coordinator, transactional_id="x")).error_code and one, "a producer id"
+        )
+        for number in range(30):
+            producer = {"producer_id": given.producer_id, "producer_epoch": given.producer_epoch}
+            request = produce_request(
+                "t", build_batch([b"a"], base_sequence=0, is_transactional=True, **producer)
+            )
+            request.transactional_id = "x"
+
+            def final_result(request=request):
+                result = leader.ask(request, 12).responses[0].partition_responses[0]
+                return result.error_code not in (E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER) and result
+
+            result = eventually(final_result, "a result that is not retriable")
+            assert (result.error_code, result.base_offset) == (E.NONE, 2 * number)
+            given = coordinator.ask(m.EndTxnRequest(transactional_id="x", committed=True, **producer), 5)
+            assert given.error_code == E.NONE

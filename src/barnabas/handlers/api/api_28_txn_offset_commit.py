@@ -112,7 +112,7 @@ class _Admission:
         producer = ProducerIdAndEpoch(producer_id=request.producer_id, producer_epoch=request.producer_epoch)
         producers = None if offsets is None else offsets.log.producers
         guard = (
-            producers.start_verification(request.producer_id, 0, request.producer_epoch)
+            producers.start_verification(request.producer_id, 0, request.producer_epoch, starts_at_zero=adds)
             if producers
             else None
         )

@@ -4,8 +4,8 @@ Records that the coordinator does not know about would never be committed or abo
 batch in a partition waits until the coordinator has added the partition (Produce v12 and later) or verified
 that the client did. Later batches find the transaction open in the partition and skip the check.
 
-The transaction can end during that wait. A first batch therefore carries a verification guard, which a marker
-invalidates, and transactions that were found open are checked again.
+The transaction can end during that wait. A first batch therefore carries a verification guard, which its
+transaction's marker invalidates, and transactions that were found open are checked again.
 """
 
 from __future__ import annotations

@@ -73,8 +73,8 @@ class VerificationState:
     """A pending check with the coordinator that this partition is in a producer's transaction (KIP-890).
 
     Attributes:
-        starts_at_zero: an unknown producer must start at sequence 0, because each of its transactions has a
-            new epoch.
+        starts_at_zero: each of the producer's transactions has a new epoch. So an unknown producer must
+            start at sequence 0, and a marker of this epoch ends the previous transaction.
         idle_since_ms: the time of the first expiry check after its last use.
     """
 
@@ -325,7 +325,10 @@ class ProducerStates:
         Call `complete` next, after adding any entry to the transaction index.
         """
         state = self._state_to_change(head.producer_id)
-        self._verifications.pop(head.producer_id, None)
+        waiting = self._verifications.get(head.producer_id)
+        # EndTxn returns before the markers are written, so the next transaction's first batch may be waiting.
+        if waiting is not None and not (waiting.starts_at_zero and waiting.epoch == head.producer_epoch):
+            del self._verifications[head.producer_id]
         state.raise_epoch(head.producer_epoch)
         state.coordinator_epoch = marker.coordinator_epoch
         state.last_timestamp = head.max_timestamp

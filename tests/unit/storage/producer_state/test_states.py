@@ -111,6 +111,20 @@ def test_a_marker_invalidates_an_earlier_verification(log: Log) -> None:
     assert produce(log, 1, transactional=True, verification=again)[2] is False
 
 
+def test_the_previous_transactions_marker_keeps_the_verification_of_the_next_epoch(log: Log) -> None:
+    produce(log, 0, transactional=True)
+    guard = log.producers.start_verification(7, 0, 1, starts_at_zero=True)
+    log.append([marker(7, commit=True, epoch=1)], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
+    refused(log, ErrorCode.INVALID_PRODUCER_EPOCH, 1, transactional=True, verification=guard)
+    assert produce(log, 0, epoch=1, transactional=True, verification=guard) == (2, 2, False)
+
+
+def test_a_transactions_own_marker_invalidates_its_verification_despite_the_epoch_bump(log: Log) -> None:
+    guard = log.producers.start_verification(7, 0, 0, starts_at_zero=True)
+    log.append([marker(7, commit=False, epoch=1)], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
+    assert not log.producers.end_verification(7, guard)
+
+
 def test_with_an_epoch_bump_per_transaction_the_first_sequence_must_be_0(log: Log) -> None:
     guard = log.producers.start_verification(7, 5, 0, starts_at_zero=True)
     refused(log, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, 5, transactional=True, verification=guard)
