@@ -14,7 +14,7 @@ from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.console import reserved_port
 from harness.wire import ClosedError, Wire, produce_request
-from tests.cluster.history import ASSIGNMENT, CHECKED, PARTITIONS, TOPIC, History
+from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History
 from tests.cluster.java_clients import JavaClients
 from tests.cluster.librdkafka_logs import RefusalLog
 from tests.cluster.stage import values_of
@@ -164,9 +164,11 @@ def test_after_a_restart_only_kafka_refuses_the_retry_of_a_timed_out_batch(tmp_p
 @pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
 def test_a_java_producer_loses_nothing_retrying_old_batches_after_sending_to_a_new_leader(tmp_path, kind):
     """Kafka stops it with a gap. Barnabas has stored all five batches, and recognizes them much later."""
-    with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
-        frozen, _, slow = cluster.brokers.values()
-        cluster.create_topic(TOPIC, ASSIGNMENT, min_insync_replicas="2")
+    with Cluster(tmp_path, [kind] * 4, [KAFKA]) as cluster:
+        frozen, survivor, slow, _ = cluster.brokers.values()
+        # Only the first leader waits for the slow follower. Metadata requests go to the least loaded broker,
+        # and one that hung on the frozen leader would keep the producer from finding the next.
+        cluster.create_topic(TOPIC, [(1, 2, 3), (2, 4, 1), (4, 2, 1)], min_insync_replicas="2")
         log_path = tmp_path / "java.log"
         with JavaClients(cluster.bootstrap, [TOPIC], log_path, pause_us=100_000, refresh_ms=1000) as java:
 
@@ -182,7 +184,8 @@ def test_a_java_producer_loses_nothing_retrying_old_batches_after_sending_to_a_n
             time.sleep(12)  # for a metadata refresh, and more than five batches of each partition
             frozen.kill()
             java.stop_producing()
-        stored_values = {value for name in CHECKED[:PARTITIONS] for value in values_of(slow.log_bytes(*name))}
+        logs = [survivor.log_bytes(*name) for name in CHECKED[:PARTITIONS]]
+    stored_values = {value for log in logs for value in values_of(log)}
     assert (stored_values, java.errors) == ({value for _, _, value in java.acknowledged}, [])
     has_old_duplicates = any(offset is None for _, offset, _ in java.acknowledged)
     assert has_old_duplicates == (kind == BARNABAS)
