@@ -18,6 +18,8 @@ pytestmark = [
     ),
 ]
 
+RETRIABLE = (E.CONCURRENT_TRANSACTIONS, E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER)
+
 
 def add(wire, verify_only=False, **ids):
     topics = [m.AddPartitionsToTxnRequestAddPartitionsToTxnTopic(name="t", partitions=[0])]
@@ -82,7 +84,7 @@ def test_back_to_back_transactions_succeed_although_their_batches_overtake_marke
 
             def final_result(request=request):
                 result = leader.ask(request, 12).responses[0].partition_responses[0]
-                return result.error_code not in (E.NOT_ENOUGH_REPLICAS, E.NOT_LEADER_OR_FOLLOWER) and result
+                return result.error_code not in RETRIABLE and result
 
             result = eventually(final_result, "a result that is not retriable")
             assert (result.error_code, result.base_offset) == (E.NONE, 2 * number)
