@@ -32,7 +32,7 @@ def append(steady, number, batch):
 def produce_request(steady, transactional_id="id", second=None, **changes):
     options = PRODUCER | {"base_sequence": 1, "is_transactional": True} | changes
     request = steady.produce_request(**options)
-    request.transactional_id = transactional_id
+    request.transactional_id, request.topic_data[0].name = transactional_id, "t"
     request.topic_data[0].partition_data[1].records = steady.batch(**options | (second or {}))
     return request
 
@@ -99,17 +99,17 @@ def coordinator(steady):
         yield coordinator
 
 
-def start(steady, **options):
+def start(steady, version=13, **options):
     """Send a request that must wait. Return a function that gives the error codes and base offsets."""
     client = Client(steady.broker, "waiting")
-    client.send(produce_request(steady, **options), 13)
+    client.send(produce_request(steady, **options), version)
     steady.broker.settle()
     assert not client.responses
 
     def results():
         steady.broker.settle()
         (response,) = client.responses
-        partitions = decode_response(response, 0, 13).responses[0].partition_responses
+        partitions = decode_response(response, 0, version).responses[0].partition_responses
         return [(one.error_code, one.base_offset) for one in partitions]
 
     return results
@@ -140,13 +140,24 @@ def test_a_batch_that_the_coordinator_refuses_fails_without_a_second_check(stead
 
 
 @pytest.mark.parametrize("ended", [0, 1], ids=["first batch", "open transaction"])
-def test_a_batch_is_refused_if_a_marker_arrives_while_it_awaits_admission(steady, coordinator, ended):
-    results = start(steady)
-    steady.end_transaction(ended, **PRODUCER)
+@pytest.mark.parametrize(("version", "marker_epoch"), [(11, 0), (13, 1)], ids=["same epoch", "epoch bump"])
+def test_a_batch_is_refused_if_its_marker_arrives_while_it_awaits_admission(
+    steady, coordinator, ended, version, marker_epoch
+):
+    results = start(steady, version)
+    steady.end_transaction(ended, **PRODUCER | {"producer_epoch": marker_epoch})
     coordinator.respond()
     assert [code for code, _ in results()] == [ErrorCode.INVALID_TXN_STATE * (n == ended) for n in (0, 1)]
     assert steady.broker.partition("t", ended).log.producers.open_transaction_start(5) is None
     assert not coordinator.waiting
+
+
+def test_a_batch_is_appended_if_the_previous_marker_arrives_while_it_awaits_admission(steady, coordinator):
+    results = start(steady, producer_epoch=1, base_sequence=0)
+    for number in steady.numbers:
+        steady.end_transaction(number, **PRODUCER | {"producer_epoch": 1})
+    coordinator.respond()
+    assert results() == [(0, 4), (0, 3)]
 
 
 def test_a_batch_retried_while_it_awaits_admission_is_appended_once(steady, coordinator):
