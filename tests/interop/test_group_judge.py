@@ -50,6 +50,12 @@ def test_killed_and_suspended_members_own_partitions_until_their_sessions_may_ha
     assert not faults("1 a assigned 0", "2 a paused", "9.1 b assigned 0", "12 a resumed", "12.1 a lost 0")
 
 
+def test_an_empty_assignment_does_not_renew_a_suspended_members_session() -> None:
+    began = ("1 a assigned 0", "2 a stopped", "2.1 a assigned")
+    assert not faults(*began, "8 b assigned 0")
+    assert faults(*began, "9 a committed 0@1") == ["a could commit 0@1, which is not its, at 9.000"]
+
+
 def test_a_suspended_members_commit_in_flight_is_not_a_violation() -> None:
     began = ("1 a assigned 0", "1.5 a record 0@0", "2 a stopped", "8 b assigned 0", "9 a continued")
     assert not faults(*began, "9.1 a committed 0@1")

@@ -93,7 +93,9 @@ def _assign(found: Judgement, seats: dict[str, _MemberState], event: Event) -> N
     seat = seats[event.member]
     seat.owned |= set(event.partitions)
     seat.fresh |= set(event.partitions)
-    seat.expires_at = None
+    # A cooperative member may still report the empty assignment of a rebalance before its suspension.
+    if event.partitions:
+        seat.expires_at = None
 
 
 def _deliver(found: Judgement, seat: _MemberState, delivered: dict[int, int], event: Event) -> None:
