@@ -172,6 +172,7 @@ def test_bad_input_gets_an_error_status_and_message(get, path, form, status, mes
     assert message in re.search('id="error".*', text)[0]
 
 
+@pytest.mark.timeout(600)
 def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, get, slow):
     values = ["", "0", "-1", "2", "²", "9" * 19, "9" * 5000, "\0", '"><b injected>', "0:1,:", "t:9:0", "a=b"]
     values += ["time", "offset", "hex", "-lag", "info", "0001-01-01T00:00+23:00", "x" * 33_000]
