@@ -86,8 +86,8 @@ class BarnabasBroker:
             self._process = subprocess.Popen(
                 self._confined_command(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log
             )
-        said = self._read_until_listening(began + timeout_s)
-        found = _LISTENING.search(said)
+        printed = self._read_until_listening(began + timeout_s)
+        found = _LISTENING.search(printed)
         if found is None:
             status = self._process.poll()
             self.kill()
@@ -96,7 +96,7 @@ class BarnabasBroker:
                 if status is None
                 else f"exited with {status}"
             )
-            raise AssertionError(f"barnabas {fate}; it said {said!r}, its log ends:\n{self.log_tail()}")
+            raise AssertionError(f"barnabas {fate}; it printed {printed!r}, its log ends:\n{self.log_tail()}")
         self.port = int(found[2])
         self.start_s = time.monotonic() - began
 
@@ -107,8 +107,8 @@ class BarnabasBroker:
         # select() rejects descriptors above 1023, which a long-running test worker reaches.
         readable = select.poll()
         readable.register(fd, select.POLLIN)
-        said = b""
-        while _LISTENING.search(said) is None or not said.endswith(b"\n"):
+        printed = b""
+        while _LISTENING.search(printed) is None or not printed.endswith(b"\n"):
             wait_s = deadline - time.monotonic()
             if wait_s <= 0 or not readable.poll(wait_s * 1000):
                 break
@@ -116,8 +116,8 @@ class BarnabasBroker:
             if not data:
                 self._process.wait()
                 break
-            said += data
-        return said
+            printed += data
+        return printed
 
     def stop(self, timeout_s: float = STOP_TIMEOUT_S) -> float:
         """Shut down and return the seconds taken. Raises AssertionError on a timeout or nonzero status."""

@@ -59,7 +59,7 @@ class KafkaTools:
         classes = toolchain.compiled_java(Path(__file__).parent / "java" / "tools")
         self._command = java("ToolRunner", classes=classes)
         self._process: subprocess.Popen[str] | None = None
-        self._turn = threading.Lock()
+        self._lock = threading.Lock()
 
     def run(
         self, name: str, *arguments: str, stdin: str = "", timeout_s: float = TOOL_TIMEOUT_S
@@ -67,10 +67,10 @@ class KafkaTools:
         """Run a main class in the shared JVM. A leading dot in `name` stands for org.apache.kafka.tools."""
         main_class = f"org.apache.kafka.tools{name}" if name.startswith(".") else name
         words = [base64.b64encode(word.encode()).decode() for word in (stdin, main_class, *arguments)]
-        with self._turn:
-            answer = self._ask("\t".join(words) + "\n", timeout_s)
-        assert answer, f"{main_class} {arguments} did not answer in {timeout_s} s, or ended its JVM"
-        status, out, err = answer.rstrip("\n").split("\t")
+        with self._lock:
+            response = self._ask("\t".join(words) + "\n", timeout_s)
+        assert response, f"{main_class} {arguments} did not respond in {timeout_s} s, or ended its JVM"
+        status, out, err = response.rstrip("\n").split("\t")
         return ToolResult(int(status), base64.b64decode(out).decode(), base64.b64decode(err).decode())
 
     def _ask(self, line: str, timeout_s: float) -> str:
@@ -144,8 +144,8 @@ def dump_log(*files: Path, deep: bool = True, index_sanity: bool = False, extra:
     if index_sanity:
         arguments.append("--index-sanity-check")
     done = shared_tools().run(DUMP_LOG, *arguments)
-    said = _FALSE_GAP.sub("", done.out + done.err)
-    bad = [line for line in said.splitlines() if any(word in line for word in COMPLAINTS)]
+    output = _FALSE_GAP.sub("", done.out + done.err)
+    bad = [line for line in output.splitlines() if any(word in line for word in COMPLAINTS)]
     assert not bad, "kafka-dump-log complains:\n" + "\n".join(bad) + done.err[-2000:] + done.out[-500:]
-    assert done.status == 0, f"kafka-dump-log failed:\n{said[-3000:]}"
+    assert done.status == 0, f"kafka-dump-log failed:\n{output[-3000:]}"
     return done.out

@@ -62,14 +62,14 @@ def order(name: str) -> tuple[str, int, str]:
 def load_rules() -> list[Rule]:
     rules = []
     for path in sorted(RULES.glob("*.toml"), key=lambda path: order(path.stem)):
-        told = tomllib.loads(path.read_text())
+        table = tomllib.loads(path.read_text())
         rules.append(
             Rule(
                 name=path.stem,
-                says=told.get("says", ""),
-                breaks=tuple(Break(**entry) for entry in told.get("break", [])),
-                tests=(*proofs_of_rules().get(path.stem, ()), *told.get("tests", ())),
-                rows=tuple(told.get("rows", ())),
+                says=table.get("says", ""),
+                breaks=tuple(Break(**entry) for entry in table.get("break", [])),
+                tests=(*proofs_of_rules().get(path.stem, ()), *table.get("tests", ())),
+                rows=tuple(table.get("rows", ())),
             )
         )
     return rules

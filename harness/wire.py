@@ -151,15 +151,15 @@ class Wire:
 
     def fetch(self, topic: str, offset: int, *, partition: int = 0, max_bytes: int = 1 << 20) -> Any:
         """Fetch with a short wait and return the partition's response."""
-        answer = self.ask(fetch_request(topic, offset, partition, max_bytes), 12)
-        return answer.responses[0].partitions[0]
+        response = self.ask(fetch_request(topic, offset, partition, max_bytes), 12)
+        return response.responses[0].partitions[0]
 
     def end_offset(self, topic: str, partition: int = 0) -> int:
         """Return the high watermark."""
         one = m.ListOffsetsRequestListOffsetsPartition(partition_index=partition, timestamp=-1)
-        asked = m.ListOffsetsRequestListOffsetsTopic(name=topic, partitions=[one])
-        answer = self.ask(m.ListOffsetsRequest(replica_id=-1, topics=[asked]), 7)
-        found = answer.topics[0].partitions[0]
+        requested = m.ListOffsetsRequestListOffsetsTopic(name=topic, partitions=[one])
+        response = self.ask(m.ListOffsetsRequest(replica_id=-1, topics=[requested]), 7)
+        found = response.topics[0].partitions[0]
         assert found.error_code == 0, found
         return int(found.offset)
 

@@ -63,7 +63,7 @@ def worker_group(path: Path) -> str:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--slow", action="store_true", help="full-size runs too")
-    parser.addoption("--rewrite-transcripts", action="store_true", help="write tests/transcripts anew")
+    parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite tests/transcripts")
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:

@@ -1,6 +1,6 @@
 """`./dev demo`: Barnabas at work, with nothing to set up.
 
-`stream` (what runs unless told otherwise) streams Python's own source through a broker and back; `fetch`
+`stream` (the default) streams Python's own source through a broker and back; `fetch`
 shows how fetches are served, next to Apache Kafka where Java is available; `console` opens the web console.
 """
 

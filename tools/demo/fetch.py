@@ -92,8 +92,8 @@ def show(found: list[tuple[str, list[Step]]], kafka: list[Step]) -> None:
         rows = []
         for step in steps:
             times = (step.times.local_ms, step.times.remote_ms) if step.times else (None, None)
-            figures = map(_ms, (step.took_ms, *times))
-            rows.append([step.experiment, step.what, "Barnabas", step.observed, *figures])
+            durations = map(_ms, (step.took_ms, *times))
+            rows.append([step.experiment, step.what, "Barnabas", step.observed, *durations])
             same = (other for other in kafka if other.what == step.what)
             rows += [["", "", "Kafka", other.observed, _ms(other.took_ms), "", ""] for other in same]
         print_table(columns, rows, title=setting)

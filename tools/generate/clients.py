@@ -269,8 +269,8 @@ def versions() -> dict[str, str]:
 def _kcat_version() -> str:
     program = shutil.which("kcat")
     assert program is not None, "there is no kcat"
-    said = subprocess.run([program, "-V"], capture_output=True, text=True, check=True)
-    found = re.search(r"Version (\S+) .*?librdkafka ([\d.]+)", said.stdout + said.stderr)
+    done = subprocess.run([program, "-V"], capture_output=True, text=True, check=True)
+    found = re.search(r"Version (\S+) .*?librdkafka ([\d.]+)", done.stdout + done.stderr)
     return f"{found[1]} (librdkafka {found[2]})" if found else "of an unknown version"
 
 

@@ -130,9 +130,9 @@ def _show_json(path: str, finding: Row | Problem) -> None:
 
 
 def _summarise(tally: Tally) -> None:
-    damage = sum(problem.damage for _, problem in tally.problems)
+    corruptions = sum(problem.damage for _, problem in tally.problems)
     parts = [counted(tally.files, "file"), counted(tally.batches, "batch", "batches")]
     if tally.records:
         parts.append(counted(tally.records, "record"))
-    parts.append(counted(damage, "problem") if damage else "no damage found")
+    parts.append(counted(corruptions, "problem") if corruptions else "no damage found")
     print_line(", ".join(parts))

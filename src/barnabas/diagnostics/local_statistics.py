@@ -153,7 +153,7 @@ def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
         return None
     log, traffic = partition.log, partition.traffic
     wrote_ms = log.producers.oldest_open_timestamp()
-    figures = log.statistics()
+    statistics = log.statistics()
     return [
         partition.topic,
         partition.partition,
@@ -162,11 +162,11 @@ def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
         len(partition.replica_set.replicas),
         len(partition.replica_set.isr),
         partition.min_insync_replicas,
-        figures["log_start_offset"],
+        statistics["log_start_offset"],
         partition.high_watermark,
-        figures["log_end_offset"],
-        figures["size_bytes"],
-        figures["segments"],
+        statistics["log_end_offset"],
+        statistics["size_bytes"],
+        statistics["segments"],
         traffic.messages_in,
         traffic.bytes_in,
         traffic.bytes_out,

@@ -34,7 +34,7 @@ def transaction_statistics(services: Services) -> Iterator[bytes]:
         if number % IDS_PER_PIECE == 0:
             yield b""
     runtime = transactions.statistics()
-    figures = {
+    metrics = {
         "by_state": {state_name(state): by_state[state] for state in TransactionState},
         "oldest_open_ms": 0 if oldest_ms is None else max(0, services.clock.wall_ms() - oldest_ms),
         "shards": runtime.shards,
@@ -43,4 +43,4 @@ def transaction_statistics(services: Services) -> Iterator[bytes]:
         "appends": runtime.appends,
         "append_failures": runtime.append_failures,
     }
-    yield json.dumps(figures, separators=(",", ":")).encode()
+    yield json.dumps(metrics, separators=(",", ":")).encode()

@@ -100,14 +100,16 @@ class FetchVerifier:
             if again.records is None:
                 return again
             return self.verified(partition, request, params, again, read_again)
-        damage = checked.damage
-        if damage is None and (
+        corruption = checked.damage
+        if corruption is None and (
             checked.misled or self._follows_corruption(partition, segment, request, records)
         ):
-            damage = f"offset {request.fetch_offset} should be before byte {records.position}"
-            checked = CheckedSlice(good_end=records.position, damage=damage, misled=True, guard=checked.guard)
-        if damage is not None:
-            self._report(partition, records.path, checked.good_end, damage)
+            corruption = f"offset {request.fetch_offset} should be before byte {records.position}"
+            checked = CheckedSlice(
+                good_end=records.position, damage=corruption, misled=True, guard=checked.guard
+            )
+        if corruption is not None:
+            self._report(partition, records.path, checked.good_end, corruption)
         return self._cut(result, records, checked)
 
     def _checked(
@@ -165,7 +167,7 @@ class FetchVerifier:
         records.guard = checked.guard
         return result
 
-    def _report(self, partition: Partition, path: str, position: int, damage: str) -> None:
+    def _report(self, partition: Partition, path: str, position: int, corruption: str) -> None:
         if (path, position) in self._reported:
             return
         self.statistics.damaged += 1
@@ -174,7 +176,7 @@ class FetchVerifier:
         self._reported[path, position] = None
         _log.error(
             "%s is corrupt and not served from byte %d of %s on: %s; see `barnabas doctor`",
-            partition.log.name, position, path, damage,
+            partition.log.name, position, path, corruption,
         )  # fmt: skip
 
 

@@ -65,8 +65,8 @@ def controller_command() -> list[str]:
     """
     home = os.environ.get("JAVA_HOME")
     java = (home and shutil.which("java", path=f"{home}/bin")) or shutil.which("java")
-    said = subprocess.run([java, "-version"], capture_output=True, check=False).stderr if java else b""
-    version = re.search(rb'version "(?:1\.)?(\d+)', said)
+    banner = subprocess.run([java, "-version"], capture_output=True, check=False).stderr if java else b""
+    version = re.search(rb'version "(?:1\.)?(\d+)', banner)
     if not java or not version or int(version[1]) < JAVA_MIN:
         found = f"{java} is Java {int(version[1])}" if version else "none was found in JAVA_HOME or PATH"
         raise LaunchError(

@@ -126,7 +126,7 @@ class Reactor:
         self._turn_end_calls: list[Callable[[], object]] = []
         self._stopping_hooks: list[Callable[[], object]] = []
         self._next_number = 0
-        self._turns = 0
+        self._iterations = 0
         self._events = 0
         self._closed_idle = 0
 
@@ -234,7 +234,7 @@ class Reactor:
         connections = self._connections
         events = self._poller.poll(self._wait_s(), EVENTS_PER_TURN_MAX)
         self.now_ms = self._clock.monotonic_ms()
-        self._turns += 1
+        self._iterations += 1
         self._events += len(events)
         received = self.received
         others = None
@@ -285,7 +285,7 @@ class Reactor:
     def statistics(self) -> ReactorStatistics:
         return ReactorStatistics(
             state=self._state,
-            turns=self._turns,
+            turns=self._iterations,
             events=self._events,
             calls_waiting=len(self._calls) + len(self._calls_from_threads),
             connections=self._acceptor.counts.total,
@@ -344,7 +344,7 @@ class Reactor:
             elif fd in self._sockets:
                 self._run_call(self._sockets[fd])
             else:
-                self._acceptor.handle(fd, self._turns)
+                self._acceptor.handle(fd, self._iterations)
 
     def _run_due(self) -> None:
         if self._calls_from_threads:

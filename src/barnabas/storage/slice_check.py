@@ -83,7 +83,7 @@ class CheckedSlice:
 class _OffsetOrderCheck:
     """Where the next batch's offsets must start, given the batches verified so far."""
 
-    __slots__ = ("anchored", "contiguous", "damage", "limit", "next_offset", "start")
+    __slots__ = ("anchored", "contiguous", "corruption", "limit", "next_offset", "start")
 
     def __init__(self, next_offset: int, contiguous: bool, limit: int) -> None:
         self.next_offset = next_offset  # the lowest valid base offset
@@ -91,7 +91,7 @@ class _OffsetOrderCheck:
         self.limit = limit
         self.anchored = True  # the batch before the slice is known
         self.start = _NO_POSITION  # of the slice's latest batch; after corruption, the end of the valid ones
-        self.damage: str | None = None
+        self.corruption: str | None = None
 
     def overlapped(self, position: int) -> int:
         """Return the position of the batch to blame when the one at `position` overlaps its predecessor."""
@@ -106,13 +106,13 @@ def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
     order, misled = _batches_before(file, question)
     walk = _Walk(question, order)
     checksums = array("I")
-    if order.damage is not None:
+    if order.corruption is not None:
         guard = SliceGuard(crc32c, checksums, 0)
-        return CheckedSlice(good_end=question.position, damage=order.damage, misled=misled, guard=guard)
+        return CheckedSlice(good_end=question.position, damage=order.corruption, misled=misled, guard=guard)
     end = question.position + question.length
     buffer = memoryview(bytearray(max(1, min(_READ_BYTES, question.length))))
     at_file = question.position
-    while at_file < end and order.damage is None:
+    while at_file < end and order.corruption is None:
         got = file.read_into(at_file, buffer[: end - at_file])
         if got == 0:
             break
@@ -120,13 +120,13 @@ def check_slice(file: DiskFile, question: SliceToCheck) -> CheckedSlice:
             checksums.append(crc32c(buffer[at : min(got, at + GUARD_PIECE_BYTES)], 0))
         at_file += got
         walk.feed(buffer[:got])
-    good_end = walk.position if order.damage is None else min(walk.position, order.start)
-    if order.damage is None:
+    good_end = walk.position if order.corruption is None else min(walk.position, order.start)
+    if order.corruption is None:
         good_end = _check_successor(file, question, order, good_end)
-        if good_end == question.position and order.damage is None:
-            order.damage = f"the batch at byte {question.position} reaches beyond the end of its segment"
+        if good_end == question.position and order.corruption is None:
+            order.corruption = f"the batch at byte {question.position} reaches beyond the end of its segment"
     guard = SliceGuard(crc32c, checksums, at_file - question.position)
-    return CheckedSlice(good_end=good_end, damage=order.damage, misled=misled, guard=guard)
+    return CheckedSlice(good_end=good_end, damage=order.corruption, misled=misled, guard=guard)
 
 
 def _batches_before(file: DiskFile, to_check: SliceToCheck) -> tuple[_OffsetOrderCheck, bool]:
@@ -152,7 +152,7 @@ def _batches_before(file: DiskFile, to_check: SliceToCheck) -> tuple[_OffsetOrde
         # The batch may contain the fetch offset, because its last offset delta may be the corrupt field.
         first = file.read_at(to_check.position, _OFFSET_BYTES)
         if int.from_bytes(first, "big") > to_check.fetch_offset:
-            order.damage = f"the CRC of the batch at byte {head.position}, before the slice, is wrong"
+            order.corruption = f"the CRC of the batch at byte {head.position}, before the slice, is wrong"
             order.start = to_check.position
     return order, order.next_offset > to_check.fetch_offset
 
@@ -203,7 +203,7 @@ class _Walk:
         at = 0
         got = len(data)
         order = self._order
-        while at < got and order.damage is None:
+        while at < got and order.corruption is None:
             if not self._left:
                 if not self._carried:
                     at = self._whole_batches(data, at)
@@ -278,7 +278,7 @@ class _Walk:
         elif to_check.epochs and epoch != _epoch_at(to_check.epochs, base)[0]:
             what = f"the batch at byte {position} has leader epoch {epoch}, not that of its offset {base}"
         if what is not None:
-            order.damage, order.start = what, start
+            order.corruption, order.start = what, start
             self._left = 0
             return
         order.contiguous = base == order.next_offset
@@ -291,7 +291,7 @@ class _Walk:
 
     def _end_batch(self) -> None:
         if self._crc != self._stored:
-            self._order.damage = f"the CRC of the batch at byte {self.position} is wrong"
+            self._order.corruption = f"the CRC of the batch at byte {self.position} is wrong"
             return
         self.position += self._size
 
@@ -303,7 +303,9 @@ def _check_successor(file: DiskFile, to_check: SliceToCheck, order: _OffsetOrder
     if order.start >= good_end:
         return good_end  # the successor is the slice's partial last batch, which was already compared
     if good_end == to_check.segment_size and order.anchored and not to_check.may_skip:
-        order.damage = f"the batch at byte {order.start} does not follow the one before, and none follows it"
+        order.corruption = (
+            f"the batch at byte {order.start} does not follow the one before, and none follows it"
+        )
         return order.start
     if good_end + HEADER_BYTES > to_check.segment_size:
         return good_end
@@ -313,7 +315,7 @@ def _check_successor(file: DiskFile, to_check: SliceToCheck, order: _OffsetOrder
     base, length, _, magic, *_ = _unpack_head(header, 0)
     is_batch = magic == MAGIC and length + LOG_OVERHEAD_BYTES >= HEADER_BYTES
     if is_batch and base < order.next_offset:
-        order.damage = (
+        order.corruption = (
             f"the batch at byte {order.start} reaches offset {order.next_offset - 1}, "
             f"the next one begins with {base}"
         )

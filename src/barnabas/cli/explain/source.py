@@ -95,8 +95,8 @@ def _send_command(directory: str, command: str, arguments: dict[str, Any]) -> An
 
 def _log_dirs(cluster: Cluster) -> list[str]:
     request = messages.DescribeLogDirsRequest(topics=[])
-    answer = cluster.request_any(_DESCRIBE_LOG_DIRS, request)
-    return [result.log_dir for result in answer.results]
+    response = cluster.request_any(_DESCRIBE_LOG_DIRS, request)
+    return [result.log_dir for result in response.results]
 
 
 def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[str, Any]:

@@ -106,7 +106,7 @@ def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
             {"step": step.name, "rule": step.rule, "text": step.text, "facts": step.facts}
             for step in builder.steps
         ],
-        "answer": builder.answer,
+        "answer": builder.outcome,
     }
 
 
@@ -142,7 +142,7 @@ class _ExplanationBuilder:
         self.broker = broker
         self.query = query
         self.steps: list[ExplainStep] = []
-        self.answer: dict[str, Any] = {}
+        self.outcome: dict[str, Any] = {}
         self.with_ids = query.version >= FIRST_WITH_TOPIC_IDS
         topic = broker.image.topics.get(query.topic)
         self.topic_id = topic.topic_id if topic is not None else NULL_UUID
@@ -212,7 +212,7 @@ class _ExplanationBuilder:
         params = fetch_params(request, version, self.broker.settings.fetch_max_bytes, client, quota_bytes)
         self._explain_reader(params)
         session = self._session()
-        if session is None and self.answer:
+        if session is None and self.outcome:
             return
         self._explain_limits(params)
         if self.broker.authorizer is not None:
@@ -247,8 +247,8 @@ class _ExplanationBuilder:
             size_bytes = explained.slice_place[2] if explained.slice_place else 0
             self.steps.append(throttling(bucket, quotas.clock.monotonic_ms(), size_bytes))
             if wait_ms := self.steps[-1].facts["throttle_time_ms"]:
-                self.answer = {"answer": "now", "reason": "throttled", "error_code": 0, "error": "NONE",
-                               "records": None, "throttle_time_ms": wait_ms}  # fmt: skip
+                self.outcome = {"answer": "now", "reason": "throttled", "error_code": 0, "error": "NONE",
+                                "records": None, "throttle_time_ms": wait_ms}  # fmt: skip
                 return
         self._respond(explained, session, readable[focus])
 
@@ -298,8 +298,8 @@ class _ExplanationBuilder:
                 "session", "F35", f"session ({session_id}, {epoch}): {error.name} ({int(error)}), no topics",
                 **facts, error_code=int(error),
             )  # fmt: skip
-            self.answer = {"answer": "now", "reason": "session error", "error_code": int(error),
-                           "error": error.name, "session_id": 0}  # fmt: skip
+            self.outcome = {"answer": "now", "reason": "session error", "error_code": int(error),
+                            "error": error.name, "session_id": 0}  # fmt: skip
             return None
         copy = _copy_session(session)
         copy.update(request.topics, request.forgotten_topics_data)
@@ -350,7 +350,7 @@ class _ExplanationBuilder:
     def _respond_missing(
         self, code: ErrorCode, params: FetchParams, readable: Sequence[FetchPartition]
     ) -> None:
-        self.answer = {
+        self.outcome = {
             "answer": "now",
             "reason": "nothing to read",
             "error_code": int(code),
@@ -370,7 +370,7 @@ class _ExplanationBuilder:
         result, byte_range = explained.result, explained.slice_place
         code = result.error_code
         aborted = result.aborted_transactions
-        self.answer = {
+        self.outcome = {
             "answer": "park" if explained.reason is None else "now",
             "reason": None if explained.reason is None else explained.reason.value,
             "error_code": int(code),
@@ -396,7 +396,7 @@ class _ExplanationBuilder:
         """Add the step that says whether an incremental response includes the partition (F37)."""
         alone = FetchSession(1, {}, self.with_ids, False, 0, "", "")
         reported, _ = alone.select_changed([partition], [explained.result], [])
-        self.answer["in_response"] = bool(reported)
+        self.outcome["in_response"] = bool(reported)
         if reported:
             text = "the partition changed, so it is in the response"
         else:

@@ -95,12 +95,12 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
         request.max_bytes, request.min_bytes, context.services.settings.fetch_max_bytes, quota_bytes
     )
     is_committed = service.context.config_of(session.group_id).isolation_level == "read_committed"
-    turn = request.share_session_epoch % max(1, len(shares))
+    rotation = request.share_session_epoch % max(1, len(shares))
     Delivery(
         service.context,
         context.services.fetches,
         session=session,
-        shares=shares[turn:] + shares[:turn],
+        shares=shares[rotation:] + shares[:rotation],
         params=FetchParams(
             context.wait_within_login(request.max_wait_ms),
             min_bytes,

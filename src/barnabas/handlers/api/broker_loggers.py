@@ -175,14 +175,15 @@ def _check(alteration: ConfigAlteration, known: set[str]) -> None:
     name, operation = alteration.name, alteration.operation
     if operation not in (ConfigOperation.SET, ConfigOperation.DELETE):
         try:
-            said = ConfigOperation(operation).name
+            operation_name = ConfigOperation(operation).name
         except ValueError:
             raise ApiError(
                 ErrorCode.INVALID_REQUEST,
                 f"Log levels can only be set or deleted; operation {operation} is unknown",
             ) from None
         raise ApiError(
-            ErrorCode.INVALID_REQUEST, f"{said} operation is not allowed for the BROKER_LOGGER resource"
+            ErrorCode.INVALID_REQUEST,
+            f"{operation_name} operation is not allowed for the BROKER_LOGGER resource",
         )
     if name != ROOT and name not in known:
         raise ApiError(ErrorCode.INVALID_CONFIG, f"Logger {name} does not exist!")

@@ -106,12 +106,12 @@ class SegmentScan:
     def __iter__(self) -> Iterator[GoodBatch]:
         position = 0
         while position < self._size:
-            batch, end, damage = self._batch_at(position)
+            batch, end, corruption = self._batch_at(position)
             if batch is not None:
                 yield from self._in_order(batch)
             else:
                 yield from self._resolve_suspect(None)
-                self._mark_corrupt(position, end, *damage)
+                self._mark_corrupt(position, end, *corruption)
             position = end
         yield from self._resolve_suspect(None)
         self._report_corrupt(None)
@@ -284,9 +284,9 @@ class SegmentScan:
 
     def _accept(self, batch: GoodBatch) -> GoodBatch:
         base = batch.header.base_offset
-        had_damage = self._corrupt is not None
+        follows_corruption = self._corrupt is not None
         self._report_corrupt(base)
-        if base > self.next_offset and not had_damage and not self._place.gaps:
+        if base > self.next_offset and not follows_corruption and not self._place.gaps:
             self.findings.append(
                 Finding(
                     severity=Severity.DAMAGE,

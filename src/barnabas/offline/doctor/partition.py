@@ -187,7 +187,7 @@ class _Examination:
         self._epochs = EpochRuns()
         self._epoch = -1  # of the last valid batch
         self._decode = decoder_for(target.topic)
-        self._first_damage: Finding | None = None
+        self._first_corruption: Finding | None = None
 
     def run(self) -> None:
         report, bases = self._report, self._files.bases
@@ -273,7 +273,7 @@ class _Examination:
             self._report.add(finding)
             if finding.fix in (Fix.CUT, Fix.DROP) or finding.kind == "offset-gap":
                 self._producers.mark_uncertain()
-                self._first_damage = self._first_damage or finding
+                self._first_corruption = self._first_corruption or finding
         scan.findings.clear()
 
     def _with_lost_end(self, finding: Finding) -> Finding:
@@ -354,7 +354,7 @@ class _Examination:
                     cause="the log has producers and no snapshot: after a clean shutdown none would be known",
                 )
             )
-        if target.live or target.recovery_point is None or self._first_damage is not None:
+        if target.live or target.recovery_point is None or self._first_corruption is not None:
             return
         if report.log_end_offset < target.recovery_point:
             missing = target.recovery_point - report.log_end_offset
@@ -398,7 +398,7 @@ class _Examination:
         return None if target.clean and not target.live else max(target.recovery_point or 0, 0)
 
     def _cut_loss(self) -> Loss:
-        first = self._first_damage
+        first = self._first_corruption
         if first is None or first.offset is None:
             return Loss()
         size = 0

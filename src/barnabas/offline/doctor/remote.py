@@ -38,7 +38,7 @@ def examine_remote(found: Examination, store: ObjectStore | None, jobs: int) -> 
                 if is_tiered or objects.latest().sequence:
                     report.add_all(_check_partition(objects, report, target.log_start_offset, jobs))
             except CorruptObjectError as error:
-                report.add(_damage(prefix, error, target.log_start_offset, report.log_start_offset))
+                report.add(_corruption(prefix, error, target.log_start_offset, report.log_start_offset))
 
 
 def _check_partition(
@@ -55,7 +55,7 @@ def _check_partition(
     segments = [segment for segment in history.segments if segment.end_offset > start]
     while (gap := history.copied_end(offset)) < local_start:
         offset = min([local_start, *(s.base_offset for s in segments if s.base_offset > gap)])
-        yield _damage(objects.prefix, "these offsets are in neither tier", gap, offset)
+        yield _corruption(objects.prefix, "these offsets are in neither tier", gap, offset)
     with ThreadPoolExecutor(jobs) as pool:
         checked = list(pool.map(partial(_check_segment, objects), segments))
     still_listed = set(objects.latest().segments)  # a running broker may have expired some meanwhile
@@ -68,7 +68,7 @@ def _check_segment(objects: PartitionObjects, segment: RemoteSegment) -> list[Fi
     try:
         parts = [(c.name, c.crc32c, c.base_offset, c.end_offset) for c in objects.index(segment).chunks]
     except CorruptObjectError as error:
-        return [_damage(objects.prefix, error, segment.base_offset, segment.end_offset)]
+        return [_corruption(objects.prefix, error, segment.base_offset, segment.end_offset)]
     if segment.snapshot_crc32c >= 0:
         parts.append((SNAPSHOT_NAME, segment.snapshot_crc32c, 0, 0))
     findings = []
@@ -76,11 +76,11 @@ def _check_segment(objects: PartitionObjects, segment: RemoteSegment) -> list[Fi
         try:
             objects.get(segment, name, checksum)
         except CorruptObjectError as error:
-            findings.append(_damage(objects.prefix, error, start, end))
+            findings.append(_corruption(objects.prefix, error, start, end))
     return findings
 
 
-def _damage(prefix: str, cause: object, start: int, end: int) -> Finding:
+def _corruption(prefix: str, cause: object, start: int, end: int) -> Finding:
     loss = Loss(first_offset=start, last_offset=end - 1, records=end - start) if end > start else Loss()
     return Finding(severity=Severity.DAMAGE, kind="remote-object", file=prefix, cause=str(cause), loss=loss)
 

@@ -175,12 +175,12 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in report.findings if finding.fix is not Fix.NONE]
     # Startup truncates a corrupt tail that was never synced, so it does not count as a loss.
-    damage = [f for f in report.damage if f.severity is Severity.DAMAGE]
+    corruptions = [f for f in report.damage if f.severity is Severity.DAMAGE]
     tails = [f for f in report.damage if f.severity is Severity.NOTE]
     allowed = mode == "truncate" or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
     if allowed and mode == "drop-batches":
-        damage += _missing_end(target, report)
-    if not damage and not [f for f in fixable if f.severity is not Severity.NOTE]:
+        corruptions += _missing_end(target, report)
+    if not corruptions and not [f for f in fixable if f.severity is not Severity.NOTE]:
         return None
     patches: dict[str, list[Patch]] = {}
     for finding in fixable:
@@ -189,13 +189,13 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
     ends: dict[str, int] = {f.file: f.position or 0 for f in tails}
     dropped: dict[str, list[Finding]] = {}
     removed: list[str] = []
-    if damage and allowed:
-        first = min(damage, key=lambda f: (f.file, f.position or 0))
+    if corruptions and allowed:
+        first = min(corruptions, key=lambda f: (f.file, f.position or 0))
         if mode == "truncate":
             ends[first.file] = first.position or 0
             removed = [path for path in _segments(target.path) if path > first.file]
         else:
-            for finding in damage:
+            for finding in corruptions:
                 if finding.fix is Fix.CUT:
                     ends[finding.file] = finding.position or 0
                 else:
@@ -215,7 +215,7 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
         removed=removed,
         set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE],
         # Recovery would truncate the log at corruption that this mode must leave in place.
-        rebuild=not damage or allowed,
+        rebuild=not corruptions or allowed,
         topic_id=target.topic_id if names_id else None,
     )
     return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None

@@ -69,15 +69,15 @@ def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
         target.truncate(0)
         end = source.size() if rewrite.end is None else rewrite.end
         position = written = 0
-        for damage in sorted(rewrite.dropped, key=lambda finding: finding.position or 0):
-            start = damage.position or 0
+        for gap in sorted(rewrite.dropped, key=lambda finding: finding.position or 0):
+            start = gap.position or 0
             if start > end:
                 break
             written += _copy(source, target, position, start, written, rewrite.patches)
-            first, last = damage.loss.first_offset, damage.loss.last_offset
+            first, last = gap.loss.first_offset, gap.loss.last_offset
             if 0 <= first <= last and last - first <= _DELTA_MAX:
-                written += target.write_at(written, [empty_batch(first, last, max(damage.leader_epoch, 0))])
-            position = damage.end if damage.end is not None else end
+                written += target.write_at(written, [empty_batch(first, last, max(gap.leader_epoch, 0))])
+            position = gap.end if gap.end is not None else end
         _copy(source, target, position, end, written, rewrite.patches)
         target.sync()
     finally:

@@ -356,14 +356,14 @@ class OpeningLog:
                 below.add(segment)
         return below
 
-    def _truncate(self, segment: LogSegment, checked: SegmentScan, damage: str) -> None:
+    def _truncate(self, segment: LogSegment, checked: SegmentScan, reason: str) -> None:
         """Truncate a corrupt segment after deleting later ones, newest first, so a crash leaves no gap."""
         later = [other for other in self._segments if other.base_offset > segment.base_offset]
         cut_bytes = segment.size - checked.valid_bytes
         self._truncated_bytes = cut_bytes + sum(other.size for other in later)
         log.warning(
             "%s: %s at byte %d of %s: the log ends at offset %d; %d bytes of that segment are truncated%s",
-            self.name, damage, checked.valid_bytes, segment.path(LOG_SUFFIX), checked.next_offset, cut_bytes,
+            self.name, reason, checked.valid_bytes, segment.path(LOG_SUFFIX), checked.next_offset, cut_bytes,
             _later_text(later),
         )  # fmt: skip
         for other in reversed(later):

@@ -146,14 +146,14 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
     last_max = base_offset + RELATIVE_OFFSET_MAX if request.before is None else request.before - 1
     epoch_known = -1
     contiguous = True
-    damage: str | None = None
+    corruption: str | None = None
     while True:
         if have - at < HEADER_BYTES:
             piece_start, at = piece_start + at, 0
             have = _refill(file, size_max, view, piece_start)
             progress(piece_start)
             if have < HEADER_BYTES:
-                damage = _describe_bad_header(file, size_max, piece_start)
+                corruption = _describe_bad_header(file, size_max, piece_start)
                 break
         (base, length, epoch, magic, crc, attributes, delta, max_time, producer_id, producer_epoch, sequence
          ) = unpack_from(buffer, at)  # fmt: skip
@@ -162,7 +162,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
         if end > have or magic != MAGIC or size < HEADER_BYTES:
             position = piece_start + at
             if magic != MAGIC or size < HEADER_BYTES or size > size_max - position:
-                damage = _describe_bad_header(file, size_max, position)
+                corruption = _describe_bad_header(file, size_max, position)
                 break
             if size > buffer_bytes:
                 view.release()
@@ -172,7 +172,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
             piece_start, at, end = position, 0, size
             have = _refill(file, size_max, view, position)
             if end > have:
-                damage = "the file ends within a batch"
+                corruption = "the file ends within a batch"
                 break
         last_offset = base + delta
         if base != next_offset:
@@ -183,7 +183,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
             or last_offset > last_max
             or crc32c(view[at + _CRC_FROM : end], 0) != crc
         ):
-            damage = _describe_bad_batch(base, delta, next_offset, last_max)
+            corruption = _describe_bad_batch(base, delta, next_offset, last_max)
             break
         if max_time > max_timestamp:
             max_timestamp, max_timestamp_offset = max_time, last_offset
@@ -211,7 +211,7 @@ def _scan(  # noqa: PLR0912, PLR0915 - one flat loop: a call per batch would dou
         time_index.maybe_append(max_timestamp, max_timestamp_offset)
     kept.finish()
     return SegmentScan(
-        piece_start + at, next_offset, contiguous, damage,
+        piece_start + at, next_offset, contiguous, corruption,
         OffsetIndex.made_of(base_offset, index_offsets, index_positions), time_index,
         max_timestamp, max_timestamp_offset, epochs, kept.packed,
     )  # fmt: skip

@@ -274,14 +274,14 @@ def _waiting(waiting: Mapping[str, Any]) -> Iterator[Metric]:
         ("Produce",): waiting["produce_purgatory"],
         ("DeleteRecords",): waiting["delete_records_purgatory"],
     }
-    for name, figure in (
+    for name, field in (
         ("kafka_server_delayedoperationpurgatory_numdelayedoperations", "num_delayed_operations"),
         ("kafka_server_delayedoperationpurgatory_purgatorysize", "purgatory_size"),
         ("barnabas_delayed_operations_completed", "completed"),
         ("barnabas_delayed_operations_expired", "expired"),
         ("barnabas_delayed_operations_cancelled", "cancelled"),
     ):
-        values = {labels: figures[figure] for labels, figures in purgatories.items()}
+        values = {labels: stats[field] for labels, stats in purgatories.items()}
         yield labelled(name, values, "delayedOperation")
     yield single(
         "kafka_server_delayedfetchmetrics_expires",
@@ -303,7 +303,7 @@ def _sessions(sessions: Mapping[str, int]) -> Iterator[Metric]:
 
 def _sockets(reactor: Mapping[str, Any]) -> Iterator[Metric]:
     listeners = reactor["listeners"]
-    for name, figure in (
+    for name, field in (
         ("kafka_server_socket_server_metrics_connection_count", "connections"),
         ("kafka_server_socket_server_metrics_connection_creation", "accepted"),
         ("kafka_server_socket_server_metrics_incoming_byte", "bytes_received"),
@@ -311,18 +311,16 @@ def _sockets(reactor: Mapping[str, Any]) -> Iterator[Metric]:
         ("kafka_server_socket_server_metrics_request", "requests_received"),
         ("kafka_server_socket_server_metrics_failed_authentication", "handshakes_failed"),
     ):
-        values = {(stats["name"], "0"): stats[figure] for stats in listeners}
+        values = {(stats["name"], "0"): stats[field] for stats in listeners}
         yield labelled(name, values, "listener", "networkProcessor")
-    for name, label, figures in (
+    for name, label, fields in (
         ("barnabas_slice_bytes", "mode", {"zero_copy": "zero_copy_bytes", "heap": "staged_bytes"}),
         ("barnabas_sends", "kind", {"memory": "sends", "sendfile": "send_files"}),
     ):
-        pairs = {
-            (stats["name"], key): stats[figure] for stats in listeners for key, figure in figures.items()
-        }
+        pairs = {(stats["name"], key): stats[field] for stats in listeners for key, field in fields.items()}
         yield labelled(name, pairs, "listener", label)
-    for name, figure in (("barnabas_partial_sends", "partial_sends"), ("barnabas_reads", "reads")):
-        yield labelled(name, {(stats["name"],): stats[figure] for stats in listeners}, "listener")
+    for name, field in (("barnabas_partial_sends", "partial_sends"), ("barnabas_reads", "reads")):
+        yield labelled(name, {(stats["name"],): stats[field] for stats in listeners}, "listener")
     yield single("barnabas_connections_refused_per_ip", reactor["refused_per_ip"])
     yield single("barnabas_connections_closed_idle", reactor["closed_idle"])
     yield single("barnabas_accept_failures", reactor["accept_failures"])
@@ -334,7 +332,7 @@ def _sockets(reactor: Mapping[str, Any]) -> Iterator[Metric]:
 def _cold_reads(cold: Mapping[str, int] | None) -> Iterator[Metric]:
     if cold is None:
         return  # switched off
-    for name, figure in (
+    for name, field in (
         ("hits", "hits"),
         ("misses", "misses"),
         ("waits", "waits"),
@@ -343,31 +341,31 @@ def _cold_reads(cold: Mapping[str, int] | None) -> Iterator[Metric]:
         ("bytes", "read_bytes"),
         ("ahead_bytes", "ahead_bytes"),
     ):
-        yield single(f"barnabas_cold_read_{name}", cold[figure])
+        yield single(f"barnabas_cold_read_{name}", cold[field])
     yield single("barnabas_cold_read_wait_seconds", cold["wait_us"] / 1e6)
 
 
 def _fetch_verification(stats: Mapping[str, int] | None) -> Iterator[Metric]:
     if stats is None:
         return  # fetch.verify.crc=false
-    for name, figure in (
+    for name, field in (
         ("bytes", "checked_bytes"),
         ("helper_bytes", "on_helper_bytes"),
         ("damaged", "damaged"),
         ("refused", "refused"),
     ):
-        yield single(f"barnabas_fetch_verify_{name}", stats[figure])
+        yield single(f"barnabas_fetch_verify_{name}", stats[field])
 
 
 def _logs(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     directories = {(path,): int(not online) for path, online in statistics["log_directories"]}
     yield single("kafka_log_logmanager_offlinelogdirectorycount", sum(directories.values()))
     yield labelled("kafka_log_logmanager_logdirectoryoffline", directories, "logDirectory")
-    for name, figures in (
+    for name, stats in (
         ("barnabas_logs", statistics["logs"]),
         ("barnabas_metadata_log", statistics["metadata_log"]),
     ):
-        values = {(figure,): value for figure, value in figures.items() if isinstance(value, int)}
+        values = {(field,): value for field, value in stats.items() if isinstance(value, int)}
         yield labelled(name, values, "figure")
 
 
@@ -375,8 +373,8 @@ def _flushes(group_commit: Mapping[str, int], times: Times, recent: Times) -> It
     made = family("kafka_log_logflushstats_logflushrateandtimems")
     _add_summary(made, {}, times[FLUSHES], recent[FLUSHES])
     yield made
-    for figure in ("appends", "rounds", "syncs", "files"):
-        yield single(f"barnabas_group_commit_{figure}", group_commit[figure])
+    for field in ("appends", "rounds", "syncs", "files"):
+        yield single(f"barnabas_group_commit_{field}", group_commit[field])
     yield single("barnabas_group_commit_waiting", group_commit["syncing"] + group_commit["due"])
 
 

@@ -97,7 +97,7 @@ def _coordinator_families(groups: Mapping[str, Any]) -> Iterator[Metric]:
         },
         "state",
     )
-    for name, figure in (
+    for name, field in (
         (f"{COORDINATOR_PREFIX}offset_count", "offset_count"),
         (f"{COORDINATOR_PREFIX}offset_commit_count", "offset_commits"),
         (f"{COORDINATOR_PREFIX}offset_expiration_count", "offset_expirations"),
@@ -110,7 +110,7 @@ def _coordinator_families(groups: Mapping[str, Any]) -> Iterator[Metric]:
         ("barnabas_group_append_failures", "append_failures"),
         ("barnabas_group_timers", "timers"),
     ):
-        yield _METRICS.single(name, groups[figure])
+        yield _METRICS.single(name, groups[field])
     yield _METRICS.single("barnabas_group_load_seconds", groups["load_us"] / 1e6)
 
 

@@ -42,8 +42,8 @@ _METRICS: Final = Catalogue.of(REPLICATION_ROWS)
 
 
 def replication_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
-    figures = statistics.get("replication") or dict.fromkeys(_BY_STATISTIC, 0)
+    replication = statistics.get("replication") or dict.fromkeys(_BY_STATISTIC, 0)
     for key, info in zip(_BY_STATISTIC, REPLICATION_ROWS, strict=True):
         yield _METRICS.single(
-            info.name, figures[key], {"clientId": "Replica"} if "Fetcher" in info.bean else None
+            info.name, replication[key], {"clientId": "Replica"} if "Fetcher" in info.bean else None
         )
