@@ -445,6 +445,24 @@ def test_an_idle_loop_does_not_iterate() -> None:
         assert running.on_loop(running.reactor.statistics).turns - before <= 2
 
 
+def test_f31_after_a_reset_the_loop_idles_while_a_request_waits_and_then_serves_the_queued_ones() -> None:
+    running, handler = Running(), Handler(lambda connection, frame: connection.outlive_peer())
+    listener = running.listen(handler)
+    with running, client_of(listener) as client:
+        client.send(b"waiting", b"queued")
+        handler.wait(lambda seen: seen.waiting == [b"queued"])
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        client.send(b"unread")
+        client.reset()
+        before = running.on_loop(running.reactor.statistics).turns
+        select.select([], [], [], 0.1)
+        assert running.on_loop(running.reactor.statistics).turns - before <= 5
+        handler.answer = lambda connection, frame: connection.complete_without_response()
+        running.on_loop(handler.opened[0].complete_without_response)
+        handler.wait(lambda seen: seen.closed)
+    assert handler.received == [b"waiting", b"queued", b"unread"]
+
+
 def test_two_reactors_in_one_process_each_serve_their_own_listener() -> None:
     first, second = Running(), Running()
     one = first.listen(Handler(lambda connection, frame: connection.respond([b"1"])))

@@ -37,7 +37,7 @@ from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.output import SliceCutError, SliceError
 from barnabas.net.pipeline import Pipeline
 from barnabas.net.request_budget import RequestBudget
-from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLOUT, EPOLLRDHUP
+from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP
 
 log = logging.getLogger(__name__)
 
@@ -399,6 +399,8 @@ class Connection:
         if mask & (EPOLLERR | EPOLLHUP):
             if is_abandoned or self._is_paused or self._output.queue is not None:
                 self.close("the peer disconnected")
+            elif self.input_state is InputState.BLOCKED:
+                self._watch(EPOLLONESHOT)  # with any other interest, even none, epoll keeps reporting a reset
             else:
                 self.receive()  # its last requests are still served
         elif mask & EPOLLOUT:

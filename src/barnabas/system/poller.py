@@ -15,6 +15,7 @@ EPOLLOUT: Final = 0x4
 EPOLLERR: Final = 0x8
 EPOLLHUP: Final = 0x10
 EPOLLRDHUP: Final = 0x2000
+EPOLLONESHOT: Final = 0x4000_0000
 
 
 class Poller(Protocol):
