@@ -108,7 +108,7 @@ def _expect_prompt(response: TimedResponse, pace: Pace, what: str) -> None:
 
 def _expect_waited(response: TimedResponse, wait_ms: int, pace: Pace, what: str) -> None:
     # The wheel's tick is 1 ms, and the two clocks are read at different moments.
-    expect(response.took_ms >= wait_ms - 5, f"{what}: answered after {response.took_ms:.1f} of {wait_ms} ms")
+    expect(response.took_ms >= wait_ms - 5, f"{what}: responded after {response.took_ms:.1f} of {wait_ms} ms")
     expect(response.took_ms < wait_ms + pace.late_ms, f"{what}: {response.took_ms:.1f} ms for {wait_ms} ms")
 
 
@@ -178,7 +178,7 @@ def _woken(producer: FetchClient, target: _Target, pace: Pace, times_of: TimesOf
         latency_ms = (time.perf_counter() - appended_s) * 1000
     expect(response.record_count == 1, f"E1 (c): {response.record_count} records")
     expect(response.high_watermark == RECORDS + 1, f"E1 (c): HW {response.high_watermark}")
-    expect(response.took_ms >= pace.record_after_ms - 5, "E1 (c): answered before the record came")
+    expect(response.took_ms >= pace.record_after_ms - 5, "E1 (c): responded before the record came")
     expect(latency_ms < pace.late_ms, f"E1 (c): {latency_ms:.1f} ms after the append")
     return _step(
         "E1 (c)",
@@ -201,7 +201,7 @@ def pipelined_request(port: int, topic: str, pace: Pace, *, mute: bool) -> Step:
         took_ms = client.receive_fetch().took_ms
         client.receive()
     if mute:
-        expect(took_ms >= pace.pipelined_wait_ms - 5, f"muted, but answered after {took_ms:.1f} ms")
+        expect(took_ms >= pace.pipelined_wait_ms - 5, f"muted, but responded after {took_ms:.1f} ms")
     else:
         expect(took_ms < pace.late_ms, f"{took_ms:.1f} ms behind a parked fetch")
     return Step(

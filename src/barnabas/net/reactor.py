@@ -477,7 +477,7 @@ class Reactor:
         if left:
             log.info("Closing %d connections that are still busy at the shutdown deadline", len(left))
         for connection in left:
-            connection.close("the broker stops and its deadline has come")
+            connection.close("the shutdown deadline has passed")
 
     def _close_all(self) -> None:
         for connection in list(self._connections.values()):
