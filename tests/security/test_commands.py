@@ -38,6 +38,13 @@ def test_scram_users_are_created_offline_before_the_first_startup_and_changed_on
         ]
 
 
+def test_explain_share_logs_in_with_the_command_config(secured, tmp_path):
+    config = write_properties(tmp_path / "alice", client_properties("alice"))
+    secured.cli("acls add --user alice --operation describe --cluster")
+    output = secured.cli(f"explain share workers a 0 --command-config {config}", "SASL_PLAINTEXT")
+    assert "No member of workers is fetching a-0" in output
+
+
 def test_the_producer_and_consumer_options_of_acls_add_grant_what_produce_and_consume_need(secured, tmp_path):
     config = write_properties(tmp_path / "alice", client_properties("alice"))
 

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from barnabas.cli.command_config import command_config_option
 from barnabas.cli.explain.source import share_state
 from barnabas.cli.options import Bootstrap, BootstrapServers, GroupName, TopicName, output_option
 from barnabas.cli.output import Cell, Column, print_json, print_line, print_table
@@ -21,6 +22,7 @@ _COLUMNS = [Column(heading=name) for name in ("Offsets", "State", "Deliveries", 
     "--bootstrap-server", "-b", type=BootstrapServers(), envvar="BARNABAS_BOOTSTRAP_SERVER",
     help="The address of the partition's leader, on this machine.",
 )  # fmt: skip
+@command_config_option
 @output_option
 def explain_share(*, offset: int | None, bootstrap_server: Bootstrap | None, output: str, **key: Any) -> None:
     """Show who in the share group GROUP holds the record at OFFSET and until when, or all records in flight.
