@@ -2,8 +2,8 @@
 
 The user owns nothing but the configured directories, so the kernel refuses other writes and the broker logs
 that. World-writable directories are searched for its files. It may read everything, because the interpreter
-and pytest's directories are often below a private home. Without root, the user stays and only the log is
-checked.
+and pytest's directories are often below a private home. Without root, the user is not switched and only the
+log is checked.
 """
 
 import compileall

@@ -1,7 +1,7 @@
 """Static settings that follow from other settings, from options, or from the log directories.
 
-The first release read some settings differently. Where it formatted a directory under its reading, that
-reading is kept with a warning, so that the same command line still opens the same data.
+The first release interpreted some settings differently. If it formatted a directory that way, the old meaning
+is kept with a warning, so that the same command line still opens the same data.
 """
 
 import logging

@@ -148,7 +148,7 @@ class Settings:
         return [str(item) for item in value or ()]
 
     def is_set(self, name: str) -> bool:
-        """Whether a key was given by a file, the environment, an override or the built-in settings."""
+        """Whether any source sets a key, including the built-in settings."""
         return name in self._set
 
     @property

@@ -101,7 +101,7 @@ class ConfigDefinition:
 
     @property
     def dynamic(self) -> bool:
-        """Whether it can change while the broker runs."""
+        """Whether it can be set dynamically. With the `startup` flag, only the static value is used."""
         return "broker" in self.flags or "cluster" in self.flags
 
     @property

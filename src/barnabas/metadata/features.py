@@ -25,9 +25,9 @@ SUPPORTED_FEATURES: Final[dict[str, tuple[int, int]]] = {
 }
 """Feature -> lowest and highest level, as a broker of Apache Kafka 4.4 registers them."""
 
-# A broker in a cluster also registers these. They are never finalized; other brokers look for their presence.
+# A broker in a cluster registers those below that apply. They are never finalized; only presence counts.
 DURABLE_BATCHES: Final = "barnabas.durable.producer.batches"
-"""The broker keeps producers' last five batches across restarts and truncations, and `.barnabas-last-run`."""
+"""The broker writes `.barnabas-last-run`; producers' last five batches survive restarts and truncations."""
 OLD_DUPLICATES: Final = "barnabas.old.duplicates"
 """The broker recognizes the retry of a batch that is older than a producer's last five."""
 STORES_CONSENT: Final = "barnabas.stores.consent"

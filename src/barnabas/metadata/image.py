@@ -1,7 +1,7 @@
 """The cluster's topics, partitions, configs, features and brokers, as replayed from KRaft records.
 
-Each broker has one image, which changes only through replay(record), in log order. Startup and live changes
-share that path, so a restart produces the same image. The values (TopicImage, PartitionImage,
+Each broker has one image, changed in log order by replay(record), or at once by `swap_image`. Startup and
+live changes share replay, so a restart produces the same image. The values (TopicImage, PartitionImage,
 BrokerRegistration) are replaced instead of modified, so a reader may keep one. The maps that hold them are
 modified on the event loop. Apache Kafka uses persistent maps so that other threads can read them; here no
 other thread does, and 10,000 partitions replay many times faster into plain dicts.

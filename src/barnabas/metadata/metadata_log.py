@@ -4,8 +4,8 @@
 does. Every append is synced before it returns, so no acknowledged change is lost in a crash. A failed sync
 takes the directory offline, and the record is not applied.
 
-The files follow Apache Kafka's conventions exactly, so that it can take over the directory. Voting and
-followers are not implemented, because a single node does not need them.
+The files follow Apache Kafka's conventions exactly, so that it can take over the directory. Brokers can fetch
+the log as observers. Voting is not implemented, because a single voter does not need it.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ FRAME_VERSION: Final = 1
 
 
 class MetadataError(Exception):
-    """The metadata on disk is unusable, or a record is invalid. Startup fails."""
+    """Metadata or a log directory is unusable, or the broker cannot join its cluster."""
 
 
 RECORD_TYPES: Final[dict[int, tuple[str, int]]] = {

@@ -1,1 +1,1 @@
-"""Schema catalogue, message codecs, frames and record batches. Pure: bytes in, values out."""
+"""Schema catalogue, message codecs, frames and record batches. Does no network or log I/O."""

@@ -1,4 +1,4 @@
-"""CRC-32C, the checksum of record batches, producer snapshots and quorum state.
+"""CRC-32C, the checksum of record batches, producer snapshots and tiered storage objects.
 
 The `crc32c` package uses the CPU's CRC instruction, accepts any buffer and can continue from an earlier
 value. But its __init__ reads its version through importlib.metadata, which takes longer than the rest of

@@ -3,7 +3,7 @@
 Codecs are compiled per version, and versions with the same layout share one function. The source is available
 to tracebacks and debuggers through the `__loader__` in the code's globals.
 
-Generating and compiling a class or codec takes a millisecond, so the thirty that every startup needs are
+Generating and compiling a class or codec takes a millisecond, so those that every startup needs are
 pregenerated in `start_codecs`, which is byte-compiled at installation.
 
 exec of generated source is what namedtuple and dataclasses do too; closures assembled at run time would

@@ -9,8 +9,8 @@ Everything that Kafka's Java libraries read is read here too. They are more leni
 decoders, so `decode` also reports whether all common clients can read the framing. If not, the leader
 recompresses the batch.
 
-cramjam provides everything but the gzip compressor, where zlib is twice as fast at the default level. Its 4
-MB of code are imported on first use, so a broker without compressed batches never loads them.
+zlib compresses gzip (twice as fast at the default level) and reads unusual gzip streams; cramjam does the
+rest. Its 4 MB of code are imported on first use, so a broker without compressed batches never loads them.
 """
 
 import zlib

@@ -2,7 +2,7 @@
 
 Snappy states its size, and gzip ends with it. lz4 and zstd frames are chains of blocks whose size is known or
 bounded by the frame header, so walking the chain gives the total to within one block. The walk checks every
-length, so it also detects a malformed chain. A frame's optional content size is not trusted: Java and
+length, so it also detects a malformed chain. A frame's optional content size never raises the bound: Java and
 librdkafka do not write it, and an attacker can forge it.
 
 The walks accept what Apache Kafka's Java libraries accept, since its logs can hold any of that.

@@ -1,8 +1,8 @@
 """Encodes and decodes request and response headers.
 
-This is written by hand, not with the RequestHeader message, because every request passes through it and Kafka
-parses the header more leniently than its schema says: a client id may be null, is never compact, and may be
-invalid UTF-8. `net` handles the 4-byte frame length, so these functions never see it.
+This is written by hand, not with the RequestHeader message, because it is on the hot path and Kafka parses
+the header more leniently than its schema says: a client id may be null, is never compact, and may be invalid
+UTF-8. `net` handles the 4-byte frame length, so these functions never see it.
 """
 
 import struct

@@ -1,4 +1,4 @@
-"""Converts a message to JSON for logs, with the field names and order of Apache Kafka's converters.
+"""Converts a message to JSON for display, with the field names and order of Apache Kafka's converters.
 
 It walks the catalogue's field specifications instead of compiling code, since it is not on the hot path.
 Fields that the version lacks and tagged fields at their default are omitted, and records are shown only by

@@ -1,6 +1,6 @@
 """The slow, per-record steps of validation: checking sizes, finding invalid records and renumbering them.
 
-They run only for an oversized batch, or one in which `record_walk.summarize_records` has found a problem.
+Produce needs them only for an oversized or faulty batch. Compaction and offset lookups check sizes too.
 """
 
 from collections.abc import Iterator

@@ -130,7 +130,7 @@ class MessageSpec:
 
 
 class CatalogueError(ValueError):
-    """The catalogue is malformed. The message names the file and line."""
+    """The catalogue is malformed. The message says where."""
 
 
 @cache

@@ -129,7 +129,7 @@ class Candidate:
         return theirs[0] in wanted
 
     def check(self, versions: list[Version]) -> None:
-        """Raise InvalidSchemaError for a defect that `versions[-1]` lacks. Schemas already stored pass."""
+        """Raise InvalidSchemaError if this schema is new and has a defect that `versions[-1]` does not."""
         context, is_strict = self._context, self._config.get("validateNewSchemas", True)
         if self.stored().guid in context.state.ids:
             return
@@ -250,7 +250,7 @@ def _next_version(state: State, subject: str) -> int:
 
 
 def _registered(version: Version) -> dict[str, Any]:
-    """Return a registration's response. Python's client would misread its schema as a descriptor."""
+    """Return a registration's response. It omits the schema, which Python's client reads as a descriptor."""
     return {"id": version.id, "version": version.version, "guid": version.guid or version.schema.guid}
 
 

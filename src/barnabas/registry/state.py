@@ -73,7 +73,7 @@ class State:
         self._sequence = -1
 
     def read(self, key: bytes | None, value: bytes | None, timestamp_ms: int = 0) -> Change | None:
-        """Apply a record and return its change. Raises ValueError or RecursionError if it must be skipped."""
+        """Apply a `_schemas` record; return its change. Raises ValueError or RecursionError to skip it."""
         if (change := records.decode(key, value, timestamp_ms)) is None:
             return None
         if key is not None and key != (own := records.key_of(change)):

@@ -1,7 +1,7 @@
 """Builds a broker's components from its settings and runs its event loop.
 
-Listeners are bound before the metadata log is read, because the broker registers their ports. Connections
-wait in the backlog until `run` accepts them.
+Listeners are bound before the metadata log is read, because the broker registers their ports. Early
+connections wait in the backlog until `run`; a broker that is joining a cluster closes them instead.
 """
 
 from __future__ import annotations
@@ -368,7 +368,7 @@ class Broker:
         self._moves.report_all_directories()
 
     def _serve(self, formatted: LogDirs, advertised: dict[str, Endpoint]) -> None:
-        """Build the services for the request handlers, and schedule the periodic tasks."""
+        """Build the handlers' services; start tiering, ACLs, quotas, the admin socket and periodic tasks."""
         settings, cluster = self._settings, self._cluster
         coordinators = self.coordinators = Coordinators(
             settings,

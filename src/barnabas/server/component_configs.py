@@ -147,7 +147,7 @@ def handler_settings(settings: Settings) -> HandlerSettings:
 
 
 def controller_endpoint(settings: Settings) -> Endpoint:
-    """Return a standalone node's voter address: its controller listener, which is never opened."""
+    """Return this node's voter address: its controller listener, which a standalone broker never opens."""
     listener = settings.controller_listener
     if listener is None:
         name = settings.strings("controller.listener.names")[0].upper()

@@ -27,7 +27,7 @@ _log = logging.getLogger(__name__)
 
 
 class StartDirectories:
-    """Inspects, checks and prepares the locked log directories. Those that fail go offline."""
+    """Inspects, checks and prepares the log directories at startup. Those that fail go offline."""
 
     __slots__ = ("_clock", "_disk", "_duplicates", "_entropy", "_logs", "_settings")
 

@@ -3,7 +3,7 @@
 A general worker runs background writes and syncs, such as checkpoints and sealed segments. Readers load data
 that is not in the page cache (F44). Flushers run the syncs that producers wait for (flush.messages), which
 must not queue behind a large segment's sync or a consumer's read. A housekeeper deletes files, which is slow
-for large ones. Threads start on first use.
+for large ones. Two more threads do CPU-heavy work. Threads start on first use.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class WorkerThreads:
         self._switch_interval_s = sys.getswitchinterval()
 
     def run_computation(self, work: Work, done: Done) -> None:
-        """Run the decoding, validation or encoding of a large request on a worker thread, then `done`."""
+        """Run CPU-heavy work, such as decoding a large request, on a thread; then `done` on the loop."""
 
         def finished(error: OSError | None) -> None:
             self._computing -= 1

@@ -1,4 +1,4 @@
-"""Runs retention and compaction on demand, for tests that advance the clock."""
+"""Triggers retention and reports pending log cleanup, for tests that advance the clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from barnabas.storage.retention import RetentionRules, expired_by_size, expired_
 
 
 def pending_cleanup(services: Services) -> Iterator[str]:
-    """Start the retention that is due, and yield what retention and compaction have yet to do."""
+    """Start due retention and roll compacted logs' old segments; yield a message per log with work left."""
     logs, now_ms = services.logs, services.clock.wall_ms()
     rules = RetentionRules(now_ms=now_ms, trusts_future=logs.registry.config.trusts_future_timestamps)
     for key, log in list(logs.registry.logs.items()):

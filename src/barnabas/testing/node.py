@@ -221,7 +221,7 @@ class Node:
             return self._rules.setdefault(state["id"], state)
 
     def _sync_rules(self) -> None:
-        """Send rule removals to the broker, and fetch its hit and request counts, to survive its exit."""
+        """Send rule removals to the broker, and copy its hit and request counts so that they outlive it."""
         with self._lock:
             if self._requests is not None and self.is_running:
                 self._requests.update(self._admin_command("faults")["requests"])

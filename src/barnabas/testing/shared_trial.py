@@ -1,7 +1,7 @@
 """Extends `barnabas run --explore` or `--fault` to the brokers that its command starts itself.
 
 `barnabas run` names a directory in an environment variable. Each `barnabas test-server` below it reads the
-fault there, appends its request counts, and holds a shared lock until it exits, which is after its caller.
+fault there, appends its request counts, and holds a shared lock until it exits: it outlives its caller.
 """
 
 from __future__ import annotations

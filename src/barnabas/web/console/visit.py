@@ -120,7 +120,7 @@ class Visit:
 
     @property
     def may_inspect(self) -> bool:
-        """Whether the user has Describe on the cluster."""
+        """Whether the user has Describe on the cluster, or the broker needs no login."""
         return not self.console.target.mechanisms or bool(
             self.described.cluster_authorized_operations & 1 << Operation.DESCRIBE
         )
