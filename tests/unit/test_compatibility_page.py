@@ -40,7 +40,7 @@ def test_the_clients_page_names_the_pinned_client_versions() -> None:
     assert missing == [], "run python -m tools.generate.clients"
 
 
-def test_apache_kafkas_tools_and_web_consoles_are_listed() -> None:
+def test_the_clients_page_lists_kafkas_tools_and_redpanda_console() -> None:
     files = [INTEROP / "test_kafka_tools.py", INTEROP / "test_group_tools.py"]
     tools = re.findall(r"^def (test_\w+)", "".join(file.read_text() for file in files), re.MULTILINE)
     writer = (ROOT / "tools/generate/clients.py").read_text()

@@ -83,7 +83,7 @@ def test_serve_prints_its_address_and_startup_time(
     assert second.endswith(" ms")
 
 
-def test_an_ephemeral_directory_is_gone_at_the_end(
+def test_an_ephemeral_directory_is_removed_after_shutdown_and_after_a_failed_startup(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, broker: type[FakeBroker]
 ) -> None:
     monkeypatch.setenv("TMPDIR", str(tmp_path))

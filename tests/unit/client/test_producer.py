@@ -164,7 +164,9 @@ def check_sequences(lose_every: int) -> Answer:
 
 
 @pytest.mark.parametrize("lose_every", [3, 7, 11])
-def test_failures_lose_nothing_and_keep_the_order(lose_every: int) -> None:
+def test_the_producer_delivers_every_record_in_order_despite_disconnects_and_retriable_errors(
+    lose_every: int,
+) -> None:
     producer, cluster = producer_over(check_sequences(lose_every))
     send_numbers(producer, 60)
     assert [cluster.values(0), cluster.values(1)] == [numbers(0, 60), numbers(1, 60)]

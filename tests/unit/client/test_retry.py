@@ -57,7 +57,7 @@ def test_the_last_cause_is_raised_when_time_is_up() -> None:
 @pytest.mark.parametrize(
     "code", [ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, 12345]
 )
-def test_non_retriable_errors_are_raised_immediately(code: int) -> None:
+def test_authorization_unknown_topic_and_unrecognised_errors_are_not_retried(code: int) -> None:
     time = Time()
     with pytest.raises(BrokerError):
         time.retry(30).run(attempt_of(failing(1, BrokerError(code, "orders"))), lambda: None)

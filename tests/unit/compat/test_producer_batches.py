@@ -1,11 +1,11 @@
-"""The released deque of a producer's recent batches."""
+"""`ProducerState.batches`, a deque kept for compatibility."""
 
 from collections import deque
 
 from barnabas.storage.producer_state.entry import BatchMetadata, ProducerState
 
 
-def test_changing_the_released_batches_deque_updates_the_producer_state():
+def test_changing_the_backward_compatible_batches_deque_updates_the_producer_state():
     state = ProducerState(7)
     sent = [BatchMetadata(number, 100 + number, 0, 0) for number in range(7)]
     for batch in sent:

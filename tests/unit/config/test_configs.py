@@ -58,7 +58,7 @@ def golden(name: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in (GOLDEN / name).read_text().splitlines()]
 
 
-def test_values_and_errors_are_those_of_apache_kafka() -> None:
+def test_config_parsing_gives_the_same_values_and_errors_as_apache_kafka() -> None:
     for case in golden("config_parsing.jsonl"):
         definition = TABLES[case["table"]].definition(case["name"])
         try:
@@ -88,12 +88,12 @@ def described(entry: ConfigEntry) -> dict[str, Any]:
     }
 
 
-def test_a_broker_is_described_as_apache_kafka_describes_it() -> None:
+def test_broker_configs_are_described_as_apache_kafka_describes_them() -> None:
     ours = sorted(map(described, describe_broker(BROKERS)), key=lambda entry: str(entry["name"]))
     assert ours == golden("describe_broker.jsonl")
 
 
-def test_a_topic_is_described_as_apache_kafka_describes_it() -> None:
+def test_topic_configs_are_described_as_apache_kafka_describes_them() -> None:
     entries = map(described, describe_topic({"cleanup.policy": "delete,compact"}, BROKERS))
     keys = ("name", "value", "source", "synonyms")
     ours = [{key: entry[key] for key in keys} for entry in entries]
@@ -186,7 +186,7 @@ def test_a_read_only_config_is_refused_before_its_value_is_parsed() -> None:
         validate_broker_configs({"log.initial.task.delay.ms": "x"}, per_broker=True)
 
 
-def test_f3_followers_fetch_with_apache_kafkas_defaults() -> None:
+def test_f3_replica_fetch_wait_and_min_bytes_configs_have_apache_kafkas_defaults() -> None:
     described = {
         entry.name: entry.value for entry in describe_broker(BrokerConfigs(broker={}, cluster={}, static={}))
     }

@@ -106,7 +106,7 @@ def test_a_kafka_variable_that_is_no_broker_config_is_ignored_with_one_warning(c
         ("broker.rack=${env:RACK}", "taken literally"),
     ],
 )
-def test_settings_without_effect_log_one_warning(caplog, text, words):
+def test_ineffective_or_questionable_settings_log_one_warning(caplog, text, words):
     _load(text)
     (line,) = caplog.messages
     assert words in line

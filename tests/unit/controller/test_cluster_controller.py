@@ -202,7 +202,7 @@ def test_invalid_broker_registrations_get_their_error_codes(cluster, broker, fie
     assert cluster.register(broker, **fields).error_code == error
 
 
-def test_a_repeated_registration_keeps_its_epoch(cluster):
+def test_a_repeated_registration_keeps_its_epoch_and_the_broker_is_unfenced_when_caught_up(cluster):
     [epoch] = {cluster.register(5, incarnation_id=b"i" * 16).broker_epoch for _ in range(2)}
     assert cluster.beat(5, current_metadata_offset=epoch).is_fenced
     assert cluster.beat(5, want_fence=True).is_fenced

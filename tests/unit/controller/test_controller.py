@@ -351,7 +351,7 @@ def test_a_restart_gives_the_same_image(config: MetadataLogConfig) -> None:
     assert again.image.topics["t1"].partitions[6].leader_epoch == 0
 
 
-def test_an_unclean_shutdown_bumps_leader_epochs() -> None:
+def test_startup_after_an_unclean_shutdown_bumps_leader_epochs() -> None:
     node = Node()
     controller = node.start()
     controller.create_topics([TopicCreation(name="t")])

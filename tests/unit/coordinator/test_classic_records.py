@@ -31,7 +31,7 @@ def test_a_stable_group_keeps_generation_and_assignments_across_a_restart(driver
         assert driver.sync(name).response.assignment == before.members[name].assignment
 
 
-def test_members_get_a_full_session_after_a_restart(driver: ClassicDriver) -> None:
+def test_members_get_a_full_session_timeout_after_a_coordinator_restart(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.advance(9_000)
     driver.restart()

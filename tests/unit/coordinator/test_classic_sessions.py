@@ -57,7 +57,7 @@ def test_a_shorter_session_timeout_applies_from_the_rejoin(driver: ClassicDriver
     assert driver.group.state is ClassicGroupState.EMPTY
 
 
-def test_a_commit_restarts_the_session(driver: ClassicDriver) -> None:
+def test_an_offset_commit_restarts_the_members_session_timeout(driver: ClassicDriver) -> None:
     (name,) = driver.stable(1)
     driver.advance(9_000)
     driver.group.heartbeat_noted(name)

@@ -131,7 +131,9 @@ def test_an_upgrade_survives_a_restart(members: Classic) -> None:
 # Consumer to classic
 
 
-def test_when_the_last_consumer_leaves_the_group_becomes_classic_and_rebalances(members: Classic) -> None:
+def test_a_group_downgrades_and_rebalances_when_its_last_consumer_protocol_member_leaves(
+    members: Classic,
+) -> None:
     old = members.form_classic()
     members.join("new")
     members.written()
@@ -145,7 +147,7 @@ def test_when_the_last_consumer_leaves_the_group_becomes_classic_and_rebalances(
     assert (again.error_code, again.generation_id, again.leader) == (0, 3, old)
 
 
-def test_when_the_last_consumer_is_fenced_the_group_becomes_classic(members: Classic) -> None:
+def test_a_group_downgrades_when_its_last_consumer_protocol_member_expires(members: Classic) -> None:
     old = members.form_classic()
     members.join("new")
     for _ in range(5):

@@ -57,7 +57,9 @@ def test_partitions_that_the_client_does_not_own_need_no_revocation() -> None:
 
 
 @pytest.mark.parametrize("owned", [None, {T: [1]}, {T: [0, 1]}])
-def test_a_member_waits_until_it_acknowledges_its_revocation(owned: dict[bytes, list[int]] | None) -> None:
+def test_reconciliation_leaves_a_member_unchanged_until_it_acknowledges_its_revocation(
+    owned: dict[bytes, list[int]] | None,
+) -> None:
     before = member(state=MemberState.UNREVOKED_PARTITIONS, pending_revocation={T: {1: 3}})
     assert reconcile(before, goal(6, {}), owned) is before
 

@@ -71,7 +71,9 @@ def test_an_invalid_regex_fails_the_heartbeat_and_changes_nothing(members: Membe
     assert members.group.members["a"].subscribed_topic_regex == ""
 
 
-def test_a_new_topic_is_matched_only_ten_seconds_after_the_last_regex_resolution(members: Members) -> None:
+def test_a_new_topic_is_not_matched_until_ten_seconds_after_the_last_regex_resolution(
+    members: Members,
+) -> None:
     join(members, "a", "orders-.*")
     members.host.advance_ms(5_000)
     members.host.make_topic("orders-3", 1)

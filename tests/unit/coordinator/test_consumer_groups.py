@@ -90,7 +90,9 @@ def test_a_leaving_member_is_removed_and_its_partitions_are_reassigned(members: 
     assert members.beat("b", 3).error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_an_emptied_group_assigns_to_its_next_member_immediately(members: Members) -> None:
+def test_an_emptied_group_resets_its_assignment_time_and_gives_its_next_member_all_partitions(
+    members: Members,
+) -> None:
     members.join("a")
     members.beat("a", -1)
     assert members.group.state is ConsumerGroupState.EMPTY
@@ -145,7 +147,7 @@ def test_a_member_that_revoked_in_time_is_not_fenced(members: Members) -> None:
     assert "a" in members.group.members
 
 
-def test_the_previous_epoch_is_accepted_after_a_lost_response(members: Members) -> None:
+def test_the_previous_member_epoch_is_accepted_after_a_lost_response(members: Members) -> None:
     members.join("a")
     members.join("b")
     members.settle("a", "b")
@@ -202,7 +204,7 @@ def test_a_group_at_group_consumer_max_size_rejects_new_members_but_accepts_rejo
     assert members.join("a").error_code == 0
 
 
-def test_a_heartbeat_of_version_0_without_id_is_given_one(members: Members) -> None:
+def test_a_version_0_heartbeat_without_a_member_id_gets_a_generated_one(members: Members) -> None:
     response = members.join("", version=0)
     assert response.error_code == 0
     assert list(members.group.members) == [response.member_id]
@@ -278,7 +280,9 @@ def test_a_temporary_leave_resets_assignment_epochs_to_0(members: Members) -> No
 
 
 @pytest.mark.parametrize("compacted", [False, True])
-def test_a_restart_changes_nothing_of_a_group(members: Members, compacted: bool) -> None:
+def test_a_consumer_groups_members_targets_and_epochs_survive_a_restart(
+    members: Members, compacted: bool
+) -> None:
     members.host.make_topic("u", 4)
     members.join("a", "t", "u", instance_id="i", rack_id="r", server_assignor="range")
     members.join("b")
@@ -397,7 +401,7 @@ def test_revoking_within_the_same_epoch_cancels_the_rebalance_timeout() -> None:
     assert "a" in members.group.members
 
 
-def test_a_static_member_that_leaves_temporarily_while_revoking_is_not_fenced(members: Members) -> None:
+def test_a_static_members_temporary_leave_cancels_its_revocation_timeout(members: Members) -> None:
     members.join("a", instance_id="i", rebalance_timeout_ms=10_000)
     members.join("b")
     members.beat("a", 2, owned={"t": range(6)}, instance_id="i")

@@ -73,7 +73,7 @@ def test_an_epoch_recovered_after_power_loss_survives_another_restart() -> None:
     assert world.init().reply.producer_epoch > 3
 
 
-def test_nothing_is_aborted_while_a_transaction_state_partition_is_offline() -> None:
+def test_unknown_transactions_are_not_aborted_while_a_transaction_state_partition_is_offline() -> None:
     world = Transactions()
     who = world.begun(P0)
     world.produce(who)

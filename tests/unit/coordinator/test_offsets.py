@@ -217,9 +217,6 @@ def test_an_offset_with_another_topic_id_is_hidden() -> None:
     assert fetched(groups, [0], topic_id=OTHER_ID) == {0: 2}, "nobody knows of which topic"
 
 
-# Deleting
-
-
 def test_offset_fetches_fail_once_their_shared_response_size_limit_is_exceeded() -> None:
     groups = Groups()
     commit(groups, {0: 1, 1: 1})
@@ -248,6 +245,9 @@ def test_a_repeated_partitions_metadata_counts_each_time_towards_the_response_si
         ),
     )
     assert asked.error == "INVALID_REQUEST"
+
+
+# Deleting
 
 
 def delete(groups: Groups, *numbers: int) -> Replies:

@@ -254,7 +254,7 @@ def test_responses_wait_until_the_records_are_replicated() -> None:
     assert (first.reply, second.reply, seen.reply, looked.reply) == ("1", "2", "2", "looked")
 
 
-def test_the_replayed_callback_runs_before_the_commit() -> None:
+def test_the_replayed_callback_runs_before_replication_and_the_appended_callback_after_it() -> None:
     toy = two_replicas()
     order: list[Any] = []
     toy.put("a", "1", replayed=lambda: order.append(dict(toy.shard("a").values)), appended=order.append)
@@ -273,7 +273,7 @@ def test_a_commit_timeout_fails_its_request_but_not_later_ones() -> None:
     assert (first.count, second.reply) == (1, "2")
 
 
-def test_unloading_fails_requests_that_wait_for_a_commit() -> None:
+def test_unloading_a_shard_fails_requests_that_wait_for_replication() -> None:
     toy = two_replicas()
     waiting = toy.put("a", "1")
     toy.runtime.stop()

@@ -1,4 +1,4 @@
-"""Transaction state transitions: every state against every request."""
+"""Transaction state transitions: InitProducerId, EndTxn and fencing."""
 
 import re
 from itertools import count
@@ -66,7 +66,7 @@ def test_a_retried_epoch_bump_returns_the_same_epoch() -> None:
 
 
 @pytest.mark.parametrize("expected", [(7, 2), (7, 4), (8, 3), (6, ISSUED_EPOCH_MAX)])
-def test_a_mismatched_producer_id_or_epoch_is_fenced(expected: tuple[int, int]) -> None:
+def test_init_producer_id_with_a_mismatched_producer_id_or_epoch_is_fenced(expected: tuple[int, int]) -> None:
     with pytest.raises(ApiError, match="PRODUCER_FENCED"):
         next_producer(metadata(last_producer_epoch=1), expected)
 

@@ -1,4 +1,4 @@
-"""After a crash at any point of EndTxn, a restart completes the transaction with the same outcome."""
+"""Transactions across crashes and failed appends: a prepared commit or abort still completes."""
 
 from dataclasses import replace
 from typing import Any

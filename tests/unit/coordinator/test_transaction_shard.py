@@ -94,7 +94,7 @@ def test_retrying_init_producer_id_does_not_bump_the_epoch_again() -> None:
     assert first.producer_epoch == who.producer_epoch + 1
 
 
-def test_the_last_producer_epoch_is_not_persisted_as_in_apache_kafka() -> None:
+def test_an_epoch_bump_retried_after_a_restart_is_fenced_as_in_apache_kafka() -> None:
     transactions = Transactions()
     who = transactions.init().reply
     transactions.init(expected=(who.producer_id, who.producer_epoch))
@@ -117,7 +117,7 @@ def test_adding_the_first_partition_starts_the_transaction_and_sets_its_start_ti
     assert found.updated_ms == begun_ms + 10
 
 
-def test_partitions_that_are_known_already_are_not_written_again() -> None:
+def test_adding_a_partition_that_is_already_in_the_transaction_writes_no_record() -> None:
     transactions = Transactions()
     who = transactions.begun(P0, P1)
     before = len(transactions.history())

@@ -346,7 +346,7 @@ def test_wakeups_are_deferred_after_an_append_and_capped_per_event_loop_iteratio
     assert all(len(got) == 1 for got in outcomes)
 
 
-def test_f33_the_next_request_on_a_connection_completes_its_parked_fetch() -> None:
+def test_f33_complete_parked_fetches_completes_only_the_given_connections_fetch() -> None:
     broker = Broker()
     broker.append()
     outcomes = broker.fetch(ask(0), owner="connection", min_bytes=1 << 20)

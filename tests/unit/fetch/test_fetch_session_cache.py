@@ -117,7 +117,7 @@ def test_f38_slots_are_rounded_down_to_a_multiple_of_eight_shards(slots, kept):
     assert sum(open_session(cache) is not None for _ in range(slots + 8)) == kept
 
 
-def test_f38_any_new_session_evicts_one_unused_for_120_s():
+def test_f38_in_a_full_shard_any_new_session_evicts_one_unused_for_over_120_s():
     opener = Opener(2)
     first, second = opener.open(size=50), opener.open(size=50, privileged=True)
     opener.now_ms = 100
@@ -145,7 +145,7 @@ def test_f38_the_least_recently_used_session_is_evicted_first():
     assert ids[0] in opener.ids
 
 
-def test_f38_a_young_session_is_not_evicted_by_a_larger_one():
+def test_f38_a_session_up_to_120_s_old_is_not_evicted_by_a_larger_consumer_session():
     opener = Opener(1)
     first = opener.open()
     opener.now_ms = AGE_MS
@@ -154,7 +154,7 @@ def test_f38_a_young_session_is_not_evicted_by_a_larger_one():
     assert opener.ids == {first}
 
 
-def test_f38_an_old_active_session_is_evicted_only_by_a_larger_one():
+def test_f38_a_consumer_evicts_an_old_active_session_only_if_its_own_is_larger():
     opener = Opener(1)
     first = opener.open(size=2)
     opener.now_ms = AGE_MS + 1

@@ -238,7 +238,7 @@ def test_validate_only_leaves_log_levels_unchanged(peer, own_logger):
     assert not logging.getLogger(own_logger).isEnabledFor(5)
 
 
-def test_resources_with_configs_are_listed(peer):
+def test_list_config_resources_returns_topics_the_broker_its_logger_and_configured_groups(peer):
     peer.send(_alter(GROUP, "g", ("consumer.session.timeout.ms", 0, "50000")), 1)
     told = peer.send(m.ListConfigResourcesRequest(resource_types=[]), 1).config_resources
     assert {(r.resource_type, r.resource_name) for r in told} == {

@@ -346,7 +346,7 @@ def test_list_offsets_refuses_a_partition_named_twice(peer, replicas):
     ]
 
 
-def test_a_partition_named_twice_is_read_once(peer, replicas):
+def test_a_partition_named_twice_in_a_fetch_is_read_once_using_its_last_entry(peer, replicas):
     first, second = _topic("events", 0, 1), _topic("events", 0)
     second.partitions[0].fetch_offset = 9
     replicas.fetch_outcome = _outcome(_result(), _result())
@@ -385,7 +385,7 @@ def test_f5_an_unknown_isolation_level_is_refused(peer, replicas, version):
     assert not replicas.calls
 
 
-def test_f35_a_negative_session_epoch_gets_fetch_session_id_not_found(peer, replicas):
+def test_f35_session_id_0_with_epoch_minus_2_gets_fetch_session_id_not_found(peer, replicas):
     request = _fetch(_topic("events", 1), version=12, session_epoch=-2)
     assert peer.send(request, 12).error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 

@@ -72,7 +72,7 @@ def test_f34_a_full_fetch_ends_the_session_it_names(reader, epoch):
     assert reader.fetch(session_id, 1).error_code == ErrorCode.FETCH_SESSION_ID_NOT_FOUND
 
 
-def test_f34_closing_a_session_without_partitions_gets_an_empty_response(reader):
+def test_f34_a_fetch_that_closes_its_session_and_names_no_partitions_gets_an_empty_response(reader):
     session_id = opened(reader, reader.topic("a", 0))
     response = reader.fetch(session_id, -1)
     assert (response.error_code, response.session_id, response.responses) == (0, 0, [])

@@ -140,7 +140,7 @@ def test_a_missing_group_is_described_as_dead_with_group_id_not_found_from_versi
     assert (new.error_code, new.group_state) == (ErrorCode.GROUP_ID_NOT_FOUND, "Dead")
 
 
-def test_lists_are_filtered_by_state_and_type_in_any_case(host):
+def test_list_groups_filters_by_state_and_type_case_insensitively(host):
     commit(host, "offsets")
     join(host, "members")
 

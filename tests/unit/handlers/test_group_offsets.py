@@ -64,7 +64,7 @@ def test_find_coordinator_for_a_share_key_is_invalid_before_version_6(peer: Peer
     assert found.error_code == ErrorCode.INVALID_REQUEST
 
 
-def test_a_failed_offsets_topic_creation_is_returned_and_logged_once(
+def test_a_failed_offsets_topic_creation_fails_each_request_but_is_logged_only_once(
     peer: Peer, services: Services, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def refuse(creations: Any) -> list[TopicCreationResult]:

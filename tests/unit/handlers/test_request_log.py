@@ -172,7 +172,7 @@ def test_a_moved_file_is_reopened(log, turn, tmp_path):
     assert json.loads((tmp_path / "requests.log").read_text())["n"] == request_log._RECHECK_WRITES
 
 
-def test_a_full_disk_is_logged_once_and_only_drops_lines(log, turn, tmp_path, monkeypatch, caplog):
+def test_a_full_disk_drops_request_log_lines_and_logs_one_error(log, turn, tmp_path, monkeypatch, caplog):
     def full(fd, data):
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 

@@ -187,7 +187,7 @@ def test_end_txn_returns_the_next_producer_id_and_epoch_from_version_5(
 # WriteTxnMarkers
 
 
-def test_a_written_marker_ends_a_hanging_transaction(
+def test_write_txn_markers_ends_an_open_transaction_and_advances_the_last_stable_offset(
     peer: Peer, services: Services, producer: Producer
 ) -> None:
     assert producer.produce(12, 0) == [0]
@@ -196,7 +196,7 @@ def test_a_written_marker_ends_a_hanging_transaction(
     assert stable_offset(services) == end_offset(services) == 2
 
 
-def test_a_kip_890_marker_without_an_epoch_bump_is_rejected(
+def test_a_kip_890_marker_for_an_open_transaction_is_rejected_without_an_epoch_bump(
     peer: Peer, services: Services, producer: Producer
 ) -> None:
     assert producer.produce(12, 0) == [0]

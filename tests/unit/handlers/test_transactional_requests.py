@@ -132,7 +132,7 @@ def test_a_batch_that_arrives_after_end_txn_is_refused_and_opens_no_transaction(
     assert stable_offset(services) == end_offset(services)
 
 
-def test_an_unknown_transactional_id_writes_nothing(peer, producer, services):
+def test_a_produce_with_an_unknown_transactional_id_is_rejected(peer, producer, services):
     producer.transactional_id = "other"
     for version in (OLD_PRODUCE, LATEST_PRODUCE):
         assert producer.produce(version, 0) == [ErrorCode.INVALID_PRODUCER_ID_MAPPING]

@@ -98,7 +98,7 @@ def test_a_copied_directory_is_refused() -> None:
         open_dirs(disk, "/a", "/b")
 
 
-def test_a_directory_of_an_older_release_gets_an_id() -> None:
+def test_meta_properties_without_a_directory_id_gets_one() -> None:
     disk = MemoryDisk()
     cluster = open_dirs(disk, "/a").cluster_id
     put(disk, "/b/meta.properties", f"version=1\ncluster.id={cluster}\nnode.id=1\n".encode())

@@ -154,7 +154,7 @@ def test_f44_a_small_warm_slice_is_read_once_and_not_queued() -> None:
     assert bench.traffic.output.staged_bytes == SMALL_BYTES
 
 
-def test_f44_other_connections_continue_while_one_waits_for_the_disk() -> None:
+def test_f44_a_connection_that_waits_for_the_disk_causes_no_event_loop_work() -> None:
     cold, warm = ColdBench(), ColdBench()
     cold.arrive(REQUEST)
     warm.file.heat(0, len(CONTENT))

@@ -97,7 +97,7 @@ def test_lz4_linked_blocks_are_refused_as_java_refuses_them() -> None:
         decompress(Codec.LZ4, lz4_frame(b"lz4 " * 50000, block_linked=True))
 
 
-def test_incompressible_lz4_blocks_are_stored_uncompressed() -> None:
+def test_lz4_round_trips_repeated_zstd_output_with_at_most_15_bytes_of_overhead() -> None:
     data = bytes(cramjam.zstd.compress(bytes(range(256)) * 10)) * 3
     packed = compress(Codec.LZ4, data)
     assert len(packed) <= len(data) + 15

@@ -1,4 +1,4 @@
-"""F44 in offset lookups: a fetch never blocks the event loop on log files outside the page cache."""
+"""A fetch is deferred while worker threads load uncached indexes and batch headers (F44)."""
 
 from typing import Any
 from unittest.mock import Mock
@@ -72,7 +72,7 @@ def test_f44_all_partitions_of_a_fetch_are_loaded_together() -> None:
     answers[0].release()
 
 
-def test_f44_a_failed_attempt_releases_its_slices() -> None:
+def test_f44_a_fetch_deferred_for_a_cold_partition_releases_the_slices_it_already_read() -> None:
     broker = ColdBroker(partitions=2)
     answers = broker.fetch(ask(BATCHES - 1), ask(60, 1))
     assert answers == []

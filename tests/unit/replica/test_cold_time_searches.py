@@ -1,4 +1,4 @@
-"""F44 in ListOffsets: a search by timestamp never blocks the event loop on the disk."""
+"""ListOffsets by timestamp is deferred while worker threads load uncached data (F44)."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""`flush.messages`: nothing is acknowledged or visible before it is synced, and appends share syncs."""
+"""`flush.messages`: acks and the high watermark wait for a due fsync, which appends share."""
 
 import errno
 from typing import Any

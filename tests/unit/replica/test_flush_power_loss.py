@@ -1,4 +1,4 @@
-"""`flush.messages` and power loss: acknowledged or visible records survive, in any order of events."""
+"""A power loss loses at most `flush.messages` - 1 acknowledged or visible records of a log."""
 
 import random
 

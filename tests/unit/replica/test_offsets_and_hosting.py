@@ -388,7 +388,7 @@ def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
     assert broker.partition().log.log_end_offset == 0
 
 
-def test_a_log_that_cannot_be_deleted_does_not_stop_the_others() -> None:
+def test_topic_deletion_unloads_partitions_and_fails_parked_fetches_even_if_log_deletion_fails() -> None:
     broker = Broker(2)
     waiting = broker.fetch(ask(0, 1))
     broker.logs.delete_error = ApiError(ErrorCode.KAFKA_STORAGE_ERROR)

@@ -67,7 +67,7 @@ def test_a_hanging_transaction_is_aborted_at_the_startup_after_an_early_shutdown
     assert not life.has_note()
 
 
-def test_a_shutdown_after_hanging_transactions_were_aborted_leaves_no_marker_file(
+def test_shutdown_after_hanging_transactions_were_aborted_leaves_no_unchecked_transactions_file(
     life: TransactionNode,
 ) -> None:
     broker = life.start()
@@ -76,7 +76,7 @@ def test_a_shutdown_after_hanging_transactions_were_aborted_leaves_no_marker_fil
     assert not life.has_note()
 
 
-def test_the_marker_file_is_kept_while_transactional_ids_cannot_be_loaded(
+def test_shutdown_leaves_the_unchecked_transactions_file_if_transactional_ids_were_not_loaded(
     life: TransactionNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(

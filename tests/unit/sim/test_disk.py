@@ -1,4 +1,4 @@
-"""The simulated disk behaves as a file system, and loses exactly what was not synced."""
+"""The simulated disk behaves as a file system, and a crash may lose unsynced changes."""
 
 import os
 import random

@@ -1,4 +1,4 @@
-"""P2 and P3, with the error codes that Apache Kafka 4.4 gave for the same bytes."""
+"""Validation and rewriting of produced batches (P2, P3), with Apache Kafka 4.4's error codes."""
 
 import tracemalloc
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""A log notifies its watchers once of any change that a read could see (F37)."""
+"""A log change that a read could see notifies and removes the log's watchers (F37)."""
 
 from collections.abc import Callable
 
@@ -39,7 +39,7 @@ CHANGES: dict[str, Callable[[Log], object]] = {
 
 
 @pytest.mark.parametrize("change", CHANGES.values(), ids=CHANGES)
-def test_f37_an_append_roll_deletion_or_truncation_notifies_watchers_once(
+def test_f37_an_append_roll_deletion_or_truncation_notifies_and_removes_watchers(
     change: Callable[[Log], object],
 ) -> None:
     log = filled()

@@ -1,7 +1,7 @@
-"""F43: when any disk operation fails, its log directory goes offline and nothing else is affected.
+"""F43: a disk failure takes only its own log directory offline.
 
-A script uses two directories in every way that a broker does. It runs once for each operation on one of them,
-failing that operation with each possible error. Acknowledged records must survive a restart.
+A script of log operations uses two directories. Each run fails a disk operation on one of them with one of
+ERRORS; only slow runs cover every operation. Acknowledged records must survive a restart.
 """
 
 import random

@@ -28,7 +28,7 @@ def bases(log: Log) -> list[int]:
 
 
 def lose_power(harness: LogHarness, seed: int) -> None:
-    """Simulate a power loss that drops unsynced file contents but no directory entries."""
+    """Simulate a power loss that may drop unsynced file contents but no directory entries."""
     for path in (harness.path, harness.root, "/"):
         harness.disk.sync_dir(path)
     harness.disk.crash(random.Random(seed))
@@ -206,7 +206,7 @@ def test_a_follower_append_keeps_offsets_and_epochs_and_refuses_corrupt_batches(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO], ids=errno.errorcode.get)
-def test_a_failed_write_takes_the_directory_offline_and_leaves_no_partial_batch(number: int) -> None:
+def test_a_failed_write_takes_the_directory_offline_and_fails_later_appends_and_reads(number: int) -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)

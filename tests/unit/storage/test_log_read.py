@@ -110,7 +110,7 @@ def test_f19_every_offset_is_found_at_any_index_interval(interval: int, remember
 
 
 def test_f19_a_batch_is_indexed_only_if_more_than_the_index_interval_precedes_it() -> None:
-    """A batch is indexed if more than the interval precedes it, so the first batch never is."""
+    """Bytes count from the last index entry; a segment's first batch is never indexed."""
     log = filled(8, interval=2 * SIZE)
     index = log.segments.active.offset_index
     assert [index.entry(n) for n in range(len(index))] == [(3 * 4 - 1, 3 * SIZE), (3 * 7 - 1, 6 * SIZE)]

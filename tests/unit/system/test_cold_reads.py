@@ -184,7 +184,7 @@ def test_f44_a_worker_holds_the_file_open_until_it_finishes() -> None:
     assert setting.ready == [None]
 
 
-def test_f44_a_file_truncated_during_the_read_is_not_an_error() -> None:
+def test_f44_prefetching_a_range_that_was_truncated_away_is_not_an_error() -> None:
     setting = ColdFile()
     setting.read(32 * 1024 * KIB)
     setting.leased.file.truncate(KIB)

@@ -1,4 +1,4 @@
-"""Page cache residency checks on a real file system; an unsupported check is not repeated."""
+"""Page cache residency checks on a real file system, and their fallbacks."""
 
 import errno
 import os

@@ -33,7 +33,7 @@ def test_a_new_rate_applies_only_to_the_remaining_debt():
     assert bucket.wait_ms(1900) == 0
 
 
-def test_a_rate_of_zero_never_pays_a_debt():
+def test_a_bucket_with_a_rate_of_zero_never_refills():
     assert Bucket(0, window_s=10).wait_ms(10**12, 1) == 10_000
     bucket = Bucket(0)
     bucket.take(1, 0)

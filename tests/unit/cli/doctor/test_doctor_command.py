@@ -89,7 +89,7 @@ def offsets(data: Path) -> list[int]:
     return read
 
 
-def test_a_healthy_directory_is_unchanged(data: Path) -> None:
+def test_a_healthy_directory_has_no_findings_and_a_repair_leaves_it_unchanged(data: Path) -> None:
     before = content(data)
     code, rows = doctor(data)
     assert (code, found(rows)) == (0, []), rows

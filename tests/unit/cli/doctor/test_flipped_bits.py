@@ -1,4 +1,4 @@
-"""After one bit flips in a log's files, the doctor reports it and no wrong record is served.
+"""The doctor reports a flipped bit in a log's files, and fetch.verify.crc serves no wrong record.
 
 One log has everything: codecs, transactions, several segments and leader epochs. Each case flips one bit of a
 copy, chosen by seed from a class of bytes: each field of a batch's header, its records, each kind of index,

@@ -97,7 +97,7 @@ def test_a_session_must_be_id_colon_epoch(text: str) -> None:
     assert kind.convert("7:-1", None, None) == (7, -1)
 
 
-def test_explain_retries_a_data_directory_whose_file_vanished_before_it_fails(
+def test_explain_rereads_a_data_directory_before_it_reports_a_vanished_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks = []

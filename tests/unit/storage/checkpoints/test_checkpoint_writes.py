@@ -56,7 +56,9 @@ def test_checkpoints_are_written_by_a_worker_and_the_last_has_the_newest_offsets
     assert written[-1] == {KEY: 10}
 
 
-def test_a_write_that_comes_late_does_not_undo_a_newer_one(written: list[dict[TopicPartition, int]]) -> None:
+def test_a_queued_checkpoint_write_does_not_overwrite_a_newer_synchronous_one(
+    written: list[dict[TopicPartition, int]],
+) -> None:
     thread = Thread()
     writes = CheckpointWrites(thread.run)
     writes.write_later(DIRECTORY, NAME, {KEY: 100})

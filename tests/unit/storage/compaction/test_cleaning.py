@@ -159,7 +159,7 @@ def test_offsets_that_overlap_the_next_segment_are_corrupt() -> None:
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_flipped_bits_never_pass_as_good_records(seed: int) -> None:
+def test_cleaning_a_log_with_flipped_bits_fails_or_keeps_the_correct_keys_and_values(seed: int) -> None:
     """The cleaning fails or retains the same keys and values; the CRC omits offset and leader epoch."""
     random = Random(seed)
     log = CompactedLog(LogMaker(seed, segments=3, codecs=list(Codec)).make())
@@ -254,7 +254,7 @@ def test_an_io_error_at_any_operation_fails_the_cleaning_and_leaves_the_files_un
 # Aborting ------------------------------------------------------------------------------------------
 
 
-def test_an_abort_at_any_point_changes_nothing() -> None:
+def test_aborting_a_cleaning_at_any_point_leaves_the_files_unchanged() -> None:
     segments = LogMaker(1).make()
     asked = 0
     while True:

@@ -1,7 +1,7 @@
 """Random logs, cleaned, compared with a model that knows nothing of batches, maps or segments.
 
 The model has a list of records, knows which transactions were aborted, and says which records stay. A reader
-by key must see the same state before and after, offsets and contents must not change, and a second cleaning
+by key must see the same state before and after, offsets and contents must not change, and a third cleaning
 must find nothing more to do.
 """
 

@@ -22,13 +22,13 @@ def test_a_segment_larger_than_segment_bytes_is_not_merged() -> None:
     assert grouped((0, 500), (10, 10), (20, 500)) == [[0], [10], [20]]
 
 
-def test_index_sizes_also_limit_a_group() -> None:
+def test_index_sizes_limit_which_segments_compaction_merges() -> None:
     sizes = [(0, 1), (10, 1), (20, 1)]
     assert grouped(*sizes, index_bytes_max=25) == [[0, 10], [20]]
     assert grouped(*sizes, time_bytes=0, index_bytes_max=23) == [[0, 10], [20]]
 
 
-def test_offsets_of_a_group_fit_into_31_bits() -> None:
+def test_segments_are_merged_only_while_their_relative_offsets_fit_31_bits() -> None:
     far = 2**31 + 4
     assert grouped((5, 1), (100, 1), (far, 1), end=far + 1) == [[5, 100, far]]
     assert grouped((5, 1), (100, 1), (far, 1), end=far + 2) == [[5, 100], [far]]

@@ -73,7 +73,7 @@ def end_all(given: Given) -> None:
         end(given)
 
 
-def test_an_append_does_not_sync_on_the_event_loop_even_when_it_rolls() -> None:
+def test_appends_and_rolls_above_the_checkpointed_recovery_point_do_not_sync_on_the_event_loop() -> None:
     machine = GroupCommitHarness()
     log = machine.log(batches=1)  # its partition.metadata is synced at once
     for number in range(10):
@@ -126,7 +126,7 @@ def test_group_commit_syncs_do_not_queue_behind_background_flushes() -> None:
     assert log.recovery_point == 4
 
 
-def test_the_scheduler_skips_a_log_that_is_being_synced() -> None:
+def test_the_periodic_flush_skips_a_log_that_is_being_synced() -> None:
     machine = GroupCommitHarness(flush_ms=0)
     machine.log(batches=4)
     machine.run_periodic_tasks()

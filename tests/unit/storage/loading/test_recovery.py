@@ -54,7 +54,7 @@ def test_only_segments_from_the_recovery_point_on_are_checked() -> None:
 
 
 @pytest.mark.parametrize("position", [0, 8, 16, 17, 23, 60, SIZE - 1])
-def test_a_corrupt_batch_ends_the_log_and_later_segments_are_deleted(position: int) -> None:
+def test_crash_recovery_truncates_at_a_corrupt_batch_and_deletes_later_segments(position: int) -> None:
     harness, log = filled()
     damage(harness, name(4), SIZE + position, b"\x7f")
     result = killed(harness, log)
@@ -154,7 +154,9 @@ def test_preallocated_space_is_truncated_after_a_kill(batches: int) -> None:
     assert log.append([batch()], leader_epoch=9).first_offset == batches
 
 
-def test_a_missing_middle_segment_truncates_the_log_there(caplog: pytest.LogCaptureFixture) -> None:
+def test_crash_recovery_truncates_the_log_at_a_missing_middle_segment(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     harness, log = filled()
     for suffix in ("log", "index", "timeindex"):
         harness.disk.unlink(f"{harness.path}/{name(4, suffix)}")

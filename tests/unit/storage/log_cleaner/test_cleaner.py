@@ -82,7 +82,7 @@ def test_a_recreated_log_is_dirty_from_its_start() -> None:
     assert TopicPartition("t", 0) not in machine.manager.registry.checkpoints.cleaner_offsets
 
 
-def test_a_checkpoint_beyond_the_log_end_is_ignored() -> None:
+def test_a_cleaner_offset_beyond_the_log_end_is_dropped_at_startup() -> None:
     machine = CleanerHarness()
     machine.log("t", 40)
     machine.manager.registry.checkpoints.cleaned_to(

@@ -74,7 +74,7 @@ def test_a_roll_encodes_only_the_chunks_that_changed_since_the_draft():
 
 
 @mock.patch.object(states, "_PRODUCERS_PER_STEP", 2)
-def test_a_roll_is_slow_only_with_many_producers_and_batches_that_do_not_fit():
+def test_is_slow_roll_due_needs_many_producers_and_an_append_that_overflows_the_segment():
     small = batch(1)
     log = LogHarness(config=LogConfig(segment_bytes=5 * len(small))).open()
     for producer_id in range(3):
