@@ -6,7 +6,8 @@ from barnabas.sim.clock import ManualClock
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.system.cold_reads import ColdReads
-from tests.support.replica_setup import BATCH_BYTES, TOPIC, TOPIC_ID, Broker
+from harness.batches import TIMESTAMP_MS
+from tests.support.replica_setup import BATCH_BYTES, TOPIC, TOPIC_ID, Broker, batch
 
 BATCHES = 200
 PER_SEGMENT = 50
@@ -31,8 +32,8 @@ class ColdBroker(Broker):
         self.logs.cache = SegmentCache(index_bytes_max=0)  # sealed segments never keep their indexes
         self.create(TOPIC, TOPIC_ID, partitions)
         for number in range(partitions):
-            for _ in range(BATCHES):
-                self.append(number)
+            for offset in range(BATCHES):
+                self.append(number, batch(timestamp=TIMESTAMP_MS + offset))
         self.operations: list[str] = []
         self.logs.disk.on_operation = lambda what, path: self.operations.append(f"{what} {path}")
         self.evict()

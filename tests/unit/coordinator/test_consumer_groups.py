@@ -90,9 +90,8 @@ def test_a_leaving_member_is_removed_and_its_partitions_are_reassigned(members: 
     assert members.beat("b", 3).error_code == ErrorCode.UNKNOWN_MEMBER_ID
 
 
-def test_an_emptied_group_resets_its_assignment_time_and_gives_its_next_member_all_partitions(
-    members: Members,
-) -> None:
+def test_an_emptied_group_assigns_to_its_next_member_without_waiting_for_the_assignment_interval() -> None:
+    members = Members(group_consumer_assignment_interval_ms=1000)
     members.join("a")
     members.beat("a", -1)
     assert members.group.state is ConsumerGroupState.EMPTY

@@ -97,8 +97,8 @@ def test_lz4_linked_blocks_are_refused_as_java_refuses_them() -> None:
         decompress(Codec.LZ4, lz4_frame(b"lz4 " * 50000, block_linked=True))
 
 
-def test_lz4_round_trips_repeated_zstd_output_with_at_most_15_bytes_of_overhead() -> None:
-    data = bytes(cramjam.zstd.compress(bytes(range(256)) * 10)) * 3
+def test_lz4_round_trips_incompressible_data_with_at_most_15_bytes_of_overhead() -> None:
+    data = random.Random(1).randbytes(1000)
     packed = compress(Codec.LZ4, data)
     assert len(packed) <= len(data) + 15
     assert decompress(Codec.LZ4, packed) == data

@@ -53,7 +53,7 @@ def test_f44_a_search_by_timestamp_is_deferred_and_then_completed(offset: int, t
     assert broker.stalls == []
     ((result,),) = answers
     assert result.error_code is ErrorCode.NONE
-    assert (result.timestamp, result.offset) == (times[offset], times.index(times[offset]))
+    assert (result.timestamp, result.offset) == (times[offset], offset)
 
 
 def test_f44_the_max_timestamp_is_found_without_blocking(times: list[int]) -> None:

@@ -206,13 +206,15 @@ def test_a_follower_append_keeps_offsets_and_epochs_and_refuses_corrupt_batches(
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EIO], ids=errno.errorcode.get)
-def test_a_failed_write_takes_the_directory_offline_and_fails_later_appends_and_reads(number: int) -> None:
+def test_a_write_that_fails_halfway_is_undone_and_takes_the_directory_offline(number: int) -> None:
     harness = LogHarness()
     log = harness.open()
     log.append([batch()], leader_epoch=0)
 
     def refuse(what: str, path: str) -> None:
         if what == "write":
+            harness.disk.on_operation = None
+            log.segments.active.leased.file.write_at(SIZE, [batch()[: SIZE // 2]])
             raise OSError(number, os.strerror(number), path)
 
     harness.disk.on_operation = refuse

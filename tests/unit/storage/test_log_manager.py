@@ -143,7 +143,7 @@ def test_opening_an_existing_log_with_another_topic_id_is_refused() -> None:
     assert raised.value.code is ErrorCode.INCONSISTENT_TOPIC_ID
 
 
-def test_a_failed_directory_goes_offline_alone_and_gets_no_marker() -> None:
+def test_a_failed_directory_goes_offline_alone_and_gets_no_clean_shutdown_marker() -> None:
     machine = LogManagerHarness("/a", "/b")
     manager = machine.start()
     first, second = machine.log(manager, partition=0, batches=1), machine.log(manager, partition=1, batches=1)

@@ -356,7 +356,7 @@ def crash_at(operation: int, seed: int, *, keep_all: bool) -> tuple[list[int], l
 
 
 @pytest.mark.parametrize("keep_all", [True, False], ids=["kill", "power"])
-def test_a_crash_before_any_operation_leaves_the_old_or_the_new_segments(keep_all: bool) -> None:
+def test_a_crash_at_any_step_of_a_swap_leaves_each_segment_original_or_compacted(keep_all: bool) -> None:
     outcomes = set()
     for operation in range(200):
         ended = False
