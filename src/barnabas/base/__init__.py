@@ -1,1 +1,1 @@
-"""Errors, limits, UUIDs, clock, entropy and durations."""
+"""Errors, limits, UUIDs, clock, entropy, duration histograms and regular expressions."""

@@ -1,4 +1,4 @@
-"""The protocol's error codes, and the two kinds of exception that a broker raises deliberately.
+"""The protocol's error codes, and the two kinds of exception with which a handler fails a request.
 
 An ApiError goes into a response, and a ProtocolError closes the connection. Any other exception is an
 internal error, which the dispatcher logs with its context and returns as UNKNOWN_SERVER_ERROR.

@@ -1,10 +1,10 @@
-"""The fixed limits on what a peer or a disk can make this process hold, each with its reason.
+"""Fixed limits on the memory and event loop time that a peer or a disk can make this process use.
 
 Limits that users can set are in the configuration, under Kafka's names.
 """
 
 READ_CHUNK_BYTES = 64 * 1024
-"""The most bytes read from one connection per event loop iteration.
+"""The size of an ordinary socket read. The rest of a large request is read in larger parts.
 
 Large enough that a pipelining client needs one recv per iteration, small enough not to starve the others.
 """
@@ -122,7 +122,7 @@ DECOMPRESSED_BATCH_BYTES_MAX = 128 * 1024 * 1024
 """The decompressed size of one batch during validation."""
 
 COLD_STREAM_FILES_MAX = 256
-"""Files tracked for read-ahead, at half a KiB each; the least recently used is evicted.
+"""Files tracked for read-ahead, at half a KiB each; the one whose newest reader is oldest is evicted.
 
 This is more than one disk can serve at once to consumers that are catching up.
 """

@@ -110,7 +110,10 @@ class LossConsent:
             self._elections.accept((partition.topic_id, partition.partition), _all_replicas(partition))
 
     def store(self) -> None:
-        """Have the controller store new accepted losses and delete obsolete decisions, if responsible."""
+        """Ask the controller to store accepted data losses as configs, and to delete obsolete ones.
+
+        For each partition only one broker does this; see `_is_responsible`.
+        """
         if self._is_storing:
             return
         configs = [

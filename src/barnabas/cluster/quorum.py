@@ -47,7 +47,7 @@ class Quorum:
         self._channels: dict[str, Channel] = {}
 
     def channel(self, purpose: str) -> Channel:
-        """Return the connection for one purpose, so that no kind of request waits behind another."""
+        """Return the controller connection for `purpose`. Each has its own, so none waits behind another."""
         if purpose not in self._channels:
             self._channels[purpose] = Channel(self.connector, f"broker-{self._node_id}-{purpose}")
         return self._channels[purpose]

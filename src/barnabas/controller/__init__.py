@@ -1,1 +1,1 @@
-"""The embedded controller, the only writer of metadata for a standalone broker or a test cluster."""
+"""The embedded controller, which writes the metadata of a standalone broker or a test cluster."""

@@ -1,4 +1,4 @@
-"""The embedded controller: the only writer of the metadata log and of the image.
+"""The embedded controller, which writes the metadata log and image of a standalone broker or test cluster.
 
 A request is planned as records, which are appended, synced and replayed into the image. Subscribers are then
 notified, and only then is the response sent. A plan that fails writes nothing. Startup uses the same replay,

@@ -1,4 +1,4 @@
-"""Finds a replica's log directory, and plans the records for a failed directory.
+"""Finds a replica's log directory, and plans the records for a standalone broker's failed directory.
 
 As in Apache Kafka (KIP-858), each partition in it loses its leader, which stays eligible for election
 (KIP-966).

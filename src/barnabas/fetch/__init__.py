@@ -6,5 +6,5 @@ reader.py         one pass over the partitions under the byte limit (verifier.py
 delayed_fetch.py  the conditions that end the wait
 response.py       results and file slices become the response
 
-fast_fetch.py does the same with the C extension.
+fast_fetch.py does the same with the C extension. share/ serves ShareFetch.
 """

@@ -1,7 +1,7 @@
 """A parked fetch, and the conditions for responding to a fetch (F15, F24-F27).
 
 A parked fetch keeps its request and the position of each fetch offset, but no records. Offsets and positions
-alone decide when the wait ends, so the check does not read the log.
+give the bytes available, so the check reads no records.
 """
 
 from collections.abc import Callable, Hashable, Sequence

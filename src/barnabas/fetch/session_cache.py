@@ -28,7 +28,7 @@ INVALID_SESSION_ID: Final = 0
 
 SESSION_SHARDS: Final = 8
 EVICTION_MS: Final = 120_000
-"""Any new session can evict one idle for longer. Only a follower's can evict one younger than this."""
+"""Any new session can evict one unused for longer. Only a follower's can evict one younger than this."""
 
 _ID_RANGE: Final = (2**31 - 1) // SESSION_SHARDS
 
@@ -37,7 +37,7 @@ _Rank = tuple[bool, int, int]
 
 
 def closes_session(request: messages.FetchRequest) -> bool:
-    """Whether a request only closes its session (epoch -1); that also ends a parked fetch (F33)."""
+    """Whether a request closes its session without opening one; that also ends a parked fetch (F33)."""
     return request.session_id != INVALID_SESSION_ID and request.session_epoch == FINAL_EPOCH
 
 
@@ -127,7 +127,7 @@ class FetchSessionCache:
         return session
 
     def make_partition_room(self, count: int, privileged: bool, now_ms: int) -> bool:
-        """Evict idle sessions as needed to fit `count` more partitions; return whether they fit."""
+        """Evict sessions unused for over EVICTION_MS to fit `count` more partitions; True if they fit."""
         excess = sum([shard.partition_count for shard in self._shards]) + count - SESSION_PARTITIONS_MAX
         excess -= SESSION_PARTITIONS_MAX // 4 if privileged else 0  # extra room for followers
         for shard in self._shards:

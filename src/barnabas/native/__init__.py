@@ -1,6 +1,7 @@
-"""The optional C extension: loops over bytes, each with a Python reference that gives the same results.
+"""The optional C extension: record and message codecs, socket sends, and the Produce and Fetch fast paths.
 
-Policy and state stay in Python. `BARNABAS_PURE=1` selects the references even where the extension is built.
+It reads and appends to logs within limits that Python sets. Python code gives the same results without it,
+and `BARNABAS_PURE=1` selects that code even where the extension is built.
 """
 
 from __future__ import annotations

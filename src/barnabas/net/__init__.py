@@ -1,1 +1,1 @@
-"""Sockets: the event loop, its connections and listeners. The only package that touches the network."""
+"""The broker's event loop, listeners, inbound and outbound connections, TLS and admin socket."""

@@ -425,7 +425,7 @@ class Connection:
             self._process()
 
     def begin_stopping(self) -> None:
-        """Deliver no more requests, and close once those in flight have their responses."""
+        """At shutdown, close once the output is sent. With requests in flight, their completion does that."""
         if not self.requests_in_flight:
             self.close_after_flush("the broker is shutting down")
 

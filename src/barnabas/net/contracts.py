@@ -173,7 +173,7 @@ class ConnectionHandler(Protocol):
         """
 
     def connection_closed(self, connection: "Connection") -> None:
-        """Drop what is parked for a connection (F31). Called exactly once for each opened connection."""
+        """Called exactly once when an opened connection closes, so that its state can be dropped (F31)."""
 
 
 class Timer(Protocol):

@@ -76,7 +76,7 @@ class FrameReader:
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is no incomplete frame."""
+        """Whether there is neither an incomplete frame nor a failure."""
         return self._length == 0 and not self._buffer and self.failure is None
 
     @property

@@ -24,7 +24,7 @@ class FetchMode(Enum):
     AUTO = "auto"
     """Copy small slices; use sendfile from `zero_copy_min_bytes`."""
     ZERO_COPY = "zero_copy"
-    """Always use sendfile."""
+    """Use sendfile for slices of any size, except over TLS."""
     HEAP = "heap"
     """Always copy through a staging buffer."""
 

@@ -37,7 +37,7 @@ class MemoryLimit:
         self._held: dict[Holder, tuple[int, int]] = {}  # bytes held, and since when
 
     def note(self, holder: Holder, size_bytes: int, *, is_new: bool = False) -> None:
-        """Record a connection's memory use. If the total exceeds the limit, close the worst holders.
+        """Record a connection's memory use. Over the limit, close those holding the most for the longest.
 
         Args:
             is_new: it has completed a request, so the time that it has held memory starts over.

@@ -7,7 +7,7 @@ than a buffer per connection.
 
 A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44).
 
-Every slice is released exactly once: after its last byte, or by `discard`.
+Every slice is released exactly once: when it is sent or copied, or by `discard`.
 """
 
 import errno

@@ -1,9 +1,9 @@
-"""The event loop: one thread and one poller for all connections of the broker.
+"""The event loop: one thread and one poller for the broker's Kafka protocol and admin connections.
 
 An iteration polls, serves the readable connections, accepts, and then runs scheduled calls, timers, scheduled
-connections and end-of-iteration calls. Each step is capped, and leftover work makes the next poll return at
-once, so neither a busy connection nor 10,000 wakeups stall the others. Polling is level-triggered, so a
-bounded read needs no record of what is left.
+connections and end-of-iteration calls. Events, scheduled calls and timers are capped, and leftover work makes
+the next poll return at once, so neither a busy connection nor 10,000 wakeups stall the others. Polling is
+level-triggered, so a bounded read needs no record of what is left.
 
 Small requests are served in batches: up to 16 are read, then handled, then their responses are sent.
 Alternating between the kernel and the interpreter for each request costs a third more CPU (ADR 0013).
@@ -213,7 +213,7 @@ class Reactor:
         Returns at once, on any thread. If it is called again, the earliest deadline applies.
 
         Args:
-            deadline_ms: connections that are still busy after this are closed.
+            deadline_ms: a delay, after which connections that are still busy are closed.
         """
         self.call_soon_threadsafe(lambda: self._begin_stopping(deadline_ms))
 

@@ -49,7 +49,7 @@ FIRST_TURN_MS = 60
 
 
 class LogStore(Protocol):
-    """The log manager methods that hosted partitions use."""
+    """The `LogRegistry` methods that hosted partitions use."""
 
     @property
     def high_watermarks(self) -> Mapping[tuple[str, int], int]:
@@ -95,10 +95,10 @@ class LogStore(Protocol):
         """Write partition.metadata durably on a worker thread, then call back."""
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
-        """Write the replication-offset-checkpoint of every directory."""
+        """Schedule a write of each online directory's replication-offset-checkpoint."""
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
-        """Call back once the directories have checkpointed their log start offsets or gone offline."""
+        """Checkpoint the directories' log start offsets; call back once each is durable or offline."""
 
 
 class HostedPartitions:
@@ -245,8 +245,8 @@ class HostedPartitions:
     def load(self) -> None:
         """Open every partition assigned to this broker, at startup, once the logs are loaded.
 
-        Any other log is renamed to `-stray`, as in Apache Kafka, but deleted if it never had records or the
-        metadata log records the deletion of its topic, which a crash interrupted.
+        Any other log is renamed to `-stray`, as in Apache Kafka, but deleted if it has neither offsets nor a
+        topic id, or the metadata log records the deletion of its topic, which a crash interrupted.
         """
         for topic in self._image.topics.values():
             config = self._log_config_for(topic.name)
@@ -456,7 +456,10 @@ class HostedPartitions:
         return self._log_manager.get_or_create(topic.name, number, topic.topic_id, config, is_new=True)
 
     def _remove_unknown(self, name: TopicPartition) -> bool:
-        """Delete a log and return True if its topic was deleted or it is unused; else rename it `-stray`."""
+        """Delete a log and return True if its topic was deleted or it has no topic id and no offsets.
+
+        Otherwise rename it to `-stray`.
+        """
         log = self._log_manager.logs[name]
         # The topic id is written with the first record: without both there is nothing to keep.
         if log.topic_id in self.deleted_topic_ids or (log.topic_id is None and log.log_end_offset == 0):

@@ -44,7 +44,7 @@ LATEST_PRODUCE_VERSION: Final = 13
 class Partition:
     """A replica on this broker: its log, leadership, ISR and high watermark. Compared by identity.
 
-    A recreated topic therefore has new ones.
+    A recreated topic gets new objects, which do not equal the old.
 
     Args:
         log: an open log, which the log manager closes.
@@ -445,7 +445,7 @@ class Partition:
         """Advance the log start offset to `offset`, or to the high watermark for -1; return that offset.
 
         Raises:
-            ApiError: not the leader, POLICY_VIOLATION for a compacted topic, or OFFSET_OUT_OF_RANGE.
+            ApiError: not the leader, POLICY_VIOLATION without the delete policy, or OFFSET_OUT_OF_RANGE.
         """
         error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
         if error is not ErrorCode.NONE:

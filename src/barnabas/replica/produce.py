@@ -69,7 +69,7 @@ class AppendPartitionResult:
     """The result for one partition of a produce. Offsets are -1 if the append failed.
 
     Attributes:
-        log_append_time_ms: -1 unless the topic uses LogAppendTime.
+        log_append_time_ms: -1 unless the topic uses LogAppendTime or the batch is a duplicate.
         leader_id, leader_epoch: the current leader, for errors that report it (KIP-951); otherwise -1.
     """
 

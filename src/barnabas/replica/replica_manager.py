@@ -230,7 +230,7 @@ class ReplicaManager:
         respond: Callable[[list[DeleteRecordsResult]], None],
         owner: Hashable | None = None,
     ) -> None:
-        """Advance log start offsets, and respond when all replicas have done so or `timeout_ms` has passed.
+        """Advance log start offsets, and respond when all live replicas have done so or on timeout.
 
         The new offsets are checkpointed before the response, so a crash cannot bring the records back.
         """

@@ -55,7 +55,7 @@ RECORD_ERRORS_MAX = 1000
 """The most record errors per partition in a response. A batch can have millions of invalid records."""
 
 QUICK_BYTES_MAX = limits.INLINE_BATCH_RECORDS_MAX * RECORD_BYTES_MIN
-"""An uncompressed batch up to this size is always cheap to validate."""
+"""An uncompressed batch up to this size has few enough records to be parsed on the event loop."""
 
 _MAGIC_POSITION = 16
 _LENGTH_MIN = 14  # of any magic

@@ -43,12 +43,12 @@ class ChangeWatch:
             self._watchers.pop(watcher, None)
 
     def notify(self) -> None:
-        """Drop the fast path's cached decisions and call each watcher once. Use for any change to the log."""
+        """On a log change, drop the fast path's cache, then remove and call the fetch sessions' watchers."""
         self.grant = None
         self.advanced()
 
     def advanced(self) -> None:
-        """Call each watcher once, but keep the fast path's cached decisions.
+        """Remove and call each watcher, but keep the fast path's cached decisions.
 
         Use only if nothing but the log end offset or the high watermark changed.
         """

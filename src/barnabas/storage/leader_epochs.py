@@ -1,7 +1,7 @@
 """The leader epoch cache and its file, `leader-epoch-checkpoint` (KIP-101, KIP-279).
 
 It serves OffsetForLeaderEpoch and the divergence check of a fetch (F16). Kafka syncs the file for every new
-epoch. Here it is written only on a flush, on close and before the recovery point is checkpointed, so that
+epoch. Here that is deferred, at the latest until a checkpointed recovery point covers the epoch, so that
 electing leaders for ten thousand partitions costs no syncs. Recovery restores later epochs from the batches.
 An epoch without batches is lost in a crash, and the next leader assigns it again.
 """

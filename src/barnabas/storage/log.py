@@ -8,8 +8,8 @@ An append is one positioned write of a new 16-byte prefix and the producer's byt
 epoch are outside the CRC, so the records are neither copied nor checked again (P3). With `flush.messages`,
 reads and acknowledgements stop at `durability.held` until a worker thread has synced the log.
 
-One event loop owns a log, so there are no locks. Worker threads see only FlushWork and FileSlice. Any method
-that touches the disk reports an OSError to the log directory and raises ApiError KAFKA_STORAGE_ERROR.
+One event loop owns a log, so there are no locks. Worker threads use only its files. Unless noted, a public
+method reports an OSError to the log directory and raises ApiError KAFKA_STORAGE_ERROR.
 """
 
 from collections.abc import Callable, Sequence
@@ -78,7 +78,7 @@ class CleaningClaim(Protocol):
 
 
 class Log:
-    """The log of one partition, created by `recovery.open_log`.
+    """The log of one partition, created by `recovery.OpeningLog`.
 
     Attributes:
         log_start_offset: the first readable offset in either tier.
@@ -893,9 +893,10 @@ class Log:
         return work
 
     def _write_idle(self) -> None:
-        """At shutdown, write an unmodified log's topic id (unsynced) and leader epochs, if not yet written.
+        """At shutdown, finish a log that is new and empty, or unchanged since the last clean shutdown.
 
-        If an empty log is lost, the metadata recreates it.
+        Write any pending leader epochs and topic id, and durably trim preallocated space. The topic id is not
+        synced: if an empty log is lost, the metadata recreates it.
         """
         if not self._topic_id_stored and self.topic_id is not None:
             write_topic_id(self.directory.disk, self.path, self.topic_id, durable=False)

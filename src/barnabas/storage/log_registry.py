@@ -270,7 +270,7 @@ class LogRegistry:
     # Checkpoints -------------------------------------------------------------------------------
 
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
-        """Store what a directory's checkpoints held at startup. Call after its logs were added."""
+        """Remember a directory's checkpointed offsets and unopened logs. Call after its logs were added."""
         self.unopened.update(loaded.unopened)
         self.misfits |= loaded.misfits
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets

@@ -60,7 +60,10 @@ class RemoteTier(Protocol):
         """Checkpoint the log start offset, then call back unless the partition went offline."""
 
     def restore(self, done: Callable[[bool], None]) -> None:
-        """Empty a follower's log and restart it where the remote tier ends; `done` gets whether it worked."""
+        """Empty a follower's log and restart it after the last remote segment that has a producer snapshot.
+
+        `done` gets whether it worked.
+        """
 
     def describe(self, offset: int) -> dict[str, Any]:
         """Return an offset's remote object, whether it is cached, and any error. Downloads nothing."""

@@ -51,6 +51,8 @@ def delete_expired(
 ) -> int:
     """Delete the segments that are expired or before the log start offset, and return how many.
 
+    For a tiered log, expiry is only requested from the remote tier.
+
     Args:
         high_watermark: nothing at or above it is deleted.
         segments_max: the most to expire; None is unbounded.

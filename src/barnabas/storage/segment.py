@@ -281,7 +281,7 @@ class LogSegment:
         self._forget_recent()
 
     def reset_indexes(self) -> None:
-        """Empty all indexes, before `note_batch` is called again for every batch."""
+        """Empty the offset, time and transaction indexes in memory, and reset the largest timestamp."""
         self._start_indexes()
         self._transaction_index = TransactionIndex()
         self._transaction_index.clear()

@@ -19,7 +19,7 @@ from barnabas.system.disk import Disk
 
 
 class SegmentFactory:
-    """Creates the segments of one log.
+    """Creates, trims and deletes the segments of one log.
 
     Args:
         path: the partition's directory.

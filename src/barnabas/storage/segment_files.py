@@ -1,4 +1,4 @@
-"""Syncs or renames all files of a segment."""
+"""Syncs a list of files, or renames them to `.deleted`."""
 
 from collections.abc import Iterable, Sequence
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class LogTruncation:
-    """The truncating operations of one log. Each raises ApiError KAFKA_STORAGE_ERROR if the disk fails."""
+    """Truncates or empties one log. Each method raises ApiError KAFKA_STORAGE_ERROR if the disk fails."""
 
     __slots__ = ("_log",)
 

@@ -1,4 +1,4 @@
-"""Tuning of the C allocator for a process that is only a broker."""
+"""Tuning of the C allocator for a dedicated broker process, not one that embeds a broker."""
 
 from barnabas.system.features import LINUX_LIBC
 

@@ -73,7 +73,7 @@ class ColdReadStatistics:
     Attributes:
         hits, misses: ranges that were, or were not, in memory when needed.
         waits: completed reads that a request waited for.
-        waiting: such reads in progress. At most one per connection, which has one request in flight.
+        waiting: such reads in progress. One request can wait for several.
         wait_us, wait_us_max: the total and the longest wait.
         failures: I/O errors.
         read_bytes, ahead_bytes: bytes loaded for waiting requests, and by read-ahead.

@@ -62,7 +62,7 @@ class DiskFile(Protocol):
     def bring_in(self, position: int, length: int) -> int:
         """Load a range into the page cache; return the bytes loaded, fewer at the end of the file.
 
-        This is the only method that any thread may call, provided that the file stays open.
+        Any thread may call it, provided that the file stays open.
         """
 
     def write_at(self, position: int, parts: Sequence[Buffer]) -> int:
@@ -150,7 +150,7 @@ class OsFile:
     __slots__ = ("_can_refuse", "_entry", "_page_cache", "path")
 
     def __init__(self, path: str, fd: int, page_cache: PageCache, reopen_flags: int | None = None) -> None:
-        """Take ownership of `fd`. With `reopen_flags` it may be closed while idle and reopened on use."""
+        """Take ownership of `fd`. With `reopen_flags` it may be closed at the fd limit and reopened."""
         self.path = path
         held, entry = getattr(_lent, "last", (None, None))
         # A wrapper built on another file's `fileno()` shares its entry: a descriptor has one owner.

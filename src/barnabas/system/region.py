@@ -1,4 +1,4 @@
-"""File slices: ranges of a log file that reach the socket without being read into memory.
+"""File slices: ranges of a log file that a response refers to, instead of holding their bytes.
 
 This module is below both `net` and `storage`, so that neither imports the other. A slice leases its file.
 Retention, truncation, deletion and close may release the owner's lease at any time, and the descriptor stays

@@ -18,7 +18,7 @@ RunBlocking = Callable[[Work, Done], None]
 
 
 def run_inline(work: Work, done: Done) -> None:
-    """Run blocking work at once, for tests and tools."""
+    """Run `work` on the calling thread, then call `done` with its OSError, or None."""
     try:
         work()
     except OSError as error:

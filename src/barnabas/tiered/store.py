@@ -48,7 +48,7 @@ class ObjectStore(Protocol):
     def children(self, prefix: str) -> list[str]:
         """Return the sorted names directly below a prefix; directory-like names end with `/`.
 
-        A prefix can be empty: MinIO leaves one, named like the object, after an interrupted write.
+        Such a directory can be empty: MinIO leaves one, named like the object, after an interrupted write.
         """
 
     def delete(self, key: str) -> None:

@@ -1,8 +1,8 @@
 """The periodic work on one tiered partition.
 
-Every replica reads the newest manifest and deletes local segments that it lists. The leader also claims the
-partition for its epoch, expires remote segments and uploads closed ones. A round stops at the first error
-and the next starts from what the store says, so a crash and a failed request are the same case.
+Every replica reads the newest manifest and applies local retention to the uploaded segments. The leader also
+claims the partition for its epoch, expires remote segments and uploads closed ones. A round stops at the
+first error; the next starts from what the store says, so a crash and a failed request are the same case.
 """
 
 import logging
@@ -35,7 +35,7 @@ class _InterruptedError(Exception):
 class PartitionTask:
     """One partition's periodic tiering: uploads segments, expires remote ones and deletes local copies.
 
-    On demand, `restore` restarts a follower's log where the remote tier ends.
+    On demand, `restore` makes a follower skip the offsets that are in the remote tier.
 
     Args:
         is_online: whether the broker still hosts this replica.
@@ -70,7 +70,7 @@ class PartitionTask:
 
     @property
     def is_outdated(self) -> bool:
-        """Whether leadership, configuration or log history have changed since `run` last began."""
+        """Whether leadership or the config has changed, or the log was truncated, since `run` last began."""
         return self._round != self._state()
 
     @property

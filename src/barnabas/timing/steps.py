@@ -92,7 +92,7 @@ def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[
 def run_slice(
     steps: Steps[None], now_us: Callable[[], int], slice_us: int = STEP_US, steps_max: int | None = None
 ) -> bool:
-    """Run a generator that never waits for one time slice or `steps_max` steps; return whether it ended."""
+    """Run a generator, which must not wait, for one time slice or `steps_max` steps; True if it ended."""
     until_us = now_us() + slice_us
     return all(count != steps_max and now_us() < until_us for count, _ in enumerate(steps, 1))
 

@@ -24,7 +24,7 @@ class TimerWheelStatistics:
 
 
 class Timer:
-    """A deadline. Subclass it to avoid an allocation per timer, or use `TimerWheel.add`."""
+    """Calls `fire` at a deadline. Subclass it to save an allocation per timer, or use `TimerWheel.add`."""
 
     __slots__ = ("_bucket", "_next", "_previous", "deadline_ms")
 

@@ -1,6 +1,6 @@
 """Writes offset checkpoints on a worker thread.
 
-Each write costs two syncs, which can take seconds on a busy disk. Two cases cannot wait and write inline: a
+Each write costs two syncs, which can take seconds on a busy disk. Some cannot wait and run inline; notably, a
 lowered recovery point must be durable before the truncation, and a new log must not inherit the offsets of a
 deleted one of the same name. An older write on the worker thread cannot overwrite these
 (`system/file_turns.py`).

@@ -166,7 +166,7 @@ class FailureKind(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CleaningFailure:
-    """A failed run. Its files are removed if the disk allows.
+    """A failed compaction run. Its files are removed if the disk allows.
 
     Attributes:
         errno: 0 unless the kind is IO.

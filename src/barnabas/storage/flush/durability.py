@@ -115,7 +115,7 @@ class Durability:
         return False
 
     def forget(self, segment: LogSegment) -> None:
-        """Stop tracking a segment that is deleted or active again."""
+        """Drop the pending index sync of a segment that is deleted or active again."""
         self._indexes_unsynced.discard(segment.base_offset)
 
     def lower(self, offset: int) -> None:

@@ -18,7 +18,7 @@ from barnabas.system.disk import DiskFile, FileReplacements
 log = logging.getLogger(__name__)
 
 TOGETHER_FROM = 32
-"""From this many logs on, sync the whole volume, although that includes other processes' writes."""
+"""From this many changed logs on, sync the whole volume, although that includes other processes' writes."""
 
 
 def flush_logs(directory: LogDirectory, logs: Iterable[Log], volume: DiskFile | None) -> bool:

@@ -80,7 +80,7 @@ class FlushWork:
         self._directories.append(path)
 
     def run(self) -> None:
-        """Sync everything, on any thread. After an OSError data may be lost: take the directory offline."""
+        """Run the fsyncs, on any thread. On OSError data may be lost: the caller must fail the directory."""
         began_us = self._now_us()
         for leased in self._files:
             leased.file.sync()

@@ -1,8 +1,8 @@
 """Finds and opens the logs of one directory at startup.
 
-`recovery.py` opens each log. One that cannot be opened is left untouched, and the others continue. Deleted,
-stray, future and foreign directories are skipped, as is `__cluster_metadata-0`, which belongs to the metadata
-layer.
+`recovery.py` opens each log. One that cannot be opened is left untouched, and the others continue. Deleted
+directories are queued for removal. Stray, future and foreign ones are skipped, as is `__cluster_metadata-0`,
+which belongs to the metadata layer.
 """
 
 import logging

@@ -386,7 +386,7 @@ class OpeningLog:
     # The log -----------------------------------------------------------------------------------
 
     def _resolve_offsets(self) -> tuple[int, int]:
-        """Ensure that there is an active segment, and return the log start and end offsets."""
+        """Return the log start and end offsets, after fitting the segments and leader epochs to them."""
         if len(self._segments):
             end = self._scanned_end if self._scanned_end is not None else self._segments.active.next_offset()
             self._drop_segments_below(self._checkpointed_start, end)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     _Work = OrderedWork[SegmentScan]
 
 LARGE_BYTES = 1024 * 1024
-"""Segments from this size on are scanned on a worker thread."""
+"""Segments from this size on may be scanned on a worker thread."""
 
 _AHEAD_PER_THREAD = 2
 """Finished scans per thread that may wait to be applied. Their indexes take up to 5 MiB each."""

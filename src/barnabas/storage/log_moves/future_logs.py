@@ -144,7 +144,7 @@ class FutureLogs:
             self._cancel(move, "the log is deleted")
 
     def directory_failed(self, directory: LogDirectory) -> None:
-        """Cancel the moves from or to an offline directory, leaving its files."""
+        """Cancel the moves from or to an offline directory; delete the partial copies in online ones."""
         for move in list(self.moves.values()):
             if directory in (move.future.directory, move.future.source.directory):
                 self._cancel(move, f"{directory.path} is offline")

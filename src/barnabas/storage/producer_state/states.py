@@ -347,7 +347,7 @@ class ProducerStates:
         return state
 
     def last_stable_offset(self, completed: CompletedTransaction) -> int:
-        """Return the last stable offset once this transaction is complete."""
+        """Return the start of the earliest other open transaction, or else the offset after this marker."""
         others = [offset for offset in self._open if offset != completed.first_offset]
         return min(others) if others else completed.last_offset + 1
 
@@ -424,7 +424,7 @@ class ProducerStates:
 
     @property
     def has_large_snapshot(self) -> bool:
-        """Whether encoding a snapshot takes longer than one step."""
+        """Whether there are too many producers to encode a snapshot without yielding to the event loop."""
         return len(self._producers) > _PRODUCERS_PER_STEP
 
     def draft_snapshot(self) -> Steps[None]:
