@@ -1,8 +1,8 @@
 """One client connection: it delivers whole requests to a handler, and sends the responses in order.
 
 The event loop calls `receive`, `deliver`, `flush`, `handle_events` and `advance`. The handler sees a
-`ClientConnection`, and only calls its methods: every change of state is in this file. All I/O goes through a
-`Transport`, so tests need no socket.
+`ClientConnection`. It keeps its own data in `context`, `sasl` and `pipeline`, but every transition below is
+in this file. All I/O goes through a `Transport`, so tests need no socket.
 
     OPEN -- close_after_flush, shutdown --> DRAINING
     OPEN, DRAINING -- close, peer gone, all output sent --> CLOSED

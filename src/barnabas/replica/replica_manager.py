@@ -127,7 +127,7 @@ class ReplicaManager:
         self._wake(partition, True)
 
     def bounds_moved(self, partition: Partition) -> None:
-        """Wake fetches after a bound has moved, such as the LSO at the end of a transaction (F29)."""
+        """Recheck the partition's parked fetches, for example after a follower's log has changed (F29)."""
         self.fetch_purgatory.check_later(partition)
 
     def checkpoint_high_watermarks(self) -> None:

@@ -213,7 +213,7 @@ class ClusterMember:
         self._reactor.run_turn()
 
     def set_misfits_aside(self, logs: LogManager) -> None:
-        """Rename to `-stray` the logs that do not end at their checkpointed offset, to replicate them anew.
+        """Rename to `-stray` the logs that do not end at their checkpointed offset, to replicate them again.
 
         They may be another partition's, which leader epochs would not reveal. A log stays if the partition
         has no leader or this broker is in its ISR or ELR.
