@@ -103,7 +103,7 @@ def test_a_transactional_offset_commit_is_refused_if_the_abort_marker_overtakes_
 
 
 @pytest.mark.parametrize("topic", ["data", OFFSETS_TOPIC])
-def test_a_write_of_the_next_transaction_succeeds_if_it_arrives_before_the_last_marker(stage, topic):
+def test_a_write_of_the_next_transaction_waits_for_the_previous_marker_and_then_succeeds(stage, topic):
     ids = begin(stage)
     leader = 2 if topic == OFFSETS_TOPIC else 1
     assert stage.result(2, requests.commit_in_transaction(stage.topic_id, "g", **ids)).error_code == E.NONE

@@ -65,7 +65,7 @@ def test_the_checker_allows_duplicates_resent_after_a_sequence_gap_in_any_partit
     ],
 )
 @pytest.mark.parametrize("partition", [0, 3], ids=["local", "tiered"])
-def test_other_sequence_errors_excuse_no_duplicates(refusals, partition):
+def test_the_checker_reports_duplicates_that_no_sequence_gap_explains(refusals, partition):
     with pytest.raises(ViolationError, match="duplicated"):
         check(RESENT, [one._replace(partition=one.partition or partition) for one in refusals], partition)
 
@@ -79,7 +79,7 @@ def test_other_sequence_errors_excuse_no_duplicates(refusals, partition):
         pytest.param((PRODUCER, 1, 0, [3, 5, 4]), "reordered", id="reordered"),
     ],
 )
-def test_a_sequence_gap_excuses_no_other_violation(last, violation):
+def test_the_checker_reports_reordering_and_unrelated_duplicates_despite_a_sequence_gap(last, violation):
     with pytest.raises(ViolationError, match=violation):
         check([*RESENT[:2], last], [Refusal(1, PRODUCER, 0, 9)])
 

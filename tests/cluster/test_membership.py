@@ -99,7 +99,7 @@ def test_without_a_controller_produce_succeeds_and_create_topics_times_out(stage
     assert stage.stop(3)
 
 
-def test_an_unregistered_broker_stops_with_an_error(stage):
+def test_a_running_broker_stops_with_an_error_when_it_is_unregistered(stage):
     stage.ask(1, m.UnregisterBrokerRequest(broker_id=3))
     assert stage.brokers[3].run() is False
 

@@ -335,7 +335,7 @@ def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
 
 @pytest.mark.parametrize("restarts", [True, False])
 def test_r22_restored_controllers_that_lack_a_registration_or_a_record_are_refused(stage, restarts):
-    """A snapshot hides whether they have the broker's last record, and without a restart the epochs agree."""
+    """Each case leaves one sign: a snapshot hides the missing record; without a restart, epochs agree."""
     old = stage.backup(CONTROLLER)
     if restarts:
         stage.stop(1)

@@ -35,7 +35,7 @@ def stage():
 
 
 def write(stage, *values):
-    """Commit the records, and wait for the high watermark checkpoints."""
+    """Produce with acks=all, and wait for the high watermark checkpoints."""
     for value in values:
         assert stage.produce(value, to=stage.state.leader) == E.NONE
     stage.run_for(1500)
@@ -195,7 +195,7 @@ def test_r21_consent_from_accept_data_loss_outlasts_a_restart_without_the_flag(s
     assert_continues_with(stage)
 
 
-def test_r21_consent_does_not_cover_records_written_since(stage):
+def test_r21_loss_consent_does_not_cover_records_written_after_the_unclean_election(stage):
     elect_uncleanly(stage)
     start(stage, 2)
     older = stage.backup(3)
@@ -243,7 +243,7 @@ def test_r21_used_consent_does_not_return_when_the_metadata_is_replayed(stage, i
     assert (stage.state.isr, stage.values(2)) == ((3,), [b"a"])
 
 
-def test_r21_deleting_the_consent_revokes_it(stage):
+def test_r21_followers_keep_committed_records_if_the_loss_consent_config_is_deleted(stage):
     elect_uncleanly(stage)
     ((name, _),) = stored_decisions(stage.image)
     deletion = requests.set_config(ConfigResourceType.BROKER, "", name, None)
@@ -411,7 +411,7 @@ def test_r24_recovery_asks_the_operator_to_restart_a_leader_that_does_not_resign
     assert_continues_with(stage, b"a", b"b", b"c")
 
 
-def test_r24_a_follower_that_is_stuck_for_another_reason_is_left_alone(stage):
+def test_r24_recovery_takes_no_action_for_a_follower_that_cannot_reach_its_leader(stage):
     with stage.holding(3, 1):
         stage.produce(b"b", acks=1)
         stage.wait_for_isr(1, 2)

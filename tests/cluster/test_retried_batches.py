@@ -163,7 +163,7 @@ def test_after_a_restart_only_kafka_refuses_the_retry_of_a_timed_out_batch(tmp_p
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
 def test_a_java_producer_loses_nothing_retrying_old_batches_after_sending_to_a_new_leader(tmp_path, kind):
-    """Kafka stops it with a gap. Barnabas has stored all five batches, and recognizes them much later."""
+    """On Kafka a sequence gap holds it back. Barnabas stores all five batches and detects late retries."""
     with Cluster(tmp_path, [kind] * 4, [KAFKA]) as cluster:
         frozen, survivor, slow, _ = cluster.brokers.values()
         # Only the first leader waits for the slow follower. Metadata requests go to the least loaded broker,

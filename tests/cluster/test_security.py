@@ -148,7 +148,7 @@ def test_r16_only_listed_replicas_outside_the_isr_are_throttled(pair, side, node
     assert is_copied(side, 0)
 
 
-def test_a_channel_logs_in_again_without_failing_requests():
+def test_a_channel_reconnects_before_its_sasl_session_expires_without_failing_requests():
     sent, timers, links, responses = [], {}, [], []
 
     def dial(_address, on_frame, _on_lost):

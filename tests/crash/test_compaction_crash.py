@@ -3,7 +3,7 @@
 Each seed appends records with few keys, tombstones and transactions, flushes, truncates, advances the log
 start and delays the cleaner's worker threads at random, on a MemoryDisk that loses power at a random
 operation. After each restart every flushed record must be present or correctly removed: each key has its
-newest appended value, committed or not, offsets ascend, and no record exists that was not appended.
+newest value at both isolation levels, offsets ascend, and no record exists that was not appended.
 """
 
 from collections.abc import Callable
@@ -290,7 +290,7 @@ class CompactionWorkload(FailingMachine):
 
 
 def run(seed: int) -> int:
-    """Play a seed; return how many cleanings were completed."""
+    """Run a seed; return how many cleanings were completed."""
     machine = CompactionWorkload(seed)
     for _ in range(ROUNDS):
         machine.run_until_crash(lambda: machine.work(*machine.start()), 1_000)

@@ -72,7 +72,7 @@ def reader(bootstrap: str, group: str, *, reset: str = "error") -> Consumer:
 
 
 class Follower:
-    """Reads a partition from its beginning until stopped, and commits its position.
+    """A consumer that reads a partition from its start, checks each record and commits.
 
     Args:
         may_skip: whether retention may delete records before they are read.

@@ -33,7 +33,7 @@ def in_process_of_its_own(function, *arguments):
 
 @pytest.mark.skipif(not os.path.exists("/dev/full"), reason="needs /dev/full")
 @pytest.mark.parametrize("failing", range(3))
-def test_a_failed_write_rolls_back_the_whole_request(tmp_path, failing):
+def test_a_failed_write_rolls_back_the_whole_request_and_takes_the_directory_offline(tmp_path, failing):
     with surviving_a_failure(tmp_path / "data") as broker, open("/dev/full", "wb") as full:
         steady = Steady(broker, partitions=3)
         before = sizes(broker)
@@ -206,7 +206,7 @@ def test_a_failed_allocation_leaves_the_log_consistent_or_offline(run):
 
 
 def leaks(directory, rounds):
-    """Assert that a second series of mixed requests, nine a round, adds almost no memory or references."""
+    """Assert that a second series of mixed requests adds almost no memory or references."""
     coordinator = Coordinator()
     with running(directory, segment_bytes=100_000) as broker, coordinator.installed():
         steady, waiting, reader = Steady(broker), Client(broker, "waiting"), Client(broker, "reader")

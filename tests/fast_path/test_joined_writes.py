@@ -1,4 +1,4 @@
-"""Produce requests that arrive together share one write per partition, and are still served one by one."""
+"""Produce requests that arrive together share one write per partition, and each gets its own result."""
 
 import os
 import signal

@@ -1,7 +1,6 @@
 """A directory is corrupted in several ways, repaired by the doctor, and used by Apache Kafka and by us.
 
-Apache Kafka's own tool checks every file after the repair, and the doctor checks every file that Apache Kafka
-left.
+kafka-dump-log checks the topic's files after the repair, and the doctor checks what Apache Kafka left.
 """
 
 import json

@@ -14,7 +14,7 @@ from tests.support.storage_setup import FIRST_TIMESTAMP, LogHarness, batch, mark
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(300)]
 
 
-def test_kafka_dump_log_accepts_every_file(tmp_path: Path) -> None:
+def test_kafka_dump_log_accepts_our_segments_indexes_and_producer_snapshots(tmp_path: Path) -> None:
     config = LogConfig(segment_bytes=6000, index_interval_bytes=300, retention_ms=-1)
     harness = LogHarness(OsDisk(), root=str(tmp_path), config=config)
     source = random.Random(1)

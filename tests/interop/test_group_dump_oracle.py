@@ -43,7 +43,7 @@ def theirs(log: Path) -> Records:
 
 
 def ours(log: Path) -> tuple[Records, set[str]]:
-    """The same from our dump-log, and the record types."""
+    """Return offset -> (key, value) from our dump-log, and the record types."""
     line = [sys.executable, "-m", "barnabas", "dump-log", str(log), "--deep-iteration", "-o", "json"]
     said = subprocess.run(line, check=True, capture_output=True, text=True).stdout
     found: Records = {}

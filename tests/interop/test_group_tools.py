@@ -96,7 +96,7 @@ class Members:
             poll(holds, bool, "the members settle", DEADLINE_S, pause_s=0)
 
     def share(self, *members: Consumer) -> None:
-        """Poll these until each has a share of the topic."""
+        """Poll the members until the partitions are divided among them."""
         share = PARTITIONS // len(members)
 
         def shared() -> bool:

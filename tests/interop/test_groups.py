@@ -1,6 +1,6 @@
 """Consumer groups of every client, one process per member: joined, killed, paused, and the broker killed.
 
-groups/judge.py checks the members' events in each scenario: no partition has two owners, records go only to
+groups/judge.py checks the members' events: no partition has two owners, records go only to
 the partition's owner, nothing is skipped, and committed offsets never decrease.
 """
 

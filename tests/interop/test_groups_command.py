@@ -47,7 +47,7 @@ def consumer_of(broker: BarnabasBroker, group: str, protocol: str = "classic") -
 def member(
     request: pytest.FixtureRequest, barnabas: BarnabasBroker, topic: str, group: str
 ) -> Iterator[Consumer]:
-    """A member that owns both partitions and has committed 3 of the first."""
+    """A member that owns both partitions and has committed offset 3 of partition 0."""
     consumer = consumer_of(barnabas, group, request.param)
     consumer.subscribe([topic])
     poll(
@@ -60,7 +60,7 @@ def member(
 
 @pytest.fixture
 def committed(barnabas: BarnabasBroker, topic: str, group: str) -> str:
-    """A group without members that has committed 3 of the first partition."""
+    """A group without members that has committed offset 3 of partition 0."""
     consumer = consumer_of(barnabas, group)
     consumer.commit(offsets=[TopicPartition(topic, 0, 3)], asynchronous=False)
     consumer.close()

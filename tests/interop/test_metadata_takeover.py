@@ -53,7 +53,7 @@ def start(directory: Path, port: int) -> Controller:
 
 
 def stop(controller: Controller, directory: Path) -> None:
-    """Stop it, and leave the marker that a whole broker leaves after all its logs."""
+    """Stop the controller and write the clean shutdown marker, as a broker would."""
     controller.stop()
     marker = {"version": 0, "brokerEpoch": controller.broker_epoch}
     (directory / ".kafka_cleanshutdown").write_text(json.dumps(marker))

@@ -166,7 +166,7 @@ class Trip:
         self.groups += names
 
     def judge(self, *, clean: bool) -> None:
-        """Run both dump-logs over every file, except the open indexes of a killed broker."""
+        """Check the files with both dump-logs and the doctor; Kafka's skips indexes after a kill."""
         # Indexes of logs that are being deleted are as they were when that began.
         files = [path for root in self.roots for path in sorted(root.glob("*-[0-9]/*"))]
         # kafka-dump-log assumes that a batch emptied by compaction has no timestamp.
@@ -207,7 +207,7 @@ def made(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Trip]:
 
 
 def travel(trip: Trip, endings: str) -> None:
-    """Alternate between the brokers, ours first; `endings` has a letter for each: stopped or killed."""
+    """Alternate between the brokers, ours first; `endings` has s (stop) or k (kill) for each run."""
     for number, ending in enumerate(endings):
         broker: Broker = trip.theirs if number % 2 else trip.ours
         broker.start()

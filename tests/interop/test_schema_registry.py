@@ -1,4 +1,4 @@
-"""Real serializers write records whose schemas have references, and read them after a `kill -9`."""
+"""Real serializers write and read records whose schemas have references, some across a `kill -9`."""
 
 import base64
 import json

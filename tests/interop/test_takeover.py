@@ -1,7 +1,7 @@
 """A data directory moves from Barnabas to Apache Kafka and back, and nothing is lost.
 
 Each broker appends to what the other left and reads all of it from the start; kafka-dump-log checks
-every file in between. Producers keep their ids and sequences over both changes.
+the log files in between. Producers keep their ids and sequences over both changes.
 """
 
 from collections.abc import Iterator
@@ -114,7 +114,7 @@ def test_a_directory_moves_to_apache_kafka_and_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_apache_kafka_recovers_what_a_killed_broker_left(tmp_path: Path) -> None:
+def test_kafka_and_barnabas_each_recover_the_directory_after_the_other_is_killed(tmp_path: Path) -> None:
     data = tmp_path / "data"
     ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides={"node.id": "1"})
     writer = Writer()

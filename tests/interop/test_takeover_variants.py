@@ -170,7 +170,7 @@ def secrets_of(broker: ApacheKafka) -> tuple[list[str], int, int]:
     return sorted(users), len(acls), len(answer.entries or ())
 
 
-def test_directories_of_other_formats_move_to_apache_kafka_and_back(
+def test_directories_that_kafka_formatted_with_various_options_move_between_both_brokers(
     pair: Pair, request: pytest.FixtureRequest
 ) -> None:
     ours, theirs = pair.ours, pair.theirs

@@ -189,7 +189,9 @@ def both(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[tuple[Broke
         broker.kill()
 
 
-def test_open_transactions_complete_after_another_broker_takes_over(both: tuple[Broker, Broker]) -> None:
+def test_transactions_end_correctly_after_the_directory_moves_to_or_from_kafka(
+    both: tuple[Broker, Broker],
+) -> None:
     first, second = both
     names = ("finished", "dropped", "goes-on", "is-fenced", "is-late", "is-decided")
     finished, dropped, goes_on, is_fenced, is_late, is_decided = producers = [

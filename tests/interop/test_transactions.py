@@ -94,7 +94,7 @@ class Copier:
         self.process.wait()
 
     def close(self) -> None:
-        """Let it end its transaction and leave."""
+        """Have the copier end its transaction and exit."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         assert self.process.wait(DEADLINE_S) == 0, self.tail()

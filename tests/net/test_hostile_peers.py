@@ -1,7 +1,7 @@
 """Malformed and abusive traffic against a broker process, while a well-behaved client runs beside it.
 
-After each test the broker must be as before: the same descriptors, bounded memory, no internal error in its
-log, and idle.
+After each test the broker must have leaked no socket or deleted file, logged no internal error, and use
+bounded memory and little CPU.
 """
 
 import contextlib
@@ -290,7 +290,7 @@ def test_disconnects_from_parked_fetches_leak_no_descriptors(broker: BarnabasBro
 
 
 @pytest.mark.usefixtures("beside_a_calm_client")
-def test_a_huge_invalid_batch_gets_a_response_and_millions_of_partitions_close_the_connection(
+def test_a_20_mib_produce_gets_a_response_and_a_huge_malformed_list_offsets_closes_the_connection(
     broker: BarnabasBroker,
 ) -> None:
     request = produce_request("nowhere", bytes(20 << 20))

@@ -1,4 +1,4 @@
-"""Limits on connections, with real sockets on loopback: their number, their age, and descriptors."""
+"""Limits on connections, with real sockets on loopback: count, rate, idle time and descriptors."""
 
 import errno
 import gc

@@ -246,7 +246,7 @@ def test_many_queued_callbacks_do_not_starve_connections() -> None:
     client.close()
 
 
-def test_callbacks_timers_and_end_of_iteration_hooks_run_in_order() -> None:
+def test_a_callback_runs_before_end_of_iteration_hooks_and_those_before_later_timers() -> None:
     running = Running()
     seen: list[str] = []
     done = threading.Event()

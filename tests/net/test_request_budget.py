@@ -14,7 +14,9 @@ from tests.net.running import Handler, Running, client_of, echo
 
 @pytest.mark.parametrize("tls", [False, True])
 @pytest.mark.parametrize("budget", [1, 3_000_000])
-def test_concurrent_requests_finish_within_the_memory_budget_plus_one(tmp_path, monkeypatch, budget, tls):
+def test_concurrent_requests_exceed_the_memory_budget_by_at_most_one_request(
+    tmp_path, monkeypatch, budget, tls
+):
     monkeypatch.setattr(frame_memory, "POOL_BUFFERS_MAX", 0)  # the pool has a bound of its own
     running = Running(limits=ConnectionLimits(queued_max_request_bytes=budget))
     certificates = Certificates(tmp_path) if tls else None

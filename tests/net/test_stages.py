@@ -31,7 +31,7 @@ class Stepped:
 
     @property
     def sends(self) -> int:
-        """How often heap bytes were sent."""
+        """The number of sends, excluding sendfile."""
         return self.listener.traffic.output.sends
 
     def all_ask(self, *requests: bytes) -> None:

@@ -541,7 +541,7 @@ def mutated(generator, data):
 
 
 @pytest.mark.parametrize("rounds", ROUNDS)
-def test_mutated_schemas_and_records_give_only_clear_errors(rounds):
+def test_mutated_schemas_and_records_raise_only_the_declared_error_types(rounds):
     generator, api = random.Random(2), Memory()
     drafts = ["http://json-schema.org/draft-04/schema#", "https://json-schema.org/draft/2020-12/schema", ""]
     order, message = parse("AVRO", ORDER), parse("PROTOBUF", RICH_PROTO3)

@@ -95,7 +95,7 @@ def test_consume_shares_a_group_with_librdkafka(secured):
 
 @pytest.mark.parametrize("option", ["--group", "--share-group"])
 @pytest.mark.parametrize("is_reachable", [True, False])
-def test_consume_leaves_its_group_on_sigterm(secured, option, is_reachable):
+def test_on_sigterm_consume_exits_and_leaves_its_group_if_the_broker_is_up(secured, option, is_reachable):
     secured.admin.make_topic("t")
     secured.admin.produce_values("t", [b"a"])
     share = "--share" if option == "--share-group" else ""

@@ -1,4 +1,4 @@
-"""Quotas. The rates are so low that a throttle ends only when the test moves the broker's clock."""
+"""Quotas. Most rates are so low that a throttle ends only when the test moves the broker's clock."""
 
 import heapq
 import json

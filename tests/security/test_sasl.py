@@ -104,7 +104,7 @@ def test_kerberos_and_delegation_token_logins_fail_with_a_suggested_alternative(
     )
 
 
-def test_nothing_but_api_versions_is_served_before_a_login(logins):
+def test_before_a_login_every_api_but_api_versions_and_sasl_handshake_closes_the_connection(logins):
     for key in ROUTES.keys() - {ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE}:
         with Wire(logins.port) as wire:
             assert wire.ask(m.ApiVersionsRequest(), 0).error_code == 0

@@ -149,7 +149,7 @@ def cleaned_to(directory: Path, topic: str) -> int:
 
 
 def children(broker: BarnabasBroker) -> list[int]:
-    """Return the process ids of the running cleanings."""
+    """Return the ids of the broker's child processes."""
     found = []
     for task in Path(f"/proc/{broker.pid}/task").iterdir():
         with contextlib.suppress(OSError):
@@ -189,7 +189,7 @@ def test_a_topic_is_compacted_while_it_is_produced_to_and_read(tmp_path: Path) -
 def test_a_lagging_consumer_gets_the_last_value_of_every_key_while_retention_and_compaction_run(
     tmp_path: Path,
 ) -> None:
-    """Of fifty segments, half are deleted and the rest compacted while the consumer reads."""
+    """While the consumer reads, retention deletes 40% of the log; the rest is then compacted."""
     slow = {"log_retention_check_interval_ms": "200", "log_initial_task_delay_ms": "200"}
     with quick_broker(tmp_path, log_cleaner_backoff_ms="3600000", **slow) as broker:
         policy = {
@@ -349,7 +349,7 @@ def test_deleting_a_topic_stops_its_cleaning_and_removes_its_files(tmp_path: Pat
         assert read(broker, "slow").offsets == list(range(10))
 
 
-def test_a_killed_cleaning_process_is_replaced_and_logged_once(tmp_path: Path) -> None:
+def test_a_cleaning_process_killed_twice_is_replaced_each_time_but_logged_only_once(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         for _ in range(2):
             (pid,) = children(broker)

@@ -1,6 +1,6 @@
 """Log directories of a running broker: full or missing disks, moves under load, and degraded startup.
 
-The disks are real mounts; where mounting is not allowed, those tests are skipped with the reason.
+Full and read-only disks are real mounts; where mounting is not allowed, those tests are skipped.
 """
 
 import json
@@ -134,7 +134,7 @@ def produce_with_retries(peer: Wire, number: int) -> None:
 # Disks that fail ---------------------------------------------------------------------------------
 
 
-def test_f43_a_full_disk_goes_offline_and_works_again_when_space_is_freed(
+def test_f43_a_full_disk_goes_offline_and_works_again_after_a_restart_with_more_space(
     start: Callable[..., ThreadedBroker], small_disk: Path
 ) -> None:
     running = start()

@@ -241,7 +241,7 @@ def test_a_share_consumer_receives_records_from_remote_storage(tmp_path):
         drain(wire, member, 100)
 
 
-def test_acls_and_quotas_apply_to_an_open_session(tmp_path):
+def test_quotas_throttle_share_fetches_and_new_acls_apply_to_an_open_share_session(tmp_path):
     overrides = (
         SMALL | security.AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
     )

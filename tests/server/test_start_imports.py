@@ -59,7 +59,7 @@ def modules_of(code: str, *arguments: object) -> set[str]:
 
 @pytest.fixture(scope="module")
 def imported(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
-    """Return the modules of a process that started a broker on a fresh directory, and again on the same."""
+    """Return the modules imported and codecs compiled by two broker startups on one new directory."""
     return modules_of(START, tmp_path_factory.mktemp("start") / "data")
 
 
@@ -72,7 +72,7 @@ def test_startup_does_not_import_a_module_that_it_does_not_need(imported: set[st
     assert name not in imported
 
 
-def test_startup_imports_only_the_api_versions_handler(imported: set[str]) -> None:
+def test_startup_and_the_api_versions_route_import_no_other_handler(imported: set[str]) -> None:
     files = {name for name in imported if name.startswith("barnabas.handlers.api.api_")}
     assert files == {"barnabas.handlers.api.api_18_api_versions"}
 

@@ -87,7 +87,7 @@ def test_a_batch_above_the_decompression_limit_passes_doctor_but_fails_a_timesta
         assert offset_at(wire, 0, TIMESTAMP_MS + 1)[0] == ErrorCode.INVALID_RECORD
 
 
-def test_doctor_leaves_an_old_message_format_alone(tmp_path):
+def test_doctor_fails_on_an_old_message_format_and_leaves_the_segment_unchanged(tmp_path):
     store(tmp_path, [b""])
     body = struct.pack(">bbqii", 1, 0, TIMESTAMP_MS, -1, 100) + bytes(100)
     message = struct.pack(">qiI", 0, 4 + len(body), zlib.crc32(body)) + body

@@ -1,6 +1,6 @@
 """Startup on unsupported data fails with one line that says what to do, and changes no byte.
 
-Each case is a data directory as another release or a larger cluster would leave it, built from one of ours.
+Each case is a data directory of ours, changed as another release, a cluster or corruption would leave it.
 """
 
 import re

@@ -194,7 +194,7 @@ def test_indirect(application):
 """
 
 
-def test_the_printed_replay_command_reproduces_the_failure_of_a_test_without_a_broker_argument(tmp_path):
+def test_the_printed_replay_command_reproduces_a_failure_when_the_broker_fixture_is_indirect(tmp_path):
     (tmp_path / "test_user.py").write_text(SENDING + INDIRECT_TEST)
     done, _ = explore(tmp_path, "--kafka-explore-budget=1")
     finding = done.stdout.partition("= FAILURES =")[0]

@@ -141,7 +141,7 @@ def test_a_dropped_response_is_not_reported_as_received(broker, connect):
     ]
 
 
-def test_an_error_names_only_its_topic_also_in_a_large_response(broker, connect):
+def test_the_report_names_only_the_failed_topic_of_a_response_even_a_large_one(broker, connect):
     broker.produce("a", "x" * 500_000)
     request = fetch_request("a", 0)
     request.topics += fetch_request("b", 9).topics

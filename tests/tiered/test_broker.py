@@ -305,7 +305,7 @@ def test_wrong_credentials_or_a_missing_bucket_are_reported_without_the_secret(t
     assert "secret" not in broker.log_tail()
 
 
-def test_local_traffic_continues_and_nothing_is_deleted_while_the_store_is_down(tmp_path, s3, proxy):
+def test_during_a_store_outage_local_traffic_continues_and_local_segments_are_kept(tmp_path, s3, proxy):
     with tiered_broker(tmp_path, proxy.s3) as broker:
         with connect(broker) as wire:
             kept = fill(wire, "t")

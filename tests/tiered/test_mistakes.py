@@ -1,4 +1,4 @@
-"""A reset controller, a restored broker or a wrong bucket destroys nothing in either tier."""
+"""Restoring outdated metadata, broker data or bucket contents destroys nothing in either tier."""
 
 import shutil
 
