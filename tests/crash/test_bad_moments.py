@@ -296,7 +296,9 @@ def start_and_fail(broker: BarnabasBroker) -> str:
 
 
 @pytest.mark.parametrize("trouble", ["a file", "below a file", "another's lock", "garbage", "read-only"])
-def test_a_failed_startup_prints_one_line(broker: BarnabasBroker, tmp_path: Path, trouble: str) -> None:
+def test_an_unusable_data_directory_fails_startup_with_a_one_line_error(
+    broker: BarnabasBroker, tmp_path: Path, trouble: str
+) -> None:
     other: BarnabasBroker | None = None
     if trouble == "a file":
         broker.data_dir.write_text("in the way")
