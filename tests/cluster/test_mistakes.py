@@ -177,7 +177,7 @@ def test_r22_a_cleanly_stopped_broker_with_a_missing_log_is_no_longer_an_eligibl
         assert stage.state.eligible_leader_replicas == ()
 
 
-def test_r22_swapped_directories_are_refused(stage):
+def test_r22_the_last_leader_refuses_swapped_topic_directories_and_another_brokers_disk(stage):
     other = stage.ask(1, topic_request("other", [(1, 2, 3)]))
     stage.run_for(500)
     stage.ask(1, requests.produce(other.topics[0].topic_id, 0, build_batch([b"x"])))
@@ -381,7 +381,7 @@ def test_r22_a_running_broker_does_not_load_the_snapshot_of_a_reset_controller(s
     assert f"{TOPIC}-0" in names(stage.disks[1])
 
 
-def test_a_topic_that_is_only_missing_from_a_snapshot_is_kept_as_a_stray(stage):
+def test_a_broker_that_learns_of_a_topic_deletion_from_a_snapshot_keeps_the_log_as_a_stray(stage):
     with stage.holding(CONTROLLER, 3, ApiKey.FETCH):
         stage.ask(1, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
         for name in ("one", "two", "three"):

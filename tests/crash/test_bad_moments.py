@@ -19,10 +19,13 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import BarnabasBroker
 from harness.waiting import wait_until
-from harness.wire import Wire, frame_of
+from harness.wire import ClosedError, Wire, frame_of
 from tests.net.calm_client import read_numbers
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [
+    pytest.mark.timeout(600),
+    pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning"),
+]
 
 STOP_MAX_S = 1.0
 CLEAN_MARKER = ".kafka_cleanshutdown"
@@ -75,7 +78,7 @@ def while_it_lives(work: Any) -> threading.Thread:
     def run() -> None:
         try:
             work()
-        except (AssertionError, OSError):
+        except (ClosedError, OSError):
             return
 
     thread = threading.Thread(target=run, daemon=True)

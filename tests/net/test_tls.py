@@ -260,7 +260,7 @@ def test_a_failed_handshake_is_logged_once_and_disturbs_nobody(
             wait_until(lambda: running.on_loop(listener.statistics).handshakes_failed == 1, "it failed")
         assert running.on_loop(running.reactor.statistics).connections == 1
     lines = [record.getMessage() for record in caplog.records if "TLS handshake" in record.getMessage()]
-    assert len(lines) == (1 if reason else len(lines))
+    assert len(lines) in ((1,) if reason else (0, 1))
     assert all(f":{listener.port}-127.0.0.1:" in line and reason in line for line in lines), lines
     assert len(handler.opened) == len(handler.closed) == 1
 

@@ -11,6 +11,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -370,8 +371,8 @@ def test_a_partition_that_moves_between_directories_under_produce_load_loses_no_
             produced += 1
         mine.close()
 
-    thread = threading.Thread(target=produce)
-    thread.start()
+    pool = ThreadPoolExecutor(1)
+    producing = pool.submit(produce)
     try:
         wait_until(lambda: produced > 200, "something is produced")
         for wanted in (target, origin, target):
@@ -381,7 +382,8 @@ def test_a_partition_that_moves_between_directories_under_produce_load_loses_no_
             )  # type: ignore[misc]
     finally:
         is_over.set()
-        thread.join()
+        pool.shutdown()
+    producing.result()
     found = values(peer, 0)
     assert len(found) == produced
     assert all(b"%010d" % number in value for number, value in enumerate(found))
