@@ -1,7 +1,7 @@
 """A consumer of manually assigned partitions.
 
 It has one thread: it sends a fetch to every leader and reads whichever response arrives first. It uses no
-group and no fetch session, because the command line reads few partitions and full fetches are simpler.
+group and no fetch session, because its callers read few partitions and full fetches are simpler.
 """
 
 import select

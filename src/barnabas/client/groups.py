@@ -86,7 +86,7 @@ class GroupInfo:
 
     @property
     def is_active(self) -> bool:
-        """Whether the group has members, in which case only they may commit offsets."""
+        """Whether the group has members, in which case an admin tool cannot commit its offsets."""
         return self.state not in (EMPTY, DEAD)
 
 

@@ -71,7 +71,7 @@ class Membership:
         return {number: committed.get((topic, number)) for topic, number in assigned if topic == self._topic}
 
     def must_rejoin(self) -> bool:
-        """Commit and heartbeat, at most once a second; return True on a rebalance or new partition count."""
+        """Commit and heartbeat, at most once a second; return whether the member must call `join` again."""
         if time.monotonic() < self._heartbeat_s:
             return False
         self._heartbeat_s = time.monotonic() + _HEARTBEAT_S

@@ -14,8 +14,8 @@ class ShareOffset(NamedTuple):
     """A share group's progress in one partition. A value is None while it is unknown.
 
     Attributes:
-        start_offset: all records before it are finished. It may lag behind the latest acknowledgement.
-        lag: the number of unfinished records.
+        start_offset: all records before it are acknowledged or archived. It may be slightly stale.
+        lag: the number of records that are neither.
     """
 
     start_offset: int | None

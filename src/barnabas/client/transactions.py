@@ -152,7 +152,7 @@ def hanging_transactions(
     *,
     now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
 ) -> list[OpenTransaction]:
-    """Return the open transactions that are idle and that no coordinator will end.
+    """Return the open transactions that have no recent writes and that no coordinator will end.
 
     Args:
         longer_than_ms: the minimum time since the producer's last batch. Use at least the maximum transaction

@@ -19,7 +19,7 @@ from barnabas.system.region import FileSlice
 
 
 class Logger(logging.LoggerAdapter[logging.Logger]):
-    """`logging.getLogger(name)` with two more methods."""
+    """`logging.getLogger(name)` with methods to test for and set the DEBUG level."""
 
     def __init__(self, name: str) -> None:
         super().__init__(logging.getLogger(name))
@@ -76,6 +76,6 @@ def fetch_params(context: Any, request: Any, *, selects_replicas: bool) -> Fetch
 
 
 def ask_once(group_ids: Any, ask: Any, failed: Any, done: Any, size_of: Any) -> None:  # noqa: ARG001
-    """The size of a response is now limited in `handlers/chunks.py`."""
+    """Like `ask_all`, but query a repeated id once. `size_of` is ignored: chunking limits the size."""
     positions = {group_id: position for position, group_id in enumerate(dict.fromkeys(group_ids))}
     ask_all(list(positions), ask, failed, lambda parts: done([parts[positions[one]] for one in group_ids]))

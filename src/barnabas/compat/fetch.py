@@ -41,7 +41,7 @@ def encode_fetch_response(
     partitions: Sequence[FetchPartition],
     results: Sequence[FetchPartitionResult],
 ) -> Any:
-    """Return the parts of a response, or None if a result needs a tagged field."""
+    """Return the encoded parts of a response, or None if a result needs a tagged field."""
     if any(result.diverging_epoch is not None or result.leader_id >= 0 for result in results):
         return None
     topics = response._topics(version, partitions, results, ())
@@ -54,7 +54,7 @@ def encode_produce_response(
     topics: Sequence[messages.ProduceRequestTopicProduceData],
     results: Sequence[AppendPartitionResult],
 ) -> bytes | None:
-    """Return a response, or None if an error has details."""
+    """Return an encoded response, or None if a result has an error message, record errors or a leader."""
     if any(one.error_message is not None or one.record_errors or one.leader_id >= 0 for one in results):
         return None
     message, remaining = messages.ProduceResponse(), iter(results)

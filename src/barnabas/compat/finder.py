@@ -30,7 +30,7 @@ class AliasFinder:
 
 
 class _AliasLoader:
-    """Loads a module's replacement, or the module itself with the names that left it."""
+    """Loads a moved module's replacement, or the module itself with aliases for its moved names."""
 
     def __init__(self, key: str, source: Any) -> None:
         self._key = key

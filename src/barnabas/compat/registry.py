@@ -16,7 +16,7 @@ def problems(reader_file: Any, reader: Any, writer_file: Any, writer: Any) -> It
 
 
 def _side(file: Any, messages: Any) -> protobuf_compatibility.Side:
-    """The files of imported messages are not given, so each gets one with the syntax of the schema's own."""
+    """Build a `Side`. Imported messages come without files, so each gets a stub with the syntax of `file`."""
     side = protobuf_compatibility.Side([file])
     for name in messages.keys() - side.messages.keys():
         side.messages[name] = messages[name]

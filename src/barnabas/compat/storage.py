@@ -16,7 +16,7 @@ def replay_some(producers: Any, segments: Segments, end_offset: int) -> bool:
 
 
 class FlushScheduler:
-    """Members lent to the class of this name."""
+    """Removed members of the `storage` class of this name, which the import hook adds back."""
 
     def flush_due(self: Any, logs: Any, now_ms: int) -> None:
         """Run `flush_due_in_steps` to its end."""
@@ -49,7 +49,7 @@ for _name in (
 
 
 class ProducerState:
-    """Members lent to the class of this name."""
+    """Removed members of the `storage` class of this name, which the import hook adds back."""
 
     @property
     def batches(self: Any) -> deque[BatchMetadata]:
@@ -63,17 +63,17 @@ class ProducerState:
 
 
 class ProducerStates:
-    """Members lent to the class of this name."""
+    """Removed members of the `storage` class of this name, which the import hook adds back."""
 
     def earlier(self: Any, first_offset: int, offset: int, now_ms: int) -> Any:
-        """Return the state of `earlier_in_steps`, loaded."""
+        """Run `earlier_in_steps` to its end, and return the producer state that it loaded."""
         other, loading = self.earlier_in_steps(first_offset, offset, now_ms)
         StepRunner().run(loading)
         return other
 
 
 class LogCheckpoints:
-    """Members lent to the class of this name."""
+    """Removed members of the `storage` class of this name, which the import hook adds back."""
 
     def write_some_epochs(self: Any, has_time: Callable[[], bool]) -> bool:
         """Continue `write_epochs` while `has_time`, and return whether all are written."""

@@ -1,1 +1,1 @@
-"""The admin socket and its commands: health, statistics, fetch sessions and explain."""
+"""The commands of the admin socket, such as health, statistics, explain and fault injection."""

@@ -1,4 +1,4 @@
-"""Group statistics: totals, one row per group and one row per committed offset.
+"""Group statistics: totals, and one row per group, committed offset and share partition.
 
 Rows are yielded in chunks, to let the event loop run. The caller computes lag from the committed offset and
 the high watermark in each row.

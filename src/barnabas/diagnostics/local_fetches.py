@@ -30,7 +30,7 @@ _RECORDING_US: Final = 30_000_000
 
 
 class _Completions:
-    """Records why each recent client's last parked fetch completed, until 30 s after the last `fetches`."""
+    """Records why each recent client's last parked fetch completed, for 30 s after a `fetches` command."""
 
     def __init__(self, services: Services) -> None:
         self._services = services

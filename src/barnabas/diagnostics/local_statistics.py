@@ -46,7 +46,7 @@ PARTITION_COLUMNS: Final = (
 )
 
 LATE_TRANSACTION_MS: Final = 300_000
-"""As in Kafka, a transaction is late when it has been idle for the maximum timeout plus this margin."""
+"""As in Kafka, a transaction is late when it has had no write for the maximum timeout plus this margin."""
 
 PARTITIONS_PER_PIECE: Final = 100
 """Partitions per event loop iteration: about half a millisecond."""

@@ -1,1 +1,1 @@
-"""Request handlers, one module per API, and the dispatcher that calls them."""
+"""The dispatcher, its authentication, ACL and quota checks, and the handler of each API."""

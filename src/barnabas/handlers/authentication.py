@@ -1,6 +1,6 @@
 """Connection handlers that establish the principal before requests reach the dispatcher.
 
-Plaintext listeners have none of them.
+A PLAINTEXT listener uses none of them.
 """
 
 import logging
@@ -153,7 +153,7 @@ class SaslSession:
         self._requests_left = LOGIN_REQUESTS_MAX
 
     def close(self) -> None:
-        """Cancel the login timeout and pending login work, which no memory limit counts after a close."""
+        """On disconnect, cancel the login timeout and pending login work, which would hold memory."""
         self.deadline.cancel()
         if self._cancel_wait is not None:
             self._cancel_wait()

@@ -55,7 +55,7 @@ class Chunking:
         return len(entries) > self.size or self._weight(request, path) > self.size
 
     def chunks(self, parent: Any, path: Sequence[str]) -> Iterator[tuple[Any, int]]:
-        """Yield (chunk, depth): `depth` levels of its first entry continue the previous chunk's last one."""
+        """Split a request; yield (chunk, levels of its first entry that began in the previous chunk)."""
         name, below = path[0], path[1:]
         taken: list[Any] = []
         room = self.size

@@ -77,7 +77,7 @@ class Dispatcher:
         self.services.request_log.refresh()
 
     def connection_closed(self, connection: "ClientConnection") -> None:
-        """Cancel the waiting requests of a closed connection (F31)."""
+        """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
         self.services.connection_gone(connection)
 
     def request_received(self, connection: "ClientConnection", frame: memoryview) -> None:

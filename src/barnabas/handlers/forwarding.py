@@ -1,4 +1,4 @@
-"""In a cluster, requests that change the metadata go to the active controller in an Envelope (KIP-590).
+"""In a cluster, admin requests that need the active controller go to it in an Envelope (KIP-590).
 
 The controller authorizes and executes them. The response is held until this broker's image has the change,
 so a client that stays with one broker reads its own writes.

@@ -75,7 +75,7 @@ class RequestContext:
     )
 
     is_whole = True
-    """False for one chunk of a request."""
+    """False if the response is not sent as it is: for one chunk of a request, or if a check amends it."""
     fetch_quota: "FetchQuota | None" = None
 
     def __init__(
@@ -120,7 +120,7 @@ class RequestContext:
         return False
 
     def may_transact(self, transactional_id: str) -> bool:
-        """Return whether the ACLs give the client Write on this transactional id. A denial is not logged."""
+        """Return whether the client has Write on this transactional id. A denial is not logged."""
         return self.allows(Operation.WRITE, Resource.TRANSACTIONAL_ID, transactional_id, quiet=True)
 
     def admit_follower(self) -> bool:

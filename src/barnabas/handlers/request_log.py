@@ -1,7 +1,7 @@
 """The request log: one JSON line per request, with the fields of Apache Kafka's `kafka.request.logger` (F46).
 
-It is on while that logger's level is DEBUG, or with `request.log.file`. Lines are written together at the end
-of a loop iteration. What cannot be written is dropped and counted, so that the log never stalls requests.
+It is on while that logger's level is DEBUG, or with `request.log.file`. The file is written at the end of
+each loop iteration. What cannot be written is dropped and counted, so a full disk or pipe stalls no request.
 
 A full file is renamed to NAME.1. A file that logrotate has moved is reopened.
 """
@@ -30,7 +30,7 @@ PARTITIONS_MAX: Final = 500
 """Partitions of one fetch that a line shows."""
 
 PENDING_BYTES_MAX: Final = 4 * 1024 * 1024
-"""Lines that are buffered in one loop iteration; more are dropped and counted."""
+"""The most bytes buffered in one loop iteration; further lines are dropped and counted."""
 
 _MODE: Final = 0o640
 _HIDDEN: Final = "[hidden]"

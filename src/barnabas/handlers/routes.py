@@ -1,4 +1,4 @@
-"""The supported APIs, with their versions, limits and modules. ApiVersions advertises exactly this table."""
+"""A broker's APIs, with their versions, limits and modules. Its ApiVersions advertises this table."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

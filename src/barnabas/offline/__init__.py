@@ -1,1 +1,1 @@
-"""Tools that read or repair a data directory without a running broker."""
+"""Tools that inspect, repair, convert or prepare a data directory without going through a broker."""

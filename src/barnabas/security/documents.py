@@ -1,4 +1,4 @@
-"""Downloads from an identity provider. Calls block, so the broker makes them on a worker thread."""
+"""Reads OAuth key sets and tokens from a URL. Calls block, so the broker makes them on a worker thread."""
 
 import ssl
 from collections.abc import Mapping

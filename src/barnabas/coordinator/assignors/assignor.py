@@ -1,4 +1,4 @@
-"""The server-side assignors by name (KIP-848).
+"""The server-side assignors of consumer groups, by name (KIP-848).
 
 An assignor does not see epochs or current ownership. Apache Kafka 4.4's `uniform` and `range` are
 implemented. Neither is rack-aware, so MemberSpec has no rack.

@@ -281,7 +281,7 @@ class ClassicGroup:
         return member_id == self.leader_id
 
     def supports(self, protocol_type: str, protocol_names: Iterable[str]) -> bool:
-        """Whether a joining member has the group's protocol type and a protocol that all members share."""
+        """Whether a joining member shares its protocol type and one protocol with all members, if any."""
         if not self.members:
             return bool(protocol_type) and any(True for _ in protocol_names)
         everybody = len(self.members)

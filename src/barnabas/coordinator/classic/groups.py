@@ -61,7 +61,7 @@ class ClassicGroups:
         now_ms: int,
         reply: Reply[messages.JoinGroupResponse],
     ) -> Outcome[messages.JoinGroupResponse]:
-        """Handle a JoinGroup for a classic group, a missing group, or an empty group of another type.
+        """Handle a JoinGroup for a classic group, a missing group, or an empty consumer group.
 
         `reply` is deferred while the member waits for a rebalance. An empty consumer group is replaced by a
         new classic group.

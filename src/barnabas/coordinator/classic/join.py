@@ -1,7 +1,7 @@
 """JoinGroup for classic groups: admits members and decides when to rebalance.
 
-A new member first gets MEMBER_ID_REQUIRED with an id to rejoin with (KIP-394), so that a client that times
-out and retries does not leave a stale member behind each time. A static member is identified by its group
+From v4, a new dynamic member first gets MEMBER_ID_REQUIRED with an id to rejoin with (KIP-394), so that
+retries after a timeout do not each leave a stale member behind. A static member is identified by its group
 instance id (KIP-345), and rejoins a stable group without a rebalance if the selected protocol is unchanged.
 
 Operations change in-memory state immediately and return the records to append.

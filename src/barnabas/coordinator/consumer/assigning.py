@@ -1,4 +1,4 @@
-"""Runs a consumer group's assignor: inline, or on a worker thread for a large group.
+"""Runs a consumer or share group's assignor: inline, or on a worker thread for a large group.
 
 The old target assignment stays in effect until the thread finishes, as it does within the assignment interval
 (KIP-1263). The next heartbeat of any member uses the result if the assignor's input is unchanged.

@@ -114,7 +114,7 @@ def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: s
 
 
 def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) -> ConsumerGroupMember:
-    """Return an instance id's member; raise UNKNOWN_MEMBER_ID if none, FENCED_INSTANCE_ID if another."""
+    """Return an instance id's member; raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if not `member_id`."""
     member = group.static_member(instance_id)
     if member is None:
         raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"No member has instance id {instance_id}.")

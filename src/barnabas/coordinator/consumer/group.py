@@ -56,7 +56,7 @@ class ConsumerGroup:
             tombstone.
         assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
         static_members: member id by instance id.
-        targets: target assignment by member id; an empty one may be missing.
+        targets: target assignment by member id; a missing entry means no partitions.
         resolved_regexes: the topics that each subscription regex matched.
         has_partition_metadata_record: Kafka before 4.1 wrote one; it is deleted at the next change.
         checked_at_epoch: the group epoch when topic metadata was last checked; None forces a check. Not

@@ -61,7 +61,7 @@ def allows_classic_members(config: GroupConfig) -> bool:
 
 
 def upgrade(core: ConsumerGroupCore, classic: ClassicGroup, made: list[CoordinatorRecord]) -> ConsumerGroup:
-    """Convert a classic group to a consumer group, and add the records for that to `made`.
+    """Return the consumer group that will replace a classic group; add the records for that to `made`.
 
     Raises:
         ApiError: GROUP_ID_NOT_FOUND, it cannot be upgraded.

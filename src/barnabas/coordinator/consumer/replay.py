@@ -1,4 +1,4 @@
-"""Applies consumer group records, which is the only way that these groups change.
+"""Applies consumer group records, the only way that these groups' persistent state changes.
 
 Records arrive in log order, but compaction may have removed some. Tombstones for unknown entries are
 therefore skipped, and any record of a group may be its first.

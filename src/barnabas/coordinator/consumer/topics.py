@@ -1,4 +1,4 @@
-"""Topic ids and metadata hashes for consumer groups.
+"""Topic ids and metadata hashes for consumer and share groups.
 
 A group stores a hash of its subscribed topics and bumps its epoch when the hash changes: a topic was created,
 deleted, recreated or expanded, or its replicas moved to other racks. The hash is persisted, so it must match

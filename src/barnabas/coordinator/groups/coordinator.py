@@ -177,7 +177,7 @@ class GroupCoordinator:
                 )
 
     def partitions_changed(self) -> None:
-        """Unload the shards of partitions that went offline after a log directory failure."""
+        """Unload shards whose partition went offline or changed its leader or leader epoch."""
         self._runtime.partitions_changed()
 
     def stop(self) -> None:

@@ -32,7 +32,7 @@ _SHARE_GROUP_RECORDS = range(10, 16)
 class GroupShard:
     """The groups and offsets of one `__consumer_offsets` partition. Implements `shard.Shard`.
 
-    The operations of its components, `classic`, `consumers` and `offsets`, return an Outcome.
+    The operations of its components, `classic`, `consumers`, `shares` and `offsets`, return an Outcome.
     """
 
     __slots__ = (

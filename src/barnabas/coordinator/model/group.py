@@ -92,7 +92,7 @@ class Group(Protocol):
 
     @property
     def protocol_type(self) -> str:
-        """`consumer` for consumers; empty until the first member joins."""
+        """For example `consumer`, `share` or `connect`; empty for a classic group that nobody has joined."""
 
     @property
     def is_empty(self) -> bool:
@@ -100,7 +100,7 @@ class Group(Protocol):
 
     @property
     def member_count(self) -> int:
-        """How many members it has."""
+        """The number of members, not counting member ids that were issued but have not joined."""
 
     def check_offset_commit(
         self,
@@ -148,12 +148,11 @@ class Group(Protocol):
     def offsets_expire_since_ms(self, commit_ms: int) -> int | None:
         """Return the wall time from which an offset's retention counts; None while it must not expire.
 
-        Retention starts when the group becomes empty, or at the commit for the unsubscribed topics of an
-        active group (KIP-211).
+        That is `commit_ms`, except that a classic group whose members all left counts from then (KIP-211).
         """
 
     def tombstones(self) -> list[CoordinatorRecord]:
         """Return the tombstones that delete the group."""
 
     def heartbeat_noted(self, member_id: str) -> None:
-        """Treat a member's offset commit as a heartbeat, if the protocol allows it."""
+        """Called when a member commits offsets. A classic group extends its session; others do nothing."""

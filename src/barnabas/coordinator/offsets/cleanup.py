@@ -1,7 +1,7 @@
 """Deletes expired offsets and the offsets of deleted topics.
 
-Retention starts when the group becomes empty. In a group with members, it starts at the commit and applies
-only to topics without subscribers (KIP-211). An empty group without offsets is deleted too.
+Offsets of subscribed topics do not expire. Retention counts from the commit or, in a classic group whose
+members all left, from then (KIP-211). An empty group without offsets is deleted too, except a share group.
 
 Each shard scans its groups every `offsets.retention.check.interval.ms`. The scans are staggered and write in
 small chunks, so that they do not stall a broker with many groups.
@@ -56,7 +56,7 @@ def _schedule(offsets: GroupOffsets, delay_ms: int) -> None:
 
 
 def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | None = None) -> Outcome[None]:
-    """Return the tombstones of expired offsets, and of empty groups without offsets.
+    """Return the tombstones of expired offsets, and of empty classic or consumer groups without offsets.
 
     Scans `group_ids`, or all groups for None. At TOMBSTONES_MAX or SCANNED_OFFSETS_MAX it stops and
     schedules the remaining groups for later.

@@ -110,7 +110,7 @@ def _transactional_result(
 def commit_transactional_offsets(
     offsets: GroupOffsets, request: messages.TxnOffsetCommitRequest, api_version: int, now_ms: int
 ) -> Outcome[messages.TxnOffsetCommitResponse]:
-    """Store offsets that take effect when the producer's transaction commits (KIP-98).
+    """Validate a TxnOffsetCommit; return its records, which apply when the transaction commits (KIP-98).
 
     Raises:
         ApiError: as for `commit_offsets`; errors that the request's version does not support become

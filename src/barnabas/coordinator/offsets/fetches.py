@@ -1,4 +1,4 @@
-"""Reading committed offsets.
+"""OffsetFetch for one shard.
 
 A missing group has no offsets, which is not an error. Pending transactional offsets are hidden; with
 RequireStable, their partitions get a retriable error instead (KIP-447).

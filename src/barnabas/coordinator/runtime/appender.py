@@ -44,7 +44,7 @@ class TransactionEnd:
 
 
 class Appender:
-    """Appends coordinator records to a shard's log and replays them into its state, counting both."""
+    """Appends coordinator records to a shard's log and replays them into its state."""
 
     __slots__ = ("_clock", "_codec", "_config", "_replicas", "appends", "failures", "records")
 
@@ -122,7 +122,7 @@ class Appender:
         self._append(hosted, batch, replay, ended)
 
     def when_committed(self, hosted: AnyHosted, ended: Committed) -> None:
-        """Call `ended` once the whole log is committed, even appends that timed out (R18), or on failure."""
+        """Call `ended` when all appends so far, even timed-out ones (R18), are committed, or on failure."""
         partition = hosted.partition
         if hosted.uncommitted or partition.high_watermark >= partition.log.log_end_offset:
             hosted.when_committed(ended)

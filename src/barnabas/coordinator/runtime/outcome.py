@@ -2,7 +2,7 @@
 
 An operation reads the shard's state and returns records; it never writes. The runtime appends and replays
 them, and sends the response once they are committed. Only replay changes persistent state, so a live
-coordinator and a loading one share one code path, and a failed append leaves the state unchanged.
+coordinator and a loading one share one code path, and records that do not reach the log change nothing.
 
 State that need not survive a restart, such as pending joins and session timers, is changed in place.
 

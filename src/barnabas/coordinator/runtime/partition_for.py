@@ -1,4 +1,4 @@
-"""Maps a group id or transactional id to its partition of an internal topic.
+"""Maps a group id, transactional id or share partition key to its partition of an internal topic.
 
 The mapping must match Apache Kafka's, so that either broker finds a group in the same log directory. It is
 the absolute value of Java's `String.hashCode` over UTF-16 code units. As in Kafka, Integer.MIN_VALUE, whose

@@ -1,6 +1,6 @@
 """The coordinator runtime: one log-backed state machine (shard) per partition of an internal topic.
 
-A request's group id or transactional id is hashed to a partition. The operation reads that shard's state and
+A request's key, such as a group id, is hashed to a partition. The operation reads that shard's state and
 returns an Outcome. The runtime appends its records as one batch, replays them, and responds when they are
 committed. Loading uses the same `replay`, so a live coordinator and a restarted one cannot differ.
 
@@ -310,7 +310,7 @@ class CoordinatorRuntime(Generic[ShardT]):
     # Loading and unloading
 
     def load_all(self) -> None:
-        """Start loading every non-empty partition in later event loop iterations."""
+        """Start loading every non-empty partition that this broker leads, in later event loop iterations."""
         for number in range(self._partition_count):
             partition = self._replicas.partitions.by_name.get((self.config.topic, number))
             if partition is not None and partition.log.log_end_offset > partition.log.log_start_offset:

@@ -10,7 +10,7 @@ NO_PRODUCER_ID = -1
 
 
 class Shard(Protocol):
-    """The state of the groups or transactional ids stored in one partition."""
+    """The groups, transactional ids or share state stored in one partition of an internal topic."""
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:
         """Apply one record, identically after an append and during loading.
@@ -23,10 +23,10 @@ class Shard(Protocol):
         """Apply a producer's commit or abort marker."""
 
     def loaded(self, now_ms: int) -> None:
-        """Start timers. Called after loading, before the first request."""
+        """Start timers and resume unfinished work. Called after loading, before the first request."""
 
     def unloaded(self) -> None:
-        """Fail pending requests with NOT_COORDINATOR, on loss of leadership or at shutdown.
+        """Called on loss of leadership or at shutdown; fail any deferred requests with NOT_COORDINATOR.
 
         Timers are cancelled already.
         """

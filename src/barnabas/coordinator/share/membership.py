@@ -194,7 +194,7 @@ class ShareMembership:
                 self._start_session(group.group_id, member_id)
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """Make each group recheck its topics at its next heartbeat."""
+        """If topics or partitions changed, make each group recheck its topics at its next heartbeat."""
         for topic in delta.topics_deleted.values():
             self._topics.forget(topic.name)
         if delta.topics_deleted or delta.partitions_changed:

@@ -1,7 +1,7 @@
 """The share coordinator's state machine for one partition of `__share_group_state`.
 
 A share partition is stored as a snapshot followed by updates. The topic is not compacted: its log start is
-advanced to the oldest snapshot still needed, and idle share partitions get new snapshots so that it can be.
+advanced to the oldest snapshot still needed, and old snapshots are rewritten periodically to allow that.
 
 Each operation takes the partition entry of its request (keys 83-87) and returns that of its response.
 """

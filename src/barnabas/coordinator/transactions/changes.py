@@ -1,4 +1,4 @@
-"""Pure functions that validate transaction requests and compute the next TransactionMetadata.
+"""Validates transaction requests and computes the next TransactionMetadata.
 
 There are two protocols, distinguished by request version. Before KIP-890, a producer keeps its epoch across
 transactions and adds its partitions explicitly. With transaction.version 2, every commit or abort bumps the
@@ -48,7 +48,7 @@ def next_producer(
     now_ms: int,
     new_producer_id: Callable[[], int],
 ) -> TransactionMetadata:
-    """Return the metadata after InitProducerId: the next epoch, or a new producer id if it is exhausted.
+    """Return the metadata after InitProducerId: the next epoch, or a new producer id if epochs ran out.
 
     A retry keeps the epoch. Requires that no transaction is open.
 

@@ -357,11 +357,11 @@ class TransactionCoordinator:
         self._runtime.partitions_changed()
 
     def partitions_changed(self) -> None:
-        """Unload the shards of partitions that went offline after a log directory failure."""
+        """Unload shards whose partition went offline or changed its leader or leader epoch."""
         self._runtime.partitions_changed()
 
     def stop(self) -> None:
-        """Reject new requests. Prepared transactions are completed after the next startup."""
+        """Fail pending and new requests. The next coordinator to load completes prepared transactions."""
         self._runtime.stop()
 
     # Shard access

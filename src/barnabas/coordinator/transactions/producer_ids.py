@@ -1,4 +1,4 @@
-"""Producer ids for idempotent producers, handed out from durable blocks.
+"""Ids for idempotent and transactional producers, handed out from durable blocks.
 
 A block is reserved in the metadata log before its first id is issued, so no crash can cause an id to be
 reused. As in Apache Kafka, a crash loses the rest of the block.

@@ -143,7 +143,7 @@ class TransactionShard:
         client_version: int,
         now_ms: int,
     ) -> Outcome[ProducerIdAndEpoch]:
-        """Prepare a commit or abort. Responds with the producer id and epoch to use next.
+        """Handle an EndTxn: store the decision, then write markers; respond with the next id and epoch.
 
         Raises:
             ApiError: INVALID_REQUEST, INVALID_PRODUCER_ID_MAPPING, PRODUCER_FENCED, CONCURRENT_TRANSACTIONS,

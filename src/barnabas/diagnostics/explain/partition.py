@@ -5,7 +5,7 @@ the same pure functions, and `ExplainError` is raised if they disagree with it. 
 was rejected because it would slow down every fetch.
 
 An explanation does not affect follower state, parked fetches or counters, and releases its slices
-immediately. Its only side effect is that data at a remote offset is downloaded into the cache.
+immediately. It does fill caches: data at a remote offset is downloaded.
 """
 
 from __future__ import annotations

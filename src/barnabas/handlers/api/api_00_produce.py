@@ -76,7 +76,7 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 def _is_quick(pending: _PendingProduce) -> bool:
     """Return whether a Produce can run inline: it is small and uncompressed, and its logs are ready.
 
-    The first append to a log must make its topic id durable, and a roll may have many producers to encode.
+    A log is not ready if it must first sync its topic id, or roll a segment and snapshot many producers.
     """
     hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0

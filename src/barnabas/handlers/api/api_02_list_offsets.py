@@ -101,7 +101,7 @@ def handle(context: RequestContext, request: messages.ListOffsetsRequest) -> Non
 
 
 def _wants_latest_offsets(request: messages.ListOffsetsRequest) -> bool:
-    """Return whether a ListOffsets asks only for latest offsets, each once, so it needs no search or wait."""
+    """Return whether a ListOffsets has no duplicates and wants only latest offsets, which need no search."""
     return len({topic.name for topic in request.topics}) == len(request.topics) and all(
         len({one.partition_index for one in topic.partitions if one.timestamp == LATEST_TIMESTAMP})
         == len(topic.partitions)

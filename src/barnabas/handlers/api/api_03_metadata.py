@@ -4,9 +4,9 @@ Returns the brokers and the leader of each partition.
 
 Behaviour
 - A null topic list (an empty one in v0) means all topics.
-- An unknown topic is created if both the client (v4) and `auto.create.topics.enable` allow it. The response
-  already has its leaders, whereas Apache Kafka returns UNKNOWN_TOPIC_OR_PARTITION once and the client
-  retries. `compatibility.strict` restores Kafka's behaviour. Internal topics are never created this way.
+- An unknown topic is created if both the client (v4) and `auto.create.topics.enable` allow it. A standalone
+  broker returns its leaders at once; Apache Kafka, a cluster and `compatibility.strict` return
+  UNKNOWN_TOPIC_OR_PARTITION first, and the client retries. Internal topics are never created this way.
 - A standalone broker reports no leader for a partition that it has yet to open; see new_partitions.
 - Broker addresses are those of the listener that received the request.
 - Topics are joined from cached bytes; see metadata_bytes.

@@ -4,7 +4,7 @@ Returns the coordinator of a group, a transactional id or a share partition.
 
 Behaviour
 - The first request creates `__consumer_offsets` or `__transaction_state`, regardless of topic auto-creation.
-  It succeeds immediately, whereas Apache Kafka returns COORDINATOR_NOT_AVAILABLE and the client retries.
+  On a standalone broker it succeeds; Apache Kafka returns COORDINATOR_NOT_AVAILABLE and the client retries.
 - Each key has its own result. A group id may be empty.
 - The key of a share coordinator is `group:topic id:partition`.
 - An unknown key type is INVALID_REQUEST.

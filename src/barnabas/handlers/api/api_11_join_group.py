@@ -5,7 +5,7 @@ Adds a member to a group and waits for the group's next generation.
 Behaviour
 - The response is sent when all members have joined or the rebalance times out. Only the leader gets the
   member list.
-- A new member gets MEMBER_ID_REQUIRED (79) with an id, and rejoins with that id.
+- From v4, a new dynamic member gets MEMBER_ID_REQUIRED (79) with an id, and rejoins with that id.
 - Classic members of a consumer group (KIP-848) also use this API during an upgrade or downgrade.
 Versions
 - 1 rebalance timeout (earlier, the session timeout); 4 member id required (KIP-394); 5 static members

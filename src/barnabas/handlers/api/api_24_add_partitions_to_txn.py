@@ -4,7 +4,7 @@ Adds partitions to a transaction, or verifies that they are in it.
 
 Behaviour
 - The first partitions begin a transaction. They are added all or none.
-- Unknown partitions get UNKNOWN_TOPIC_OR_PARTITION, and internal topics get TOPIC_AUTHORIZATION_FAILED up to
+- Unknown partitions get UNKNOWN_TOPIC_OR_PARTITION. Internal topics get TOPIC_AUTHORIZATION_FAILED up to
   version 3. The transaction's other partitions then get OPERATION_NOT_ATTEMPTED.
 - With verify_only nothing is added; a partition outside the transaction gets TRANSACTION_ABORTABLE.
 - Clients before KIP-890 send versions up to 3. Later versions are used between brokers.

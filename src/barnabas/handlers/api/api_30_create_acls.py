@@ -1,6 +1,6 @@
 """CreateAcls (key 30), v1-3.
 
-Stores ACLs in one metadata commit, each with its own result.
+Stores ACLs, up to 256 per metadata commit, each with its own result.
 Creating one that exists succeeds and changes nothing.
 """
 

@@ -53,7 +53,7 @@ _MALFORMED = (
 def handle(
     context: RequestContext, request: messages.DescribeConfigsRequest
 ) -> messages.DescribeConfigsResponse:
-    """Describe each resource's configs. Topics with identical overrides share one config list."""
+    """Describe each resource's configs. Topics with identical overrides reuse one computed list."""
     made: _ConfigCache = {}
     return messages.DescribeConfigsResponse(
         results=[_describe(context, request, resource, made) for resource in request.resources]

@@ -3,7 +3,7 @@
 Returns the leader and voters of the metadata quorum (KIP-595).
 
 Behaviour
-- This node is the only voter and the leader. There are no observers.
+- A standalone broker reports itself as leader and only voter. A broker in a cluster forwards the request.
 - The request must name exactly `__cluster_metadata-0`; anything else gets UNKNOWN_TOPIC_OR_PARTITION.
 Versions
 - 1 times of the last fetch; 2 directory ids and the nodes' endpoints (KIP-853)

@@ -4,8 +4,8 @@ Removes the registration of a decommissioned broker (KIP-500).
 
 Behaviour
 - An unknown broker is BROKER_ID_NOT_REGISTERED.
-- The broker that receives the request is alive, so unregistering it gets INVALID_REQUEST. Apache Kafka would
-  unregister it and let it register again.
+- A standalone broker refuses to unregister itself (INVALID_REQUEST). Apache Kafka would unregister it
+  and let it register again.
 """
 
 from __future__ import annotations

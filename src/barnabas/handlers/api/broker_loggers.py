@@ -107,7 +107,7 @@ MODULES: Final = (
     "barnabas.tiered.topics",
     "barnabas.web.metrics_process",
 )
-"""Every module of the broker that logs."""
+"""The names of the broker's loggers. Some keep the name of a module that has moved."""
 
 _LEVELS: Final = {"TRACE": 5, "DEBUG": 10, "INFO": 20, "WARN": 30, "ERROR": 40, "FATAL": 50}
 """Kafka's level names mapped to `logging` levels, which lack TRACE."""

@@ -55,7 +55,7 @@ def java_host(host: str) -> str:
 def respond_once(
     context: RequestContext, group_id: str = "", error_response: Callable[[ApiError], Message] | None = None
 ) -> Callable[[Message], None]:
-    """Return a callback that responds only once, since a commit timeout may have responded first.
+    """Return a callback that sends its first response and ignores later ones, as after a commit timeout.
 
     With `error_response`, a client that lost Read on the group while waiting gets
     GROUP_AUTHORIZATION_FAILED instead.

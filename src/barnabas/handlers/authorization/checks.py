@@ -28,7 +28,7 @@ def denial(resource: Resource) -> ApiError:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """A required ACL permission. Calling it raises ApiError if the client lacks it; `verdict` returns it.
+    """A required ACL permission. If the client lacks it, a call raises ApiError and `verdict` returns one.
 
     Attributes:
         field: the entry's attribute with the resource name; unused if the entry is itself a name.

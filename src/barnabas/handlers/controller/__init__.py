@@ -1,1 +1,1 @@
-"""The requests that brokers send to the embedded controller of a test cluster."""
+"""The requests that brokers send to the embedded controller of a test or development cluster."""

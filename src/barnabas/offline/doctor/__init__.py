@@ -1,6 +1,6 @@
 """`barnabas doctor`: finds and repairs corruption in data directories.
 
-The checks never write. They compare the files with each other instead of opening the logs as a broker would.
+The checks never write. They compare the files with each other instead of loading partitions as a broker does.
 A repair rebuilds derived files with the storage layer's own log recovery, which startup relies on anyway.
 
     examination.py    checks all of a broker's directories

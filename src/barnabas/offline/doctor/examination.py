@@ -106,7 +106,7 @@ def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool)
 
 
 def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tell: OnProgress) -> Examination:
-    """Lock log directories as `lock_roots` does, and check them in `jobs` processes. The locks stay held.
+    """Lock log directories as `lock_roots` does, and check them in `jobs` processes. The caller unlocks.
 
     Raises:
         CannotExamineError: a directory is missing, in use or unreadable.

@@ -277,7 +277,7 @@ class _Examination:
         scan.findings.clear()
 
     def _with_lost_end(self, finding: Finding) -> Finding:
-        """Change a corrupt tail's repair from truncating to dropping, which preserves the log end offset.
+        """Return a corrupt tail's finding with DROP in place of CUT, so the repair keeps the log end offset.
 
         That needs a recovery point or a snapshot that shows where the log ended; otherwise it is unchanged.
         """

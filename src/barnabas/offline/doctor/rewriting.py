@@ -1,4 +1,4 @@
-"""Rewrites a segment without its corrupt batches.
+"""Rewrites a segment: restores bytes, drops corrupt batches or truncates it.
 
 An empty batch, like those that compaction leaves, replaces each removed offset range. Consumers skip it, and
 a later check does not report the gap as a new loss.

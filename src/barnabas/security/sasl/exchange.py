@@ -1,4 +1,4 @@
-"""What all mechanisms share: their names, the interface of each side, and GS2 headers (RFC 5801)."""
+"""Code common to the SASL mechanisms: their names, the interface of each side, and GS2 headers (RFC 5801)."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
@@ -49,7 +49,7 @@ def check_mechanism(key: str, mechanism: str) -> None:
 
 
 def check_authorization_id(requested: str | None, user: str) -> None:
-    """Raise AuthenticationError if the authorization id differs from the user name."""
+    """Raise AuthenticationError if an authorization id is given and differs from the user name."""
     if requested and requested != user:
         raise AuthenticationError("Authentication failed: the authorization id must equal the user name")
 
