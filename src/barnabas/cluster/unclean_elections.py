@@ -20,7 +20,10 @@ from barnabas.metadata.recovery_configs import AcceptedLoss, PartitionId, partit
 
 
 class UncleanElections:
-    """Remembers each partition's last approved unclean election, until a config has it or the ISR is full."""
+    """Remembers the data loss that each partition's last unclean election accepted.
+
+    An entry is dropped once it is saved as a cluster-wide broker config, or the ISR is full.
+    """
 
     def __init__(self) -> None:
         self.latest: dict[PartitionId, AcceptedLoss] = {}

@@ -156,7 +156,7 @@ def decode(key_bytes: bytes | None, value_bytes: bytes | None, timestamp_ms: int
 
 
 def sequence(key_bytes: bytes) -> int | None:
-    """Return a valid key's `seq`, if any: the offset at which Redpanda expected to write it."""
+    """Return a key's `seq`, if any: the offset where Redpanda expected to write it. The key must be valid."""
     found = json.loads(key_bytes).get("seq")
     return found if type(found) is int else None
 

@@ -3,6 +3,7 @@
 The offset range, producer, sequence number, leader epoch, codec and timestamp type are preserved, so
 consumers and producer state are unaffected. The base timestamp becomes the delete horizon, or else the first
 kept record's timestamp. Each record's timestamp delta is therefore rewritten, and the rest of it copied.
+An emptied batch has neither a codec nor a base timestamp.
 """
 
 from collections.abc import Iterator, Sequence
