@@ -31,7 +31,9 @@ def test_each_api_has_the_documented_limits_on_request_entries_and_bytes(route):
     bound = route.bound
     assert 0 < bound.entries_max <= limits.REQUEST_ENTRIES_MAX
     size = "`socket.request.max.bytes`" if route.spec.name == "Produce" else f"{bound.bytes_max >> 20} MiB"
-    assert re.search(rf"\| {bound.entries_max:,} \| {size} \|.* {route.spec.name}\b", PAGE.read_text())
+    section = PAGE.read_text().partition("## Request size")[2].partition("\n## ")[0]
+    documented = re.findall(rf"^\| (.+?) \|.* {route.spec.name}\b", section, re.MULTILINE)
+    assert documented == [f"{bound.entries_max:,}", size]
 
 
 @pytest.mark.parametrize("route", [one for one in EVERY_ROUTE if one.id != "SaslHandshake"])  # no entries
