@@ -2,6 +2,7 @@
 
 import errno
 import os
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -384,6 +385,17 @@ def test_gaps_are_kept_in_a_log_without_a_checkpoint_also_on_the_next_startup() 
     machine.disk.unlink("/a/recovery-point-offset-checkpoint")
     assert end_of(machine) == 7
     assert machine.text("/a/recovery-point-offset-checkpoint") == "0\n1\nt 0 7\n"
+    assert end_of(machine) == 7
+
+
+@pytest.mark.parametrize("corrupt", ["t-0/leader-epoch-checkpoint", "recovery-point-offset-checkpoint"])
+def test_compaction_gaps_are_kept_after_the_policy_changes_to_delete(corrupt: str) -> None:
+    machine, _ = compacted()
+    machine.config = replace(machine.config, cleanup_policy=frozenset(("delete",)))
+    for path, content in {"recovery-point-offset-checkpoint": b"0\n1\nt 0 7\n", corrupt: b"corrupt"}.items():
+        file = machine.disk.open(f"/a/{path}", create=True)
+        file.truncate(0)
+        file.write_at(0, [content])
     assert end_of(machine) == 7
 
 

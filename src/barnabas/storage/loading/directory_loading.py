@@ -16,7 +16,7 @@ from barnabas.storage.loading.recovery import OpeningLog
 from barnabas.storage.loading.scans import LogScans, RecoveryProgress
 from barnabas.storage.loading.segment_check import ScanRequest, UnsupportedLogError
 from barnabas.storage.log import Log
-from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_config import INT64_MAX, LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, parse_name
 from barnabas.storage.segment_cache import SegmentCache
@@ -189,11 +189,14 @@ class DirectoryLoading:
         recovery_points: Mapping[TopicPartition, int] | None,
         cleaned: Mapping[TopicPartition, int],
     ) -> int | None:
-        """Return the offset from which compaction cannot have left gaps in a log, or None if unknown.
+        """Return the offset from which compaction cannot have left gaps in a log.
 
-        Compaction touches only offsets below a checkpointed recovery point.
+        Compaction touches only offsets below a checkpointed recovery point, and its gaps outlast a change of
+        `cleanup.policy`. None leaves it to the policy, for a log that may be new or may have just moved here.
         """
-        if recovery_points is None or (self._opening.logs_move and key not in recovery_points):
+        if recovery_points is None:
+            return INT64_MAX
+        if self._opening.logs_move and key not in recovery_points:
             return None
         return max(recovery_points.get(key, 0), cleaned.get(key, 0))
 

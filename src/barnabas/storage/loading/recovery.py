@@ -93,7 +93,8 @@ class OpeningLog:
         recovery_point, log_start_offset: as checkpointed.
         topic_id: for a new log; an existing one has it in partition.metadata.
         names: the directory's listing, if already known.
-        gapless_from: compaction never reached this offset, so a later gap is data loss. None if unknown.
+        gapless_from: compaction never reached this offset, so a later gap is data loss. With None, a gap is
+            data loss unless the topic is compacted.
         expected_topic_id: of the topic with this name. The checkpoints do not apply to another topic's log.
 
     Attributes:
@@ -140,7 +141,7 @@ class OpeningLog:
         self._expected_topic_id = expected_topic_id
         self._stored_topic_id: bytes | None = None
         self._names = names
-        self._gapless_from = gapless_from if config.compact else 0
+        self._gapless_from = 0 if gapless_from is None and not config.compact else gapless_from
         self._fresh = False
         self._segments = Segments()
         self._unflushed: list[LogSegment] = []
