@@ -117,7 +117,9 @@ class PartitionTask:
         Return whether to run again at once.
         """
         self._round, again = self._state(), False
-        if self._is_restarting:
+        config = self.log.config
+        # The config may have gone missing since the last round, and that alone must delete nothing.
+        if self._is_restarting or not (config.remote_storage_enable or config.remote_log_delete_on_disable):
             return False
         try:
             history = yield from self._load()

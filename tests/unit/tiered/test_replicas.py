@@ -529,3 +529,20 @@ def test_a_store_without_conditional_writes_is_refused(world):
     world.put = lambda *_, **__: None
     with pytest.raises(StoreError, match="ignores conditional writes"):
         check_store(world)
+
+
+@pytest.mark.parametrize("delete_on_disable", [False, True])
+def test_a_running_task_deletes_all_segments_only_with_delete_on_disable(world, delete_on_disable):
+    def segment_objects():
+        return {key for key in world.objects if "/segments/" in key}
+
+    node = Node(world).become(0)
+    node.append(*numbered(12))
+    node.settle()
+    uploaded = segment_objects()
+    assert uploaded
+    node.log.config = replace(
+        node.log.config, remote_storage_enable=False, remote_log_delete_on_disable=delete_on_disable
+    )
+    node.settle()
+    assert segment_objects() == (set() if delete_on_disable else uploaded)
