@@ -83,6 +83,24 @@ def test_explain_and_describe_name_the_follower_that_lags(cluster):
     assert re.search(r"rack-3 +unreachable.*1,3 +3:\?", described, re.DOTALL)
 
 
+def test_explain_does_not_call_a_transaction_hanging_that_another_broker_coordinates(cluster):
+    cluster.create_topic("open", [(1,), (2,), (3,)])
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "transactional.id": "healthy"})
+    producer.init_transactions(TIMEOUT_S)
+    producer.begin_transaction()
+    for partition in range(3):
+        producer.produce("open", b"v", partition=partition)
+    assert producer.flush(TIMEOUT_S) == 0
+    texts = []
+    for partition, leader in enumerate(cluster.brokers.values()):
+        fetch = "open", partition, 0, "--isolation", "read_committed", "-b", leader.bootstrap
+        steps = json.loads(barnabas("explain", "fetch", *fetch, "-o", "json").stdout)["steps"]
+        texts += [step["text"] for step in steps if step["step"] == "transaction"]
+    producer.commit_transaction(TIMEOUT_S)
+    assert sum("'healthy', Ongoing" in text for text in texts) == 1, texts
+    assert sum("its coordinator may be another broker" in text for text in texts) == 2, texts
+
+
 def test_a_first_produce_auto_creates_its_topic(cluster):
     producer, results = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True}), []
     producer.produce("automatic", b"v", on_delivery=lambda error, _: results.append(error))

@@ -88,6 +88,18 @@ def found(run: Run, *arguments: str) -> Any:
     return json.loads(run(*arguments, "--output", "json"))
 
 
+@pytest.mark.usefixtures("ongoing", "hanging")
+def test_explain_calls_only_the_unknown_transaction_hanging(broker: BarnabasBroker, topic: str) -> None:
+    def explained(partition: str) -> str:
+        line = [sys.executable, "-m", "barnabas", "explain", "fetch", topic, partition, "0", "-o", "json"]
+        line += ["--isolation", "read_committed", "--bootstrap-server", broker.bootstrap]
+        steps = json.loads(subprocess.run(line, check=True, capture_output=True, timeout=60).stdout)["steps"]
+        return next(step["text"] for step in steps if step["step"] == "transaction")
+
+    assert "Ongoing" in explained("0")
+    assert explained("1").endswith("a hanging transaction")
+
+
 def test_transactions_are_listed_and_described(run: Run, ongoing: str, topic: str) -> None:
     listed = {one["id"]: one for one in found(run, "list")}
     assert listed[ongoing]["state"] == "Ongoing"

@@ -18,6 +18,7 @@ from barnabas.diagnostics.explain.query import FetchQuery, parse_query
 from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending
 from barnabas.diagnostics.explain.transactions import holder_among
 from barnabas.replica.partition_state import PartitionState
+from barnabas.replica.produce import TRANSACTION_TOPIC
 
 if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
@@ -79,6 +80,9 @@ def _broker(local: LocalServices) -> ExplainedBroker:
     services = local.services
     coordinator = services.made_transactions
     transactions = () if coordinator is None else tuple(coordinator.transactions())
+    has_all = TRANSACTION_TOPIC not in services.image.topics or (
+        coordinator is not None and coordinator.has_all
+    )
     return ExplainedBroker(
         image=services.image,
         settings=services.settings,
@@ -89,6 +93,7 @@ def _broker(local: LocalServices) -> ExplainedBroker:
         quotas=services.quotas,
         listeners=_listeners(local),
         holder_of=holder_among(transactions, services.clock.wall_ms()),
+        has_all_transactions=has_all,
     )
 
 

@@ -330,6 +330,11 @@ class TransactionCoordinator:
         """Whether a shard is still loading, in which case a list of transactions is incomplete."""
         return self._runtime.is_loading
 
+    @property
+    def has_all(self) -> bool:
+        """Whether `transactions` yields every transactional id of the cluster."""
+        return self._runtime.has_all
+
     def statistics(self) -> RuntimeStatistics:
         return self._runtime.statistics()
 

@@ -87,6 +87,7 @@ class ExplainedBroker:
     sessions: FetchSessionCache | None
     listeners: Sequence[ListenerSending]
     holder_of: HolderOf | None = None
+    has_all_transactions: bool = True
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
 
@@ -339,9 +340,10 @@ class _ExplanationBuilder:
         self.step("topic", "F9", text, **facts)
 
     def _explain_transaction(self, requested: FetchPartition) -> None:
-        partition = self.broker.partitions.by_name.get((requested.topic, requested.partition))
+        broker = self.broker
+        partition = broker.partitions.by_name.get((requested.topic, requested.partition))
         if self.query.read_committed and partition is not None:
-            step = held_back(partition, self.broker.holder_of)
+            step = held_back(partition, broker.holder_of, has_all_transactions=broker.has_all_transactions)
             if step is not None:
                 self.steps.append(step)
 

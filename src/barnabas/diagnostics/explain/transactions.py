@@ -48,10 +48,14 @@ def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> Ho
     return holder_of
 
 
-def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep | None:
+def held_back(
+    partition: Partition, holder_of: HolderOf | None, *, has_all_transactions: bool = True
+) -> ExplainStep | None:
     """Return an ExplainStep about the transaction that holds back the last stable offset, if any.
 
-    `holder_of` is None without a running coordinator.
+    Args:
+        holder_of: None without a running coordinator.
+        has_all_transactions: `holder_of` covers the whole cluster. Otherwise a miss proves nothing.
     """
     unstable = partition.log.first_unstable_offset
     if unstable is None or unstable.message_offset >= partition.high_watermark:
@@ -84,6 +88,11 @@ def held_back(partition: Partition, holder_of: HolderOf | None) -> ExplainStep |
             f": {holder.transactional_id!r}, {holder.state} for {holder.open_ms} ms; "
             f"it is aborted after {holder.timeout_ms} ms"
         )
-    elif holder_of is not None:
+    elif holder is not None or (holder_of is not None and has_all_transactions):
         text += ", which no coordinator knows: a hanging transaction"
+    elif holder_of is not None:
+        text += (
+            "; its coordinator may be another broker, or still loading. "
+            "`barnabas transactions find-hanging` asks all coordinators"
+        )
     return ExplainStep(name="transaction", rule="F5", text=text, facts=facts)
