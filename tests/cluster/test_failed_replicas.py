@@ -62,6 +62,35 @@ def test_r23_a_log_that_cannot_be_opened_leaves_the_isr_until_it_is_repaired(sta
     assert (stage.values(1), stage.services(2).replicas.offline_replicas(stage.state)) == ([b"b"], [])
 
 
+def test_a_replica_that_is_corrupt_before_its_recovery_point_is_kept_and_copied_again(stage):
+    assert stage.produce(b"b") == E.NONE
+    stage.stop(1)
+    disk, path = stage.disks[1], f"/data/{TOPIC}-0"
+    disk.unlink("/data/.kafka_cleanshutdown")
+    disk.open(f"{path}/{0:020d}.log").write_at(30, [b"corrupt"])
+    size = disk.size(f"{path}/{0:020d}.log")
+    stage.start(1)
+    stage.wait_for_isr(1, 2, 3)
+    assert stage.values(1) == [b"a", b"b"]
+    (stray,) = (name for name in disk.list_dir("/data") if name.endswith("-stray"))
+    assert disk.size(f"/data/{stray}/{0:020d}.log") == size
+    stage.stop(1)
+    assert disk.exists("/data/.kafka_cleanshutdown")
+
+
+def test_an_only_replica_that_is_corrupt_before_its_recovery_point_stays_in_place_and_offline():
+    with Stage() as stage:
+        stage.create([(1,)])
+        stage.produce(b"a")
+        stage.stop(1)
+        disk, segment = stage.disks[1], f"/data/{TOPIC}-0/{0:020d}.log"
+        disk.unlink("/data/.kafka_cleanshutdown")
+        disk.open(segment).write_at(30, [b"corrupt"])
+        size = disk.size(segment)
+        stage.start(1)
+        assert (stage.state.leader, disk.size(segment)) == (-1, size)
+
+
 def test_r23_an_only_replica_leads_again_after_its_repair():
     with Stage() as stage:
         stage.create([(1,)])

@@ -40,7 +40,7 @@ from barnabas.metadata.takeover import check_features, check_first_features, che
 from barnabas.protocol import messages
 from barnabas.protocol.control_records import ControlType
 from barnabas.storage.deletions import PendingDeletions
-from barnabas.storage.loading.recovery import OpeningLog, open_log
+from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, open_log
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -182,7 +182,7 @@ class MetadataLog:
         """Open the loaded log for appends, running log recovery if needed.
 
         Raises:
-            MetadataError: the log changed after load().
+            MetadataError: the log changed after load(), or is corrupt before the newest snapshot's end.
             ApiError: KAFKA_STORAGE_ERROR.
         """
         assert self._loaded is not None, "open before load"
@@ -213,9 +213,13 @@ class MetadataLog:
             random_below=self._entropy.random_below,
             # Everything a snapshot covers was synced before the snapshot was.
             recovery_point=latest.end_offset,
+            synced_to=latest.end_offset,
             topic_id=METADATA_TOPIC_ID,
         )
-        result = open_log(opening)
+        try:
+            result = open_log(opening)
+        except CorruptLogError as error:
+            raise MetadataError(str(error)) from error
         opened = self._log = result.log
         if result.truncated_bytes:
             log.warning(

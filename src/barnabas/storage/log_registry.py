@@ -195,7 +195,7 @@ class LogRegistry:
         self.deletions.add(gone.path, self._clock.monotonic_ms() + gone.config.file_delete_delay_ms)
 
     def set_aside(self, topic: str, partition: int) -> None:
-        """Rename a log that the metadata does not know to `-stray`, as Kafka does; its records are kept.
+        """Rename a log that is unknown to the metadata, or one of `misfits`, to `-stray`; its records are kept.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -204,7 +204,27 @@ class LogRegistry:
         gone = self.logs.pop(key, None)
         if gone is not None:
             log.warning("%s is unknown to the metadata; renaming it to -stray", key)
-            self._move_away(key, gone, stray_name(key, self._entropy.random_bytes(16).hex()))
+            self._move_away(key, gone, self._stray_name(key))
+        for directory in self.directories:
+            is_unopened_here = key in self.checkpoints.unopened_starts[directory.path]
+            if is_unopened_here and key in self.misfits and directory.online:
+                self._set_unopened_aside(key, directory)
+
+    def _stray_name(self, key: TopicPartition) -> str:
+        return stray_name(key, self._entropy.random_bytes(16).hex())
+
+    def _set_unopened_aside(self, key: TopicPartition, directory: LogDirectory) -> None:
+        log.warning("%s cannot be opened; renaming it to -stray", key)
+        path = f"{directory.path}/{key}"
+        try:
+            directory.disk.rename(path, f"{directory.path}/{self._stray_name(key)}")
+            directory.disk.sync_dir(directory.path)  # before the checkpoints forget it
+        except OSError as error:
+            raise directory.failed(error, f"renaming {path}") from error
+        del self.unopened[key], self.checkpoints.unopened_starts[directory.path][key]
+        self.checkpoints.unopened_points[directory.path].pop(key, None)
+        self.checkpoints.forget_cleaned(key, directory)
+        self._stale.add(key)
 
     def _move_away(self, key: TopicPartition, gone: Log, name: str) -> None:
         if self.made_future_logs is not None:
@@ -275,6 +295,7 @@ class LogRegistry:
         self.misfits |= loaded.misfits
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
         self.checkpoints.unopened_starts[directory.path] = loaded.unopened_starts
+        self.checkpoints.unopened_points[directory.path] = loaded.unopened_points
         self.high_watermarks.update(loaded.high_watermarks)
         self._stale.update(
             key for key in loaded.checkpointed if key not in self.logs and key not in self.unopened

@@ -103,6 +103,21 @@ def test_replay_reads_only_the_log_after_the_newest_snapshot() -> None:
     assert replay.bytes_since_snapshot < 1000
 
 
+def test_corruption_that_a_snapshot_covers_does_not_truncate_the_records_after_it() -> None:
+    node = Node()
+    controller = node.start()
+    controller.log.write_snapshot(controller.image)
+    controller.create_topics([TopicCreation(name="after")])
+    controller.abandon()
+    (path,) = segments(node)
+    before = content(node, path)
+    overwrite(node, path, bytes(100) + before[100:])
+    with pytest.raises(MetadataError, match="barnabas doctor"):
+        node.start()
+    overwrite(node, path, before[:100] + content(node, path)[100:])
+    assert "after" in node.start().image.topics
+
+
 def test_a_gap_between_the_snapshot_and_the_log_is_refused() -> None:
     node = node_with_topics()
     for path in segments(node)[:-1]:

@@ -399,6 +399,48 @@ def test_compaction_gaps_are_kept_after_the_policy_changes_to_delete(corrupt: st
     assert end_of(machine) == 7
 
 
+def overwrite(machine: LogManagerHarness, name: str, position: int, content: bytes) -> None:
+    machine.disk.open(f"/a/t-0/{name}").write_at(position, [content])
+
+
+def segment_sizes(machine: LogManagerHarness) -> list[int]:
+    names = machine.disk.list_dir("/a/t-0")
+    return [machine.disk.size(f"/a/t-0/{name}") for name in names if name.endswith(".log")]
+
+
+@pytest.mark.parametrize("position", [8, 16, SIZE - 1], ids=["length", "magic", "records"])
+@pytest.mark.parametrize("scanned_after", ["a crash", "corrupt epochs"])
+def test_startup_never_truncates_before_the_recovery_point(scanned_after: str, position: int) -> None:
+    machine = LogManagerHarness(segment_bytes=100 * SIZE)
+    manager = machine.start()
+    machine.log(manager, batches=7)
+    machine.log(manager, "other", batches=3)
+    manager.shutdown()
+    overwrite(machine, f"{0:020d}.log", SIZE + position, b"\x7f")
+    if scanned_after == "a crash":
+        machine.disk.unlink("/a/.kafka_cleanshutdown")
+    else:
+        overwrite(machine, "leader-epoch-checkpoint", 0, b"corrupt")
+    for _ in range(2):  # each run rewrites the checkpoint
+        manager = machine.start()
+        with pytest.raises(ApiError, match=f"at byte {SIZE}.* synced up to offset 7.*barnabas doctor"):
+            machine.log(manager)
+        assert segment_sizes(machine) == [7 * SIZE]
+        manager.registry.lower_recovery_point(machine.log(manager, "other"), 2, lambda _: None)
+        assert "t 0 7" in machine.text("/a/recovery-point-offset-checkpoint")
+        manager.shutdown()
+
+
+def test_startup_truncates_a_corrupt_batch_at_the_recovery_point() -> None:
+    machine = LogManagerHarness(segment_bytes=100 * SIZE)
+    manager = machine.start()
+    machine.log(manager, batches=7)
+    manager.shutdown()
+    machine.disk.unlink("/a/.kafka_cleanshutdown")
+    overwrite(machine, f"{0:020d}.log", 7 * SIZE, batch()[:-1])
+    assert (end_of(machine), segment_sizes(machine)) == (7, [7 * SIZE])
+
+
 def test_offset_gaps_are_not_truncated_in_a_log_that_may_have_come_from_another_directory() -> None:
     machine, _ = compacted("/a", "/b")
     assert end_of(machine) == 7

@@ -180,7 +180,9 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
     allowed = mode == "truncate" or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
     if allowed and mode == "drop-batches":
         corruptions += _missing_end(target, report)
-    if not corruptions and not [f for f in fixable if f.severity is not Severity.NOTE]:
+    # Startup refuses a corrupt tail of the metadata log that a snapshot covers.
+    cuts_metadata = allowed and target.topic == METADATA_TOPIC and tails
+    if not (corruptions or cuts_metadata or [f for f in fixable if f.severity is not Severity.NOTE]):
         return None
     patches: dict[str, list[Patch]] = {}
     for finding in fixable:

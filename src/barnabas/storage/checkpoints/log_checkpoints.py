@@ -23,6 +23,7 @@ class LogCheckpoints:
         writes: must be stopped at shutdown.
         unopened_starts: by directory, the checkpointed start offsets of logs that could not be opened. Every
             write repeats them.
+        unopened_points: likewise their recovery points, without which the next startup would truncate them.
         read_cleaner_offsets: by directory, the cleaner checkpoint as read at startup.
         cleaner_offsets: the first dirty offset of each compacted log.
     """
@@ -39,6 +40,9 @@ class LogCheckpoints:
         self._awaited_starts: dict[str, list[Callable[[], None]]] = {}  # callbacks, by directory
         self._writing_starts: set[str] = set()  # directories with an awaited write running
         self.unopened_starts: dict[str, dict[TopicPartition, int | None]] = {
+            directory.path: {} for directory in directories
+        }
+        self.unopened_points: dict[str, dict[TopicPartition, int]] = {
             directory.path: {} for directory in directories
         }
         self.read_cleaner_offsets: dict[str, Mapping[TopicPartition, int]] = {}
@@ -215,7 +219,7 @@ class LogCheckpoints:
             then()
 
         # No recovery point rises, because that could require a sync of its leader epochs here.
-        points = {
+        points = self.unopened_points[log.directory.path] | {
             key: min(other.recovery_point, other.durability.checkpointed_point)
             for key, other in self.logs_of(log.directory).items()
         }
@@ -240,7 +244,8 @@ class LogCheckpoints:
                     directory.failed(error, f"writing {name}")
 
     def _recovery_points(self, directory: LogDirectory) -> dict[TopicPartition, int]:
-        return directory_checkpoints.recovery_points(directory, self.logs_of(directory))
+        points = directory_checkpoints.recovery_points(directory, self.logs_of(directory))
+        return self.unopened_points[directory.path] | points
 
     def _log_starts(self, directory: LogDirectory) -> dict[TopicPartition, int]:
         unopened = self.unopened_starts[directory.path]

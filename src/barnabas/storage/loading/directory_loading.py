@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from barnabas.base.clock import Clock
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.deletions import PendingDeletions
-from barnabas.storage.loading.recovery import OpeningLog
+from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog
 from barnabas.storage.loading.scans import LogScans, RecoveryProgress
 from barnabas.storage.loading.segment_check import ScanRequest, UnsupportedLogError
 from barnabas.storage.log import Log
@@ -59,9 +59,11 @@ class LoadedDirectory:
     Attributes:
         unopened: the reason for each log that could not be opened.
         unopened_starts: the checkpointed start offsets of those logs, or None.
+        unopened_points: their checkpointed recovery points.
         high_watermarks, cleaner_offsets: as checkpointed.
         recovery_points_lowered: a log ends before its checkpointed recovery point.
-        misfits: logs that end before their recovery point or, after a clean shutdown, past it.
+        misfits: logs that end or are corrupt before their recovery point, or end past it after a clean
+            shutdown.
         recovery_points_unknown: their checkpoint is missing or corrupt.
         checkpointed: the partitions that any checkpoint names.
     """
@@ -75,6 +77,7 @@ class LoadedDirectory:
         "recovery_points_lowered",
         "recovery_points_unknown",
         "unopened",
+        "unopened_points",
         "unopened_starts",
     )
 
@@ -82,6 +85,7 @@ class LoadedDirectory:
         self.logs: dict[TopicPartition, Log] = {}
         self.unopened: dict[TopicPartition, str] = {}
         self.unopened_starts: dict[TopicPartition, int | None] = {}
+        self.unopened_points: dict[TopicPartition, int] = {}
         self.high_watermarks: dict[tuple[str, int], int] = {}
         self.misfits: set[TopicPartition] = set()
         self.recovery_points_lowered = False
@@ -167,7 +171,7 @@ class DirectoryLoading:
                 directory=directory, path=f"{root}/{name}", topic=key.topic, partition=key.partition,
                 config=config, clock=opening.clock, cache=opening.cache, deletions=opening.deletions,
                 random_below=opening.random_below, clean=self.was_clean, names=names,
-                recovery_point=recovery_point, log_start_offset=starts.get(key, 0),
+                recovery_point=recovery_point, synced_to=recovery_point, log_start_offset=starts.get(key, 0),
                 producer_expiration_ms=opening.producer_expiration_ms,
                 gapless_from=self._gapless_from(key, known_points, cleaned),
                 expected_topic_id=opening.topic_id_for(key.topic),
@@ -175,7 +179,7 @@ class DirectoryLoading:
             try:
                 log_opening.prepare()
             except UnsupportedLogError as error:
-                self._mark_unopened(key, error)
+                self._mark_unopened(key, error, recovery_point)
                 continue
             self._openings.append((key, log_opening, recovery_point))
             self._progress.add_log(root, log_opening.to_scan)
@@ -224,7 +228,7 @@ class DirectoryLoading:
             try:
                 opened, truncated_bytes, _ = log_opening.finish(scans.scan)
             except UnsupportedLogError as error:
-                self._mark_unopened(key, error)
+                self._mark_unopened(key, error, recovery_point)
                 continue
             finally:
                 self._progress.log_done(root, log_opening.to_scan)
@@ -244,11 +248,15 @@ class DirectoryLoading:
         if self._scans is not None:
             self._scans.close()
 
-    def _mark_unopened(self, key: TopicPartition, error: UnsupportedLogError) -> None:
+    def _mark_unopened(self, key: TopicPartition, error: UnsupportedLogError, recovery_point: int) -> None:
         # The log is left untouched, and its partition returns KAFKA_STORAGE_ERROR.
         log.error("%s cannot be opened: %s", key, error)
         self.loaded.unopened[key] = str(error)
         self.loaded.unopened_starts[key] = self._starts.get(key)
+        if recovery_point:
+            self.loaded.unopened_points[key] = recovery_point
+        if isinstance(error, CorruptLogError):
+            self.loaded.misfits.add(key)
 
 
 def _skip_entry(directory: LogDirectory, name: str, opening: LogOpening) -> None:

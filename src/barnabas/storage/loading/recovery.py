@@ -3,7 +3,8 @@
 After a clean shutdown everything is trusted, and only the last segment's tail is read to find the log end.
 Otherwise each segment from the recovery point on is scanned (`segment_check.py`): checksums and offset order
 are verified, and indexes, leader epochs and producer state are rebuilt. The log is truncated at the first
-corrupt batch, and later segments are deleted.
+corrupt batch, and later segments are deleted. If that batch was synced, no crash explains it, and opening
+fails instead.
 
 `prepare` lists the segments to scan and `finish` applies the results, so that startup can scan many logs in
 parallel in between (`scans.py`).
@@ -70,6 +71,10 @@ Scan = Callable[[ScanRequest], SegmentScan]
 """Scans a segment, or waits for the thread that does."""
 
 
+class CorruptLogError(UnsupportedLogError):
+    """Recovery found corruption in synced data, and left the segments as they are."""
+
+
 class OpenResult(NamedTuple):
     """An opened log.
 
@@ -91,6 +96,7 @@ class OpeningLog:
         random_below: draws the segment jitter.
         clean: the last shutdown was clean, so nothing is scanned.
         recovery_point, log_start_offset: as checkpointed.
+        synced_to: corruption before this offset is reported instead of truncated.
         topic_id: for a new log; an existing one has it in partition.metadata.
         names: the directory's listing, if already known.
         gapless_from: compaction never reached this offset, so a later gap is data loss. With None, a gap is
@@ -121,6 +127,7 @@ class OpeningLog:
         producer_expiration_ms: int = PRODUCER_ID_EXPIRATION_MS,
         gapless_from: int | None = None,
         expected_topic_id: bytes | None = None,
+        synced_to: int = 0,
     ) -> None:
         self.name = f"{topic}-{partition}"
         self.to_scan: list[ScanRequest] = []
@@ -136,6 +143,7 @@ class OpeningLog:
         self._deletions = deletions
         self._clean = clean
         self._recovery_point = max(recovery_point, 0)
+        self._synced_to = synced_to
         self._checkpointed_start = log_start_offset
         self._topic_id = topic_id
         self._expected_topic_id = expected_topic_id
@@ -177,7 +185,7 @@ class OpeningLog:
             if PARTITION_METADATA_FILE in names:
                 self._read_topic_id()
             if self._expected_topic_id and self._stored_topic_id not in (None, self._expected_topic_id):
-                self._checkpointed_start, self._gapless_from = 0, None
+                self._checkpointed_start, self._synced_to, self._gapless_from = 0, 0, None
             if not self._load_epochs(names):
                 self._clean, self._recovery_point = False, 0
             if not self._clean and len(self._segments):
@@ -194,7 +202,7 @@ class OpeningLog:
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR; the directory is then offline.
-            UnsupportedLogError: an old message format; nothing was changed.
+            UnsupportedLogError: an old message format or corrupt synced data; no record was removed.
         """
         with self._translating_errors():
             self._apply_scans(scan)
@@ -312,6 +320,11 @@ class OpeningLog:
                 # The snapshot loaded may be older and get deleted, and another crash would start here again.
                 self._producers.take_snapshot()
             checked = scan(request)
+            if checked.damage is not None and checked.next_offset < self._synced_to:
+                raise CorruptLogError(
+                    f"{request.path} has {checked.damage} at byte {checked.valid_bytes}, although the log was "
+                    f"synced up to offset {self._synced_to}; stop the broker and run `barnabas doctor`"
+                )
             apply_scan(segment, checked, self._epochs, self._producers)
             self._checked_bytes += checked.valid_bytes
             self._scanned_end = checked.next_offset
