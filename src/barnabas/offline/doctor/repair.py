@@ -1,9 +1,9 @@
 """Applies repairs in a crash-safe order.
 
-The backup is synced first. Then the clean shutdown marker and the recovery points of the affected logs are
-removed, so that startup after a crash checks those logs in full. Each segment is then replaced with one
-rename, and the storage layer's log recovery rebuilds the derived files. The checkpoints are written last,
-from the repaired logs.
+The backup is synced first, and the clean shutdown marker is removed. Each segment is then replaced with one
+rename, and the storage layer's log recovery rebuilds the derived files. Before that rebuild, a log's recovery
+point is removed, so that startup after a crash checks it in full. While a log is still corrupt, its recovery
+point keeps startup from truncating it. The checkpoints are written last, from the repaired logs.
 
 A second repair finds nothing to do.
 """
@@ -125,9 +125,15 @@ def _repair_root(  # noqa: PLR0917 - called once
         backup.sync()
         done.copies.append(backup.target)
     _drop_invalid_log_starts(disk, root, mine, done)
-    _force_recovery(disk, root, plans)
+    points = _recovery_points(root, mine)
+    _force_recovery(disk, root, points, [plan for plan in plans if not plan.rewrites])
     for plan in plans:
-        _apply_plan(disk, found, root, plan, backup, done)
+        _change_files(disk, plan, backup, done)
+        if plan.rewrites:
+            _force_recovery(disk, root, points, [plan])
+        if plan.rebuild:
+            _rebuild(disk, root, plan, done)
+        _examine_again(disk, found, plan.target)
     for finding in list(of_root):
         if finding.fix is Fix.SET_ASIDE and os.path.exists(finding.file):
             backup.move(finding.file)
@@ -156,17 +162,38 @@ def _drop_invalid_log_starts(
         done.record(path, "rewritten without log start offsets past the log end")
 
 
-def _force_recovery(disk: Disk, root: RootReport, plans: Sequence[_Plan]) -> None:
-    """Remove the clean shutdown marker and the planned logs' recovery points, so a startup rechecks them."""
+def _recovery_points(
+    root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]]
+) -> dict[TopicPartition, int]:
+    """Return the checkpointed recovery points, or the log end offsets if the checkpoint is unreadable."""
+    if checkpoint_file.RECOVERY_POINT_FILE in root.offsets:
+        return dict(root.offsets[checkpoint_file.RECOVERY_POINT_FILE])
+    return {key: report.log_end_offset for key, report in _checkpointed_logs(root, mine).items()}
+
+
+def _checkpointed_logs(
+    root: RootReport, partitions: Sequence[tuple[PartitionToExamine, PartitionReport]]
+) -> dict[TopicPartition, PartitionReport]:
+    return {
+        TopicPartition(target.topic, target.partition): report
+        for target, report in partitions
+        if target.path == f"{root.path}/{target.name}" and target.topic != METADATA_TOPIC
+    }
+
+
+def _force_recovery(
+    disk: Disk, root: RootReport, points: dict[TopicPartition, int], plans: Sequence[_Plan]
+) -> None:
+    """Remove the logs to be rebuilt from `points`, checkpoint it, and remove the clean shutdown marker."""
+    for plan in plans:
+        if plan.rebuild:
+            points.pop(TopicPartition(plan.target.topic, plan.target.partition), None)
+    checkpoint_file.write_offsets(disk, f"{root.path}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
     marker = f"{root.path}/{CLEAN_SHUTDOWN_FILE}"
     if disk.exists(marker):
         disk.unlink(marker)
         disk.sync_dir(root.path)
     root.clean = False
-    points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
-    for plan in plans:
-        points.pop(TopicPartition(plan.target.topic, plan.target.partition), None)
-    checkpoint_file.write_offsets(disk, f"{root.path}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
 
 
 def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Plan | None:
@@ -239,9 +266,7 @@ def _segments(path: str) -> list[str]:
     return sorted(f"{path}/{name}" for name in os.listdir(path) if name.endswith(LOG_SUFFIX))
 
 
-def _apply_plan(  # noqa: PLR0917 - called once
-    disk: Disk, found: Examination, root: RootReport, plan: _Plan, backup: Backup, done: Repaired
-) -> None:
+def _change_files(disk: Disk, plan: _Plan, backup: Backup, done: Repaired) -> None:
     target = plan.target
     for name in disk.list_dir(target.path):
         if name.endswith(TEMPORARY_SUFFIX):
@@ -259,8 +284,9 @@ def _apply_plan(  # noqa: PLR0917 - called once
     if plan.topic_id is not None:
         write_topic_id(disk, target.path, plan.topic_id)
         done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
-    if plan.rebuild:
-        _rebuild(disk, root, plan, done)
+
+
+def _examine_again(disk: Disk, found: Examination, target: PartitionToExamine) -> None:
     report = examine_partition(disk, _after_repair(target))
     for number, (known, _) in enumerate(found.partitions):
         if known is target:
@@ -327,11 +353,7 @@ def _write_checkpoints(
     disk: Disk, found: Examination, root: RootReport, done: Repaired, *, reported: set[str]
 ) -> None:
     """Rewrite the checkpoints to be consistent with the logs."""
-    logs = {
-        TopicPartition(target.topic, target.partition): report
-        for target, report in found.partitions
-        if target.path == f"{root.path}/{target.name}" and target.topic != METADATA_TOPIC
-    }
+    logs = _checkpointed_logs(root, found.partitions)
     for name in (
         checkpoint_file.RECOVERY_POINT_FILE,
         checkpoint_file.LOG_START_OFFSET_FILE,

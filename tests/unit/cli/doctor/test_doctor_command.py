@@ -19,6 +19,7 @@ from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FI
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import OsDisk
+from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch
 
 KEY = TopicPartition("t", 0)
@@ -215,6 +216,35 @@ def test_a_repair_that_was_interrupted_is_finished_by_the_next(
     assert doctor(data, "--repair", "drop-batches")[0] == 0
     assert doctor(data)[0] == 0
     assert offsets(data) == [offset for offset in range(2 * BATCHES) if not first <= offset <= last]
+
+
+@pytest.mark.parametrize("has_checkpoint", [True, False])
+@pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
+def test_startup_after_an_interrupted_repair_truncates_neither_the_log_nor_its_backup(
+    data: Path, monkeypatch: pytest.MonkeyPatch, mode: str, has_checkpoint: bool
+) -> None:
+    wreck(data, 3, segment=-1)
+    if not has_checkpoint:
+        (data / checkpoint_file.RECOVERY_POINT_FILE).unlink()
+
+    def fails(*_: object) -> None:
+        raise OSError(28, "no space left on device")
+
+    def segments() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in data.parent.rglob("*.log")}
+
+    monkeypatch.setattr(repairing, "rewrite_segment", fails)
+    assert doctor(data, "--repair", mode)[0] == 2
+    before = segments()
+    machine = LogManagerHarness(str(data))
+    machine.disk = OsDisk()
+    machine.start().shutdown()
+    assert segments() == before
+    monkeypatch.undo()
+    assert doctor(data, "--repair", mode)[0] == 0
+    manager = machine.start()
+    assert manager.get(*KEY) is not None
+    manager.shutdown()
 
 
 def test_repair_moves_a_misnamed_log_file_out_of_its_partition(data: Path) -> None:
