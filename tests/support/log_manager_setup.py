@@ -22,11 +22,14 @@ class LogManagerHarness:
         self.config = LogConfig(**{"segment_bytes": 3 * SIZE, "retention_ms": -1, **config})
         self.failed: list[LogDirectory] = []
 
-    def start(self, **options: Any) -> LogManager:
-        manager = LogManager(
+    def new(self, **options: Any) -> LogManager:
+        return LogManager(
             disk=self.disk, clock=self.clock, entropy=ZeroEntropy(), directories=self.directories,
             config_for=lambda _: self.config, on_directory_failure=self.failed.append, **options,
         )  # fmt: skip
+
+    def start(self, **options: Any) -> LogManager:
+        manager = self.new(**options)
         manager.start()
         return manager
 

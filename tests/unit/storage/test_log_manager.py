@@ -441,6 +441,23 @@ def test_startup_truncates_a_corrupt_batch_at_the_recovery_point() -> None:
     assert (end_of(machine), segment_sizes(machine)) == (7, [7 * SIZE])
 
 
+@pytest.mark.parametrize("lost", [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"])
+def test_retention_on_a_full_disk_keeps_recent_records_after_a_corrupt_batch(
+    lost: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    machine = LogManagerHarness(segment_bytes=100 * SIZE, retention_ms=1000)
+    manager = machine.start()
+    machine.log(manager, batches=2)
+    machine.clock.advance_ms(2000)
+    machine.log(manager, batches=5)
+    manager.shutdown()
+    machine.disk.unlink(f"/a/{lost}")
+    overwrite(machine, f"{0:020d}.log", 2 * SIZE - 1, b"\x7f")
+    monkeypatch.setattr(type(machine.disk), "space", lambda *_: (1 << 30, 0))
+    machine.new(topic_id_for=lambda _: TOPIC_ID).free_full_directories()
+    assert segment_sizes(machine) == [7 * SIZE]
+
+
 def test_offset_gaps_are_not_truncated_in_a_log_that_may_have_come_from_another_directory() -> None:
     machine, _ = compacted("/a", "/b")
     assert end_of(machine) == 7

@@ -52,6 +52,23 @@ class LogOpening:
     logs_move: bool = False
     topic_id_for: Callable[[str], bytes | None] = lambda _: None
 
+    def gapless_from(
+        self,
+        key: TopicPartition,
+        recovery_points: Mapping[TopicPartition, int] | None,
+        cleaned: Mapping[TopicPartition, int],
+    ) -> int | None:
+        """Return the offset from which compaction cannot have left gaps in a log.
+
+        Compaction touches only offsets below a checkpointed recovery point, and its gaps outlast a change of
+        `cleanup.policy`. None leaves it to the policy, for a log that may be new or may have just moved here.
+        """
+        if recovery_points is None:
+            return INT64_MAX
+        if self.logs_move and key not in recovery_points:
+            return None
+        return max(recovery_points.get(key, 0), cleaned.get(key, 0))
+
 
 class LoadedDirectory:
     """The result of loading a directory.
@@ -173,7 +190,7 @@ class DirectoryLoading:
                 random_below=opening.random_below, clean=self.was_clean, names=names,
                 recovery_point=recovery_point, synced_to=recovery_point, log_start_offset=starts.get(key, 0),
                 producer_expiration_ms=opening.producer_expiration_ms,
-                gapless_from=self._gapless_from(key, known_points, cleaned),
+                gapless_from=opening.gapless_from(key, known_points, cleaned),
                 expected_topic_id=opening.topic_id_for(key.topic),
             )  # fmt: skip
             try:
@@ -186,23 +203,6 @@ class DirectoryLoading:
         requests = [request for _, each, _ in self._openings for request in each.to_scan]
         self._scans = LogScans(requests, opening.recovery_threads, self._progress)
         self._log_recovery_start(requests)
-
-    def _gapless_from(
-        self,
-        key: TopicPartition,
-        recovery_points: Mapping[TopicPartition, int] | None,
-        cleaned: Mapping[TopicPartition, int],
-    ) -> int | None:
-        """Return the offset from which compaction cannot have left gaps in a log.
-
-        Compaction touches only offsets below a checkpointed recovery point, and its gaps outlast a change of
-        `cleanup.policy`. None leaves it to the policy, for a log that may be new or may have just moved here.
-        """
-        if recovery_points is None:
-            return INT64_MAX
-        if self._opening.logs_move and key not in recovery_points:
-            return None
-        return max(recovery_points.get(key, 0), cleaned.get(key, 0))
 
     def _log_recovery_start(self, requests: Sequence[ScanRequest]) -> None:
         to_check = sum(request.size for request in requests)

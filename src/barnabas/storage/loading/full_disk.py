@@ -37,7 +37,9 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
     disk, root = directory.disk, directory.path
     _log.warning("%s is full; applying retention before startup", root)
     _remove_all(disk, root, DELETE_SUFFIX)
-    points = directory_checkpoints.read(directory, checkpoint_file.RECOVERY_POINT_FILE)
+    was_clean = disk.exists(f"{root}/{directory_checkpoints.CLEAN_SHUTDOWN_FILE}")
+    points = directory_checkpoints.read_if_there(directory, checkpoint_file.RECOVERY_POINT_FILE)
+    cleaned = directory_checkpoints.read(directory, checkpoint_file.CLEANER_OFFSET_FILE)
     starts = directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE)
     rules = RetentionRules(now_ms=opening.clock.wall_ms(), trusts_future=trusts_future_timestamps)
     for key in partitions_in(disk, root):
@@ -48,11 +50,12 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
         config = opening.config_for(key.topic)
         if config.remote_storage_enable or not config.delete:
             continue
-        overlay = OverlayDisk(disk)
+        overlay, point = OverlayDisk(disk), (points or {}).get(key, 0)
         on_overlay = OpeningLog(
             directory=LogDirectory(overlay, root), path=path, topic=key.topic, partition=key.partition,
             config=config, clock=opening.clock, cache=SegmentCache(), deletions=PendingDeletions(overlay),
-            random_below=lambda _: 0, recovery_point=points.get(key, 0), log_start_offset=starts.get(key, 0),
+            random_below=lambda _: 0, clean=was_clean, recovery_point=point, synced_to=point,
+            log_start_offset=starts.get(key, 0), gapless_from=opening.gapless_from(key, points, cleaned),
             producer_expiration_ms=opening.producer_expiration_ms,
         )  # fmt: skip
         with suppress(ApiError, UnsupportedLogError):  # reported when the log is really opened
