@@ -165,10 +165,9 @@ def _drop_invalid_log_starts(
 def _recovery_points(
     root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]]
 ) -> dict[TopicPartition, int]:
-    """Return the checkpointed recovery points, or the log end offsets if the checkpoint is unreadable."""
-    if checkpoint_file.RECOVERY_POINT_FILE in root.offsets:
-        return dict(root.offsets[checkpoint_file.RECOVERY_POINT_FILE])
-    return {key: report.log_end_offset for key, report in _checkpointed_logs(root, mine).items()}
+    """Return the checkpointed recovery points, and the log end offset of each log that has none."""
+    ends = {key: report.log_end_offset for key, report in _checkpointed_logs(root, mine).items()}
+    return ends | root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {})
 
 
 def _checkpointed_logs(
