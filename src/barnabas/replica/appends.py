@@ -148,11 +148,13 @@ class Appends:
             for request, result in zip(partitions, results, strict=True)
             if result.error_code is ErrorCode.NONE
         ]
+        to_replicate = [(entry, entry[1].leader_epoch) for entry in appended] if acks == -1 else []
 
         def synced(parked_us: int) -> None:
-            waiting = (
-                [entry for entry in appended if entry[0].error_code is ErrorCode.NONE] if acks == -1 else []
-            )
+            for (result, partition, _), append_epoch in to_replicate:
+                if not result.error_code and partition.leader_epoch != append_epoch:
+                    result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER  # R6
+            waiting = [entry for entry, _ in to_replicate if not entry[0].error_code]
             if waiting:
                 self._respond_when_replicated(timeout_ms, waiting, results, respond, owner, parked_us)
             else:
