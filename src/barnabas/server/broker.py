@@ -18,6 +18,7 @@ from barnabas import native
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.errors import ApiError
+from barnabas.base.uuids import NULL_UUID
 from barnabas.config.definitions import ConfigError
 from barnabas.config.listeners import ListenerAddress, advertised_address, reach_warning
 from barnabas.config.settings import Settings
@@ -525,9 +526,9 @@ class Broker:
     def _log_config(self, topic: str) -> LogConfig:
         return self._log_configs.of(self._controller.image.config(ConfigResourceType.TOPIC, topic))
 
-    def _topic_id(self, topic: str) -> bytes | None:
+    def _topic_id(self, topic: str) -> bytes:
         known = self._controller.image.topics.get(topic)
-        return None if known is None else known.topic_id
+        return NULL_UUID if known is None else known.topic_id
 
     def _metadata_changed(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._replicas.apply_delta(delta, image)

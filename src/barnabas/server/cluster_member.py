@@ -220,9 +220,7 @@ class ClusterMember:
         """
         node_id = self._settings.node_id
         for key in sorted(logs.registry.misfits):
-            _log.warning(
-                "%s does not end at its checkpointed offset; is it corrupt, or was it replaced?", key
-            )
+            _log.warning("%s does not end at its checkpointed offset; is it corrupt or replaced?", key)
             known = self.controller.image.partition(*key)
             if known and known.leader >= 0 and node_id not in (*known.isr, *known.eligible_leader_replicas):
                 logs.registry.set_aside(*key)

@@ -228,6 +228,9 @@ class LogManager:
         if loaded.recovery_points_lowered or loaded.recovery_points_unknown:
             # The truncated offsets will be appended again, unsynced, and the next startup must check them.
             self.registry.checkpoints.write_recovery_points_now(directory)
+        if loaded.log_starts_lowered:
+            # Once a log is adopted, the old offset would apply to it.
+            self.registry.checkpoints.write_log_starts_now(directory, {})
 
     def _sync_recovered(self, directory: LogDirectory) -> None:
         """Sync recovered logs with `flush.messages` or more unsynced records, before serving them."""

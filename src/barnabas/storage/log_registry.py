@@ -195,7 +195,7 @@ class LogRegistry:
         self.deletions.add(gone.path, self._clock.monotonic_ms() + gone.config.file_delete_delay_ms)
 
     def set_aside(self, topic: str, partition: int) -> None:
-        """Rename a log that is unknown to the metadata, or one of `misfits`, to `-stray`; its records are kept.
+        """Rename an unknown log, or one of `misfits`, to `-stray`; its records are kept.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.

@@ -9,11 +9,13 @@ from typing import Any
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.uuids import NULL_UUID
 from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_manager_config import LogManagerConfig
+from barnabas.system.disk import write_file_durably
 from tests.support.log_manager_setup import SIZE, LogManagerHarness
 from tests.support.storage_setup import TOPIC_ID, batch
 
@@ -456,6 +458,26 @@ def test_retention_on_a_full_disk_keeps_recent_records_after_a_corrupt_batch(
     monkeypatch.setattr(type(machine.disk), "space", lambda *_: (1 << 30, 0))
     machine.new(topic_id_for=lambda _: TOPIC_ID).free_full_directories()
     assert segment_sizes(machine) == [7 * SIZE]
+
+
+@pytest.mark.parametrize(
+    ("topic_id", "has_id", "offsets"),
+    [(TOPIC_ID, True, (9, 9)), (TOPIC_ID, False, (0, 2)), (NULL_UUID, True, (0, 2))],
+    ids=["the topic's log", "no topic id", "unknown topic"],
+)
+def test_a_checkpointed_start_offset_empties_only_a_log_with_the_topics_id(
+    topic_id: bytes, has_id: bool, offsets: tuple[int, int]
+) -> None:
+    machine = LogManagerHarness()
+    manager = machine.start()
+    machine.log(manager, batches=2)
+    manager.shutdown()
+    write_file_durably(machine.disk, "/a/log-start-offset-checkpoint", b"0\n1\nt 0 9\n")
+    if not has_id:
+        machine.disk.unlink("/a/t-0/partition.metadata")
+    log = machine.start(topic_id_for=lambda _: topic_id).get("t", 0)
+    assert (log.log_start_offset, log.log_end_offset) == offsets
+    assert ("t 0 9" in machine.text("/a/log-start-offset-checkpoint")) == (offsets == (9, 9))
 
 
 def test_offset_gaps_are_not_truncated_in_a_log_that_may_have_come_from_another_directory() -> None:

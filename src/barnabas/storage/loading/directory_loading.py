@@ -39,7 +39,7 @@ class LogOpening:
         random_below: draws the segment jitter.
         recovery_threads: per directory.
         logs_move: there are other directories, from which a log may just have moved.
-        topic_id_for: returns a topic's id, or None if it is unknown.
+        topic_id_for: returns a topic's id, NULL_UUID if the metadata lacks it, or None without metadata.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -79,6 +79,7 @@ class LoadedDirectory:
         unopened_points: their checkpointed recovery points.
         high_watermarks, cleaner_offsets: as checkpointed.
         recovery_points_lowered: a log ends before its checkpointed recovery point.
+        log_starts_lowered: a log starts before its checkpointed start offset.
         misfits: logs that end or are corrupt before their recovery point, or end past it after a clean
             shutdown.
         recovery_points_unknown: their checkpoint is missing or corrupt.
@@ -89,6 +90,7 @@ class LoadedDirectory:
         "checkpointed",
         "cleaner_offsets",
         "high_watermarks",
+        "log_starts_lowered",
         "logs",
         "misfits",
         "recovery_points_lowered",
@@ -106,6 +108,7 @@ class LoadedDirectory:
         self.high_watermarks: dict[tuple[str, int], int] = {}
         self.misfits: set[TopicPartition] = set()
         self.recovery_points_lowered = False
+        self.log_starts_lowered = False
         self.recovery_points_unknown = False
         self.checkpointed: set[TopicPartition] = set()
         self.cleaner_offsets: Mapping[TopicPartition, int] = {}
@@ -239,6 +242,8 @@ class DirectoryLoading:
                 loaded.misfits.add(key)
             if opened.recovery_point < recovery_point:
                 loaded.recovery_points_lowered = True
+            if opened.log_start_offset < self._starts.get(key, 0):
+                loaded.log_starts_lowered = True
             cut_logs += truncated_bytes > 0
             cut_bytes += truncated_bytes
         if cut_logs:

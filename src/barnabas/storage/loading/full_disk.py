@@ -10,6 +10,7 @@ import logging
 from contextlib import closing, suppress
 
 from barnabas.base.errors import ApiError
+from barnabas.base.uuids import NULL_UUID
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.deletions import PendingDeletions, remove_tree
 from barnabas.storage.loading.directory_check import partitions_in
@@ -44,7 +45,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
     rules = RetentionRules(now_ms=opening.clock.wall_ms(), trusts_future=trusts_future_timestamps)
     for key in partitions_in(disk, root):
         path, topic_id = f"{root}/{key}", opening.topic_id_for(key.topic)
-        if topic_id is None or not disk.is_dir(path):
+        if topic_id in (None, NULL_UUID) or not disk.is_dir(path):
             continue
         _remove_all(disk, path, DELETED_SUFFIX)
         config = opening.config_for(key.topic)

@@ -322,8 +322,8 @@ class OpeningLog:
             checked = scan(request)
             if checked.damage is not None and checked.next_offset < self._synced_to:
                 raise CorruptLogError(
-                    f"{request.path} has {checked.damage} at byte {checked.valid_bytes}, although the log was "
-                    f"synced up to offset {self._synced_to}; stop the broker and run `barnabas doctor`"
+                    f"{request.path} has {checked.damage} at byte {checked.valid_bytes}, although the log "
+                    f"was synced up to offset {self._synced_to}; stop the broker and run `barnabas doctor`"
                 )
             apply_scan(segment, checked, self._epochs, self._producers)
             self._checked_bytes += checked.valid_bytes
@@ -403,6 +403,9 @@ class OpeningLog:
         """Return the log start and end offsets, after fitting the segments and leader epochs to them."""
         if len(self._segments):
             end = self._scanned_end if self._scanned_end is not None else self._segments.active.next_offset()
+            lacks_id = self._expected_topic_id and self._stored_topic_id is None and self._segments.size
+            if lacks_id and end < self._checkpointed_start:
+                self._checkpointed_start = 0  # the id is synced before any record, so this is another log
             self._drop_segments_below(self._checkpointed_start, end)
         if not len(self._segments):
             end = self._checkpointed_start
