@@ -410,7 +410,7 @@ def segment_sizes(machine: LogManagerHarness) -> list[int]:
     return [machine.disk.size(f"/a/t-0/{name}") for name in names if name.endswith(".log")]
 
 
-@pytest.mark.parametrize("position", [8, 16, SIZE - 1], ids=["length", "magic", "records"])
+@pytest.mark.parametrize("position", [6, 8, 16, SIZE - 1], ids=["base offset", "length", "magic", "records"])
 @pytest.mark.parametrize("scanned_after", ["a crash", "corrupt epochs"])
 def test_startup_never_truncates_before_the_recovery_point(scanned_after: str, position: int) -> None:
     machine = LogManagerHarness(segment_bytes=100 * SIZE)
@@ -425,12 +425,24 @@ def test_startup_never_truncates_before_the_recovery_point(scanned_after: str, p
         overwrite(machine, "leader-epoch-checkpoint", 0, b"corrupt")
     for _ in range(2):  # each run rewrites the checkpoint
         manager = machine.start()
-        with pytest.raises(ApiError, match=f"at byte {SIZE}.* synced up to offset 7.*barnabas doctor"):
+        with pytest.raises(ApiError, match="synced up to offset 7.*barnabas doctor /a"):
             machine.log(manager)
         assert segment_sizes(machine) == [7 * SIZE]
         manager.registry.lower_recovery_point(machine.log(manager, "other"), 2, lambda _: None)
         assert "t 0 7" in machine.text("/a/recovery-point-offset-checkpoint")
         manager.shutdown()
+
+
+def test_startup_truncates_a_torn_tail_after_a_synced_gap() -> None:
+    machine = LogManagerHarness(segment_bytes=100 * SIZE)
+    manager = machine.start()
+    machine.log(manager, batches=2)
+    manager.shutdown()
+    machine.disk.unlink("/a/.kafka_cleanshutdown")
+    write_file_durably(machine.disk, "/a/recovery-point-offset-checkpoint", b"0\n1\nt 0 6\n")
+    overwrite(machine, f"{0:020d}.log", SIZE, (5).to_bytes(8))
+    overwrite(machine, f"{0:020d}.log", 2 * SIZE, (6).to_bytes(8) + batch()[8:-1])
+    assert (end_of(machine), segment_sizes(machine)) == (6, [2 * SIZE])
 
 
 def test_startup_truncates_a_corrupt_batch_at_the_recovery_point() -> None:

@@ -20,6 +20,8 @@ from typing import NamedTuple
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
+from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.storage.batch_scan import parse_head, read_heads
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.durability import Durability
@@ -320,10 +322,11 @@ class OpeningLog:
                 # The snapshot loaded may be older and get deleted, and another crash would start here again.
                 self._producers.take_snapshot()
             checked = scan(request)
-            if checked.damage is not None and checked.next_offset < self._synced_to:
+            if checked.damage is not None and _corrupt_from(segment, checked) < self._synced_to:
                 raise CorruptLogError(
                     f"{request.path} has {checked.damage} at byte {checked.valid_bytes}, although the log "
-                    f"was synced up to offset {self._synced_to}; stop the broker and run `barnabas doctor`"
+                    f"was synced up to offset {self._synced_to}; "
+                    f"with the broker stopped, run `barnabas doctor {self._directory.path}`"
                 )
             apply_scan(segment, checked, self._epochs, self._producers)
             self._checked_bytes += checked.valid_bytes
@@ -470,6 +473,21 @@ def open_log(opening: OpeningLog) -> OpenResult:
     """Open or create one log on this thread. Raises as `OpeningLog.finish`."""
     opening.prepare()
     return opening.finish(lambda request: scan_segment(request, _ignore_progress))
+
+
+def _corrupt_from(segment: LogSegment, checked: SegmentScan) -> int:
+    """Return the first offset that the corruption which ended a scan may affect.
+
+    No CRC covers a base offset. One that is too high passes for a gap, and the next batch looks misordered.
+    """
+    if checked.contiguous or checked.valid_bytes + HEADER_BYTES > segment.size:
+        return checked.next_offset
+    file = segment.leased.file
+    before_last = end = segment.base_offset
+    for head in read_heads(file, 0, checked.valid_bytes):
+        before_last, end = end, head.last_offset + 1
+    rejected = parse_head(file.read_at(checked.valid_bytes, HEADER_BYTES), 0, checked.valid_bytes)
+    return before_last if rejected is not None and before_last < rejected.base_offset < end else end
 
 
 def _ignore_progress(_: int) -> None:
