@@ -187,7 +187,7 @@ def stops_forget_that_lost_transactions_were_not_looked_for() -> Patches:
 
 
 def gaps_of_compacted_logs_are_served() -> Patches:
-    yield directory_loading.DirectoryLoading, "_gapless_from", lambda *_: None
+    yield directory_loading.LogOpening, "gapless_from", lambda *_: None
 
 
 RULES: dict[str, Callable[[], Patches]] = {
