@@ -243,6 +243,8 @@ def _checkpoint_mismatch(
     if name == checkpoint_file.LOG_START_OFFSET_FILE:
         fits = start <= offset <= end or (offset < start)
         return None if fits else f"{key} starts at {offset}, but ends at {end}: startup drops all its records"
+    if name == checkpoint_file.RECOVERY_POINT_FILE and log.is_corrupt and offset > end:
+        return None
     if not 0 <= offset <= end:
         return f"{key}: {offset}, the log ends at {end}"
     if name == checkpoint_file.RECOVERY_POINT_FILE and clean and offset != end:

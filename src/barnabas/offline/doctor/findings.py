@@ -153,3 +153,8 @@ class PartitionReport:
     def damage(self) -> Iterator[Finding]:
         """The findings that only truncating the log or dropping batches can repair."""
         return (f for f in self.findings if f.fix in (Fix.CUT, Fix.DROP))
+
+    @property
+    def is_corrupt(self) -> bool:
+        """Whether synced batches are corrupt. The recovery point then keeps startup from truncating them."""
+        return any(finding.severity is Severity.DAMAGE for finding in self.damage)

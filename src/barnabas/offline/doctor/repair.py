@@ -18,6 +18,7 @@ from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError
 from barnabas.offline.doctor.backup import Backup, free_name
+from barnabas.offline.doctor.cluster import read_cluster
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
@@ -100,6 +101,8 @@ def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
         if f"{os.path.realpath(target)}/".startswith(f"{os.path.realpath(root.path)}/"):
             raise CannotRepairError(f"the backup would be inside {root.path}, where a broker would load it")
         _repair_root(disk, found, root, Backup(root.path, target), mode, done)
+    if any(finding.kind == "metadata" for finding in found.cluster.findings):
+        found.cluster = read_cluster(disk, [root.path for root in found.roots])  # it may replay now
     left = [f for f in found.all_findings() if f.severity is not Severity.NOTE]
     done.left = len(left)
     return done
@@ -375,6 +378,8 @@ def _write_checkpoints(
             ):
                 continue
             end = log.log_end_offset
+            if name == checkpoint_file.RECOVERY_POINT_FILE and log.is_corrupt:
+                end = max(end, offset or 0)
             offsets[key] = end if offset is None else min(max(offset, 0), end)
         if known is None or offsets != known:
             if known is None and not disk.exists(path):

@@ -150,6 +150,18 @@ def test_lossless_repair_skips_fixes_that_would_lose_records(data: Path) -> None
     assert content(data / "t-0") == before
 
 
+def test_lossless_repair_keeps_the_recovery_point_of_a_log_with_a_corrupt_end(data: Path) -> None:
+    wreck(data, -1, segment=-1)
+    (data / CLEAN_SHUTDOWN_FILE).unlink()
+    for name in (data / "t-0").glob("*.snapshot"):
+        name.unlink()
+    assert doctor(data, "--repair", "lossless")[0] == 1
+    points = checkpoint_file.read_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}")
+    assert points == {KEY: 2 * BATCHES}
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    assert LogHarness(OsDisk(), root=str(data), config=CONFIG).open().log_end_offset == 2 * BATCHES
+
+
 @pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
 def test_repair_is_idempotent_and_backs_up_changed_files(data: Path, mode: str) -> None:
     first, last = wreck(data, 5)
