@@ -425,7 +425,7 @@ def test_startup_never_truncates_before_the_recovery_point(scanned_after: str, p
         overwrite(machine, "leader-epoch-checkpoint", 0, b"corrupt")
     for _ in range(2):  # each run rewrites the checkpoint
         manager = machine.start()
-        with pytest.raises(ApiError, match="synced up to offset 7.*barnabas doctor /a"):
+        with pytest.raises(ApiError, match=r"synced up to offset 7.*barnabas doctor /a"):
             machine.log(manager)
         assert segment_sizes(machine) == [7 * SIZE]
         manager.registry.lower_recovery_point(machine.log(manager, "other"), 2, lambda _: None)
