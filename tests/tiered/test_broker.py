@@ -377,3 +377,19 @@ def test_a_move_to_another_log_directory_keeps_the_remote_tier(tmp_path):
     with ThreadedBroker(*arguments) as broker, connect(broker) as wire:
         assert wire.lookup("t", EARLIEST).offset == 4
         assert list(wire.scan("t", 4)) == STORED[2:] + STORED
+
+
+def test_a_config_that_goes_missing_in_a_running_broker_keeps_the_remote_records_readable(tmp_path):
+    settings = PROMPT | {
+        "remote.log.storage.system.enable": "true",
+        "remote.log.storage.url": tmp_path.as_uri(),
+    }
+    with ThreadedBroker(tmp_path / "data", *map("=".join, settings.items())) as node, connect(node) as wire:
+        fill(wire, "t")
+        # AlterConfigs refuses this change, but a snapshot of restored metadata can bring it.
+        log = node.broker._logs.get("t", 0)
+        log.config = replace(log.config, remote_storage_enable=False)
+        for name in ("u", "v"):  # they show that several rounds have run
+            fill(wire, name)
+        assert wire.lookup("t", EARLIEST).offset == 0
+        assert list(wire.scan("t")) == STORED
