@@ -64,6 +64,16 @@ def test_a_suspended_members_commit_in_flight_is_not_a_violation() -> None:
     ]
 
 
+def test_a_new_owner_receives_uncommitted_records_again_in_order() -> None:
+    began = (
+        "1 a assigned 0", "1.1 a record 0@0", "1.2 a record 0@1", "1.3 a record 0@2", "2 a killed",
+        "8 b assigned 0", "8.1 b record 0@0",
+    )  # fmt: skip
+    assert not faults(*began, "8.2 b record 0@1", "8.3 b record 0@2", "8.4 b record 0@3")
+    assert faults(*began, "8.2 b record 0@3") == ["b got 0@3 after 0"]
+    assert faults(*began, "8.2 b record 0@0") == ["b got 0@0 after 0"]
+
+
 @pytest.mark.parametrize(
     ("lines", "fault"),
     [

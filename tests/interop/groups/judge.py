@@ -101,6 +101,7 @@ def _assign(found: Judgement, seats: dict[str, _MemberState], event: Event) -> N
 def _deliver(found: Judgement, seat: _MemberState, delivered: dict[int, int], event: Event) -> None:
     found.values[event.value] += 1
     partition, offset = event.partition, event.offset
+    expected = seat.next_offsets.get(partition, 0)
     seat.next_offsets[partition] = offset + 1
     if partition not in seat.owned:
         if not seat.doubtful:
@@ -116,8 +117,8 @@ def _deliver(found: Judgement, seat: _MemberState, delivered: dict[int, int], ev
                 f"{event.member} began {partition} at {offset}: "
                 f"committed was {committed}, delivered up to {known}"
             )
-    elif offset != known + 1 and not seat.doubtful:
-        found.faults.append(f"{event.member} got {partition}@{offset} after {known}")
+    elif offset != expected and not seat.doubtful:
+        found.faults.append(f"{event.member} got {partition}@{offset} after {expected - 1}")
     delivered[partition] = max(known, offset)
 
 
