@@ -2,7 +2,6 @@
 
 import contextlib
 import random
-import resource
 import struct
 import subprocess
 import sys
@@ -185,27 +184,41 @@ def test_random_bytes_decode_or_raise_decode_error(codec: Codec, data: bytes) ->
             assert len(decompress(codec, packed, decompressed_bytes_max=MIB)) <= MIB
 
 
-@pytest.mark.parametrize("name", BOMBS)
-def test_decompression_bombs_are_refused_with_peak_memory_near_the_size_limit(name: str) -> None:
-    """A megabyte that decompresses to 240 MiB or more, in a subprocess whose peak memory is measured."""
+def peak_memory_growth_mib(prepare: str, work: str) -> int:
+    """Run both pieces of code in a subprocess, and return how much `work` raises its peak memory.
+
+    The work runs in a fork, which resets the peak. A new program inherits the peak of pytest's process.
+    """
     code = (
-        "import resource\n"
-        "from tests.support.compression_bombs import BOMBS, MIB\n"
-        "from barnabas.protocol.compression import DecompressedTooLargeError, decompress\n"
-        f"codec, make = BOMBS[{name!r}]\n"
-        "bomb = make()\n"
-        "def peak(): return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024\n"
+        "import os, resource, sys, pytest\n"
+        "from barnabas.protocol.compression import DecodeError, DecompressedTooLargeError, decompress\n"
+        f"{prepare}\n"
+        "if os.fork(): sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))\n"
+        "def peak(): return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss\n"
         "before = peak()\n"
-        "for bound in (1000, 32 * MIB):\n"
-        "    try: decompress(codec, bomb, decompressed_bytes_max=bound)\n"
-        "    except DecompressedTooLargeError: pass\n"
-        "    else: raise SystemExit('not refused')\n"
-        "print(peak() - before)\n"
+        f"{work}\n"
+        "print((peak() - before) >> (20 if sys.platform == 'darwin' else 10))\n"
     )
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, cwd=ROOT)
     assert done.returncode == 0, done.stderr
+    return int(done.stdout)
+
+
+def test_an_allocation_is_measured_after_a_higher_peak() -> None:
+    assert peak_memory_growth_mib("b'x' * (100 << 20)", "b'x' * (50 << 20)") >= 48
+
+
+@pytest.mark.parametrize("name", BOMBS)
+def test_decompression_bombs_are_refused_with_peak_memory_near_the_size_limit(name: str) -> None:
+    """A megabyte that decompresses to 240 MiB or more."""
+    growth = peak_memory_growth_mib(
+        f"from tests.support.compression_bombs import BOMBS\ncodec, make = BOMBS[{name!r}]\nbomb = make()",
+        "for bound in (1000, 32 << 20):\n"
+        "    with pytest.raises(DecompressedTooLargeError):\n"
+        "        decompress(codec, bomb, decompressed_bytes_max=bound)",
+    )
     # The size limit, zstd's window of 8 MiB, and the allocator's rounding.
-    assert int(done.stdout) <= 32 + 8 + 4
+    assert growth <= 32 + 8 + 4
 
 
 def test_a_huge_zstd_window_is_refused() -> None:
@@ -215,17 +228,20 @@ def test_a_huge_zstd_window_is_refused() -> None:
 
 
 def test_tiny_frames_that_claim_huge_sizes_are_refused_without_a_large_allocation() -> None:
-    before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     content_size = b"\x28\xb5\x2f\xfd\xe0" + struct.pack("<Q", 1 << 60)
-    for codec, data in (
-        (Codec.ZSTD, content_size + b"\x01\x00\x00"),
-        (Codec.SNAPPY, b"\xff\xff\xff\xff\x0f"),
-        (Codec.LZ4, b"\x04\x22\x4d\x18\x60\x70\x73" + struct.pack("<I", 0x7FFFFFFF)),
-        (Codec.GZIP, b"\x1f\x8b\x08\0\0\0\0\0\0\0" + b"\xff" * 12),
-    ):
-        with pytest.raises(DecodeError):
-            decompress(codec, data)
-    assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 16 * 1024
+    frames = {
+        "ZSTD": content_size + b"\x01\x00\x00",
+        "SNAPPY": b"\xff\xff\xff\xff\x0f",
+        "LZ4": b"\x04\x22\x4d\x18\x60\x70\x73" + struct.pack("<I", 0x7FFFFFFF),
+        "GZIP": b"\x1f\x8b\x08\0\0\0\0\0\0\0" + b"\xff" * 12,
+    }
+    growth = peak_memory_growth_mib(
+        "from barnabas.protocol.compression import Codec",
+        f"for name, data in {frames!r}.items():\n"
+        "    with pytest.raises(DecodeError):\n"
+        "        decompress(Codec[name], data)",
+    )
+    assert growth < 16
 
 
 def test_lz4_and_zstd_size_estimates_are_at_least_the_decompressed_size() -> None:
