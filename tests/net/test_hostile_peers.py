@@ -17,13 +17,15 @@ from pathlib import Path
 
 import pytest
 
+from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import messages as m
 from barnabas.protocol.frames import encode_request_header
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from harness.batches import build_batch
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.waiting import wait_until
-from harness.wire import Wire, fetch_request, frame_of, produce_request
+from harness.wire import Wire, fetch_request, frame_of
 from tests.golden.exchanges import load
 from tests.net.calm_client import CalmClient
 
@@ -293,9 +295,13 @@ def test_disconnects_from_parked_fetches_leak_no_descriptors(broker: BarnabasBro
 def test_a_20_mib_produce_gets_a_response_and_a_huge_malformed_list_offsets_closes_the_connection(
     broker: BarnabasBroker,
 ) -> None:
-    request = produce_request("nowhere", bytes(20 << 20))
-    with connect_and_send(broker, frame_of(request, 9)) as wire:
-        assert wire.receive_frame()
+    batch = build_batch([bytes(20 << 20)])
+    with Wire(broker.port, timeout_s=60) as wire:
+        assert wire.produce("nowhere", batch).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+        wire.make_topic("small-batches")
+        assert wire.produce("small-batches", batch).error_code == ErrorCode.MESSAGE_TOO_LARGE
+        wire.make_topic("large-batches", max_message_bytes=str(len(batch)))
+        wire.append("large-batches", batch)
     parts = b"\0\0\0\1" * (5 << 20)
     body = (
         encode_request_header(2, 1, 9, "c") + b"\xff\xff\xff\xff" + b"\0\0\0\1\0\1t" + b"\0\x40\0\0" + parts
