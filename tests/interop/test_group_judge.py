@@ -64,6 +64,13 @@ def test_a_suspended_members_commit_in_flight_is_not_a_violation() -> None:
     ]
 
 
+def test_a_suspended_members_commit_counts_while_it_owns_the_partition() -> None:
+    assert faults(
+        "1 a assigned 0", "1.5 a record 0@0", "2 a stopped", "2.1 a committed 0@1", "8 b assigned 0",
+        "8.1 b record 0@0",
+    ) == ["b began 0 at 0: committed was 1, delivered up to 0"]  # fmt: skip
+
+
 def test_a_new_owner_receives_uncommitted_records_again_in_order() -> None:
     began = (
         "1 a assigned 0", "1.1 a record 0@0", "1.2 a record 0@1", "1.3 a record 0@2", "2 a killed",

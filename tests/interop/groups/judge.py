@@ -124,7 +124,7 @@ def _deliver(found: Judgement, seat: _MemberState, delivered: dict[int, int], ev
 
 def _commit(found: Judgement, seat: _MemberState, event: Event) -> None:
     for partition, offset in event.offsets.items():
-        if seat.doubtful and seat.in_flight.get(partition) == offset:
+        if seat.doubtful and partition not in seat.owned and seat.in_flight.get(partition) == offset:
             continue  # the response to a commit sent before it was suspended
         if partition not in seat.owned:
             found.faults.append(
