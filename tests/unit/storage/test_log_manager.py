@@ -445,6 +445,17 @@ def test_startup_truncates_a_torn_tail_after_a_synced_gap() -> None:
     assert (end_of(machine), segment_sizes(machine)) == (6, [2 * SIZE])
 
 
+def test_startup_truncates_an_unsynced_batch_whose_base_offset_is_too_low() -> None:
+    machine = LogManagerHarness(segment_bytes=100 * SIZE)
+    manager = machine.start()
+    machine.log(manager).append([batch(5)], leader_epoch=0)
+    manager.shutdown()
+    machine.disk.unlink("/a/.kafka_cleanshutdown")
+    sizes = segment_sizes(machine)
+    overwrite(machine, f"{0:020d}.log", sizes[0], (1).to_bytes(8) + batch()[8:])
+    assert (end_of(machine), segment_sizes(machine)) == (5, sizes)
+
+
 def test_startup_truncates_a_corrupt_batch_at_the_recovery_point() -> None:
     machine = LogManagerHarness(segment_bytes=100 * SIZE)
     manager = machine.start()

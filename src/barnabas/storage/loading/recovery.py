@@ -483,11 +483,12 @@ def _corrupt_from(segment: LogSegment, checked: SegmentScan) -> int:
     if checked.contiguous or checked.valid_bytes + HEADER_BYTES > segment.size:
         return checked.next_offset
     file = segment.leased.file
-    before_last = end = segment.base_offset
+    gap_start = end = segment.base_offset  # of a gap before the last valid batch; without one, its end
     for head in read_heads(file, 0, checked.valid_bytes):
-        before_last, end = end, head.last_offset + 1
+        gap_start = end if head.base_offset > end else head.last_offset + 1
+        end = head.last_offset + 1
     rejected = parse_head(file.read_at(checked.valid_bytes, HEADER_BYTES), 0, checked.valid_bytes)
-    return before_last if rejected is not None and before_last < rejected.base_offset < end else end
+    return gap_start if rejected is not None and gap_start < rejected.base_offset < end else end
 
 
 def _ignore_progress(_: int) -> None:
