@@ -22,6 +22,11 @@ class Backup:
         self.used = False
         self._kept: set[str] = set()
 
+    def create(self) -> None:
+        """Create the backup directory. Raises OSError."""
+        os.makedirs(self.target, exist_ok=True)
+        self.used = True
+
     def keep(self, path: str) -> None:
         """Back up a file, unless it is already backed up or does not exist.
 

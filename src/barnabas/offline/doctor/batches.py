@@ -29,6 +29,7 @@ from barnabas.protocol.record_batch import (
     crc_matches,
 )
 from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
+from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 from barnabas.system.disk import DiskFile
 
 WINDOW_BYTES = 1024 * 1024
@@ -71,6 +72,7 @@ class SegmentPlace:
         limit: the next segment's base offset; None for the last segment.
         gaps: whether offsets may be missing, as in a compacted topic.
         synced_to: data at or after this offset was never guaranteed to be on disk.
+        recovery_point: as checkpointed. It can confirm the end of a last batch with a corrupt base offset.
     """
 
     path: str
@@ -78,6 +80,7 @@ class SegmentPlace:
     limit: int | None
     gaps: bool
     synced_to: int
+    recovery_point: int | None = None
 
 
 def _is_plausible(header: BatchHeader) -> bool:
@@ -238,7 +241,11 @@ class SegmentScan:
             self._suspect = batch
 
     def _below_limit(self, offset: int) -> bool:
-        return self._place.limit is None or offset < self._place.limit
+        """Whether the segment can hold this offset, by the same rule as in log recovery."""
+        place = self._place
+        return (
+            offset - place.base_offset <= RELATIVE_OFFSET_MAX if place.limit is None else offset < place.limit
+        )
 
     def _resolve_suspect(self, following: int | None) -> Iterator[GoodBatch]:
         """Accept, renumber or reject the held-back batch, given the next batch's base offset, if any."""
@@ -248,20 +255,30 @@ class SegmentScan:
         header = batch.header
         due, count = self.next_offset, header.last_offset_delta + 1
         next_base_offset = following if following is not None else self._place.limit
+        in_range = self._place.limit is not None or self._below_limit(header.last_offset)
         if self._corrupt is None and next_base_offset == due + count and header.base_offset != due:
             yield self._renumbered(batch, due)
-        elif header.base_offset >= due and (
-            next_base_offset is None or header.next_offset <= next_base_offset
+        elif (
+            in_range
+            and header.base_offset >= due
+            and (next_base_offset is None or header.next_offset <= next_base_offset)
         ):
             yield self._accept(batch)
-        elif self._corrupt is None and next_base_offset is None and not self._place.gaps:
+        elif (
+            self._corrupt is None
+            and next_base_offset is None
+            and (not self._place.gaps or self._place.recovery_point == due + count)
+        ):
             yield self._renumbered(batch, due)
         else:
+            why = (
+                "the batch overlaps others" if in_range else "that is too far from the segment's base offset"
+            )
             self._mark_corrupt(
                 batch.position,
                 batch.end,
                 "batch-order",
-                f"base offset {header.base_offset} where {due} was expected: the batch overlaps others",
+                f"base offset {header.base_offset} where {due} was expected: {why}",
             )
 
     def _renumbered(self, batch: GoodBatch, due: int) -> GoodBatch:

@@ -158,3 +158,9 @@ class PartitionReport:
     def is_corrupt(self) -> bool:
         """Whether synced batches are corrupt. The recovery point then keeps startup from truncating them."""
         return any(finding.severity is Severity.DAMAGE for finding in self.damage)
+
+    @property
+    def written_end_offset(self) -> int:
+        """The log end offset, including synced batches at the end that are corrupt."""
+        losses = (finding.loss for finding in self.damage if finding.severity is Severity.DAMAGE)
+        return max([self.log_end_offset, *(max(loss.first_offset, loss.last_offset) + 1 for loss in losses)])

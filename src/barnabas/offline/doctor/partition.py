@@ -216,6 +216,7 @@ class _Examination:
                 limit=limit,
                 gaps=target.compacted,
                 synced_to=self._synced_to(),
+                recovery_point=target.recovery_point,
             )
             scan = SegmentScan(file, place, max(base, self._next_offset))
             finished = target.clean and not target.live
@@ -354,9 +355,10 @@ class _Examination:
                     cause="the log has producers and no snapshot: after a clean shutdown none would be known",
                 )
             )
-        if target.live or target.recovery_point is None or self._first_corruption is not None:
+        if target.live or target.recovery_point is None:
             return
-        if report.log_end_offset < target.recovery_point:
+        # A corrupt end has its own finding.
+        if report.written_end_offset == report.log_end_offset < target.recovery_point:
             missing = target.recovery_point - report.log_end_offset
             report.add(
                 Finding(

@@ -22,7 +22,12 @@ from barnabas.offline.doctor.cluster import read_cluster
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
-from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
+from barnabas.offline.doctor.partition import (
+    EVERYTHING,
+    METADATA_TOPIC,
+    PartitionToExamine,
+    examine_partition,
+)
 from barnabas.offline.doctor.rewriting import TEMPORARY_SUFFIX, SegmentRewrite, rewrite_segment
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -38,6 +43,8 @@ from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, OsDisk
 
 _BYTES_MAX = 2**31 - 1
+_FILE_TIME_STEP_S = 2
+"""The coarsest resolution of modification times."""
 
 
 class CannotRepairError(Exception):
@@ -94,13 +101,17 @@ def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
     """
     disk = OsDisk()
     done = Repaired()
-    stamp = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
+    started = datetime.now(UTC)
+    stamp = started.strftime("%Y%m%d-%H%M%S")
     for root in found.roots:
         name = f"{os.path.basename(root.path)}.doctor-{stamp}"
         target = free_name(os.path.join(backup_to or os.path.dirname(root.path), name))
         if f"{os.path.realpath(target)}/".startswith(f"{os.path.realpath(root.path)}/"):
             raise CannotRepairError(f"the backup would be inside {root.path}, where a broker would load it")
-        _repair_root(disk, found, root, Backup(root.path, target), mode, done)
+        try:
+            _repair_root(disk, found, root, Backup(root.path, target), mode, done)
+        finally:
+            _restore_owner(root.path, since_s=started.timestamp() - _FILE_TIME_STEP_S)
     if any(finding.kind == "metadata" for finding in found.cluster.findings):
         found.cluster = read_cluster(disk, [root.path for root in found.roots])  # it may replay now
     left = [f for f in found.all_findings() if f.severity is not Severity.NOTE]
@@ -116,6 +127,12 @@ def _repair_root(  # noqa: PLR0917 - called once
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
     if not plans and not of_root:
         return
+    try:
+        backup.create()
+    except OSError as error:
+        raise CannotRepairError(
+            f"cannot create the backup {backup.target}: {error.strerror}; choose a place with --backup-to"
+        ) from error
     for name in (*root.offsets, *(f.file.rpartition("/")[2] for f in of_root), CLEAN_SHUTDOWN_FILE):
         if os.path.isfile(f"{root.path}/{name}"):
             backup.keep(f"{root.path}/{name}")
@@ -124,9 +141,8 @@ def _repair_root(  # noqa: PLR0917 - called once
             path = f"{plan.target.path}/{name}"
             if not path.endswith(TEMPORARY_SUFFIX):
                 backup.keep(path)
-    if backup.used:
-        backup.sync()
-        done.copies.append(backup.target)
+    backup.sync()
+    done.copies.append(backup.target)
     _drop_invalid_log_starts(disk, root, mine, done)
     points = _recovery_points(root, mine)
     _force_recovery(disk, root, points, [plan for plan in plans if not plan.rewrites])
@@ -143,6 +159,18 @@ def _repair_root(  # noqa: PLR0917 - called once
             done.record(finding.file, f"moved to {backup.target}")
         root.findings.remove(finding)
     _write_checkpoints(disk, found, root, done, reported={f.file for f in of_root})
+
+
+def _restore_owner(root: str, *, since_s: float) -> None:
+    """Give the files that root has written to their directory's owner, whose broker must write to them."""
+    if os.geteuid() != 0:
+        return
+    for _, _, names, folder in os.fwalk(os.path.realpath(root)):
+        owner = os.fstat(folder)
+        for name in names if owner.st_uid else ():
+            file = os.lstat(name, dir_fd=folder)
+            if file.st_uid == 0 and file.st_nlink == 1 and file.st_mtime >= since_s:
+                os.chown(name, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)
 
 
 def _drop_invalid_log_starts(
@@ -169,7 +197,7 @@ def _recovery_points(
     root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]]
 ) -> dict[TopicPartition, int]:
     """Return the checkpointed recovery points, and the log end offset of each log that has none."""
-    ends = {key: report.log_end_offset for key, report in _checkpointed_logs(root, mine).items()}
+    ends = {key: report.written_end_offset for key, report in _checkpointed_logs(root, mine).items()}
     return ends | root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {})
 
 
@@ -342,6 +370,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
             deletions=PendingDeletions(disk),
             random_below=SystemEntropy().random_below,
             recovery_point=0,
+            synced_to=EVERYTHING,  # a truncation would also cut the hard-linked backup
             log_start_offset=root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0),
             names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],
         )
@@ -379,7 +408,7 @@ def _write_checkpoints(
                 continue
             end = log.log_end_offset
             if name == checkpoint_file.RECOVERY_POINT_FILE and log.is_corrupt:
-                end = max(end, offset or 0)
+                end = max(log.written_end_offset, offset or 0)
             offsets[key] = end if offset is None else min(max(offset, 0), end)
         if known is None or offsets != known:
             if known is None and not disk.exists(path):

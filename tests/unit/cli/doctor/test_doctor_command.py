@@ -12,6 +12,7 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from barnabas.metadata.formatting import MetaProperties, write_meta_properties
 from barnabas.offline.doctor import repair as repairing
+from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
 from barnabas.storage.checkpoints import checkpoint_file
@@ -156,10 +157,82 @@ def test_lossless_repair_keeps_the_recovery_point_of_a_log_with_a_corrupt_end(da
     for name in (data / "t-0").glob("*.snapshot"):
         name.unlink()
     assert doctor(data, "--repair", "lossless")[0] == 1
-    points = checkpoint_file.read_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}")
-    assert points == {KEY: 2 * BATCHES}
+    assert recovery_point(data) == 2 * BATCHES
     assert doctor(data, "--repair", "drop-batches")[0] == 0
     assert LogHarness(OsDisk(), root=str(data), config=CONFIG).open().log_end_offset == 2 * BATCHES
+
+
+def recovery_point(data: Path) -> int:
+    return checkpoint_file.read_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}")[KEY]
+
+
+def test_lossless_repair_writes_a_missing_recovery_point_after_a_corrupt_end(data: Path) -> None:
+    wreck(data, -1, segment=-1)
+    (data / checkpoint_file.RECOVERY_POINT_FILE).unlink()
+    assert doctor(data, "--repair", "lossless")[0] == 1
+    assert recovery_point(data) == 2 * BATCHES
+
+
+def test_drop_batches_reuses_no_offset_of_a_missing_end_after_earlier_corruption(data: Path) -> None:
+    wreck(data, 5)
+    last = max((data / "t-0").glob("*.log"))
+    os.truncate(last, list(iter_batches(last.read_bytes()))[-1][0])
+    assert {"batch-crc", "log-end"} <= set(found(doctor(data)[1]))
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    assert LogHarness(OsDisk(), root=str(data), config=CONFIG).open().log_end_offset == 2 * BATCHES
+
+
+def raise_last_base_offset(data: Path) -> None:
+    """Flip a bit that puts the last batch beyond the offsets that its segment can hold."""
+    last = max((data / "t-0").glob("*.log"))
+    whole = bytearray(last.read_bytes())
+    whole[list(iter_batches(bytes(whole)))[-1][0] + 2] ^= 1
+    last.write_bytes(whole)
+
+
+def test_lossless_repair_restores_a_last_base_offset_that_is_out_of_range(data: Path) -> None:
+    raise_last_base_offset(data)
+    assert doctor(data, "--repair", "lossless")[0] == 0
+    assert offsets(data) == list(range(2 * BATCHES))
+
+
+def test_a_last_base_offset_out_of_range_is_no_compaction_gap(data: Path) -> None:
+    raise_last_base_offset(data)
+    target = PartitionToExamine(path=f"{data}/t-0", topic="t", partition=0, clean=True, compacted=True)
+    (finding,) = examine_partition(OsDisk(), target).damage
+    assert (finding.kind, finding.loss.first_offset, finding.loss.records) == ("batch-order", 118, 2)
+
+
+def test_a_rebuild_never_truncates_a_segment_or_its_backup(data: Path, monkeypatch) -> None:
+    """Corruption that appears after the check stands in for any that only recovery notices."""
+    max((data / "t-0").glob("*.index")).unlink()
+    sizes = {path: path.stat().st_size for path in (data / "t-0").glob("*.log")}
+    monkeypatch.setattr(repairing, "_change_files", lambda *_: wreck(data, 5))
+    assert doctor(data, "--repair", "lossless")[0] == 2
+    assert {path: path.stat().st_size for path in (data / "t-0").glob("*.log")} == sizes
+
+
+def test_a_backup_that_cannot_be_created_stops_the_repair_and_names_the_option(data: Path) -> None:
+    wreck(data, 5)
+    before = content(data / "t-0")
+    arguments = ["--repair", "truncate", "--backup-to", f"{data.parent}/dangling"]
+    (data.parent / "dangling").symlink_to("nowhere/else")
+    result = CliRunner().invoke(root, ["doctor", str(data), "-j", "1", *arguments])
+    assert (result.exit_code, "--backup-to" in result.stderr) == (2, True)
+    assert content(data / "t-0") == before
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can write another user's directory")
+def test_a_repair_as_root_leaves_its_files_to_the_directorys_owner(data: Path) -> None:
+    wreck(data, 5)
+    (data / ".lock").touch()
+    for path in (data, *data.rglob("*")):
+        os.chown(path, 1234, 5678)
+    (data / "t-0/notes").touch()
+    os.utime(data / "t-0/notes", (0, 0))
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    owners = {path.name: (path.stat().st_uid, path.stat().st_gid) for path in data.rglob("*")}
+    assert [name for name, owner in owners.items() if owner != (1234, 5678)] == ["notes"]
 
 
 @pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
