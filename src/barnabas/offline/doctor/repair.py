@@ -111,7 +111,10 @@ def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
         try:
             _repair_root(disk, found, root, Backup(root.path, target), mode, done)
         finally:
-            _restore_owner(root.path, since_s=started.timestamp() - _FILE_TIME_STEP_S)
+            try:
+                _restore_owner(root.path, since_s=started.timestamp() - _FILE_TIME_STEP_S)
+            except OSError as error:
+                done.record(root.path, f"new files belong to root ({error.strerror}); chown them")
     if any(finding.kind == "metadata" for finding in found.cluster.findings):
         found.cluster = read_cluster(disk, [root.path for root in found.roots])  # it may replay now
     left = [f for f in found.all_findings() if f.severity is not Severity.NOTE]
@@ -127,6 +130,37 @@ def _repair_root(  # noqa: PLR0917 - called once
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
     if not plans and not of_root:
         return
+    _back_up(disk, root, plans, of_root, backup)
+    done.copies.append(backup.target)
+    _drop_invalid_log_starts(disk, root, mine, done)
+    points = _recovery_points(root, mine)
+    points_before = dict(points)
+    _force_recovery(disk, root, points, [plan for plan in plans if not plan.rewrites])
+    for plan in plans:
+        _change_files(disk, plan, backup, done)
+        if plan.rewrites:
+            _force_recovery(disk, root, points, [plan])
+        if plan.rebuild:
+            try:
+                _rebuild(disk, root, plan, done)
+            except CannotRepairError as error:
+                # Without its recovery point, startup would truncate the log that recovery has refused.
+                key = TopicPartition(plan.target.topic, plan.target.partition)
+                if key in points_before:
+                    _force_recovery(disk, root, points | {key: points_before[key]}, [])
+                raise CannotRepairError(f"{error}; the original files are in {backup.target}") from error
+        _examine_again(disk, found, plan.target)
+    for finding in list(of_root):
+        if finding.fix is Fix.SET_ASIDE and os.path.exists(finding.file):
+            backup.move(finding.file)
+            done.record(finding.file, f"moved to {backup.target}")
+        root.findings.remove(finding)
+    _write_checkpoints(disk, found, root, done, reported={f.file for f in of_root})
+
+
+def _back_up(
+    disk: Disk, root: RootReport, plans: Sequence[_Plan], of_root: Sequence[Finding], backup: Backup
+) -> None:
     try:
         backup.create()
     except OSError as error:
@@ -142,23 +176,6 @@ def _repair_root(  # noqa: PLR0917 - called once
             if not path.endswith(TEMPORARY_SUFFIX):
                 backup.keep(path)
     backup.sync()
-    done.copies.append(backup.target)
-    _drop_invalid_log_starts(disk, root, mine, done)
-    points = _recovery_points(root, mine)
-    _force_recovery(disk, root, points, [plan for plan in plans if not plan.rewrites])
-    for plan in plans:
-        _change_files(disk, plan, backup, done)
-        if plan.rewrites:
-            _force_recovery(disk, root, points, [plan])
-        if plan.rebuild:
-            _rebuild(disk, root, plan, done)
-        _examine_again(disk, found, plan.target)
-    for finding in list(of_root):
-        if finding.fix is Fix.SET_ASIDE and os.path.exists(finding.file):
-            backup.move(finding.file)
-            done.record(finding.file, f"moved to {backup.target}")
-        root.findings.remove(finding)
-    _write_checkpoints(disk, found, root, done, reported={f.file for f in of_root})
 
 
 def _restore_owner(root: str, *, since_s: float) -> None:

@@ -210,6 +210,17 @@ def test_a_rebuild_never_truncates_a_segment_or_its_backup(data: Path, monkeypat
     monkeypatch.setattr(repairing, "_change_files", lambda *_: wreck(data, 5))
     assert doctor(data, "--repair", "lossless")[0] == 2
     assert {path: path.stat().st_size for path in (data / "t-0").glob("*.log")} == sizes
+    assert recovery_point(data) == 2 * BATCHES
+
+
+def test_a_repair_that_cannot_change_the_owner_of_its_files_says_so(data: Path, monkeypatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise PermissionError(1, "Operation not permitted")
+
+    wreck(data, 5)
+    monkeypatch.setattr(repairing, "_restore_owner", refuse)
+    code, rows = doctor(data, "--repair", "drop-batches")
+    assert (code, rows[-2]["done"]) == (0, "new files belong to root (Operation not permitted); chown them")
 
 
 def test_a_backup_that_cannot_be_created_stops_the_repair_and_names_the_option(data: Path) -> None:
