@@ -296,7 +296,7 @@ def test_a_20_mib_produce_gets_a_response_and_a_huge_malformed_list_offsets_clos
     broker: BarnabasBroker,
 ) -> None:
     batch = build_batch([bytes(20 << 20)])
-    with Wire(broker.port, timeout_s=60) as wire:
+    with Wire(broker.port, timeout_s=30) as wire:
         assert wire.produce("nowhere", batch).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
         wire.make_topic("small-batches")
         assert wire.produce("small-batches", batch).error_code == ErrorCode.MESSAGE_TOO_LARGE
