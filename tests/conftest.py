@@ -34,7 +34,7 @@ ORACLE_FILES = ("_oracle", "_takeover")
 
 LONGEST_FIRST = (
     "clients", "interop", "cluster-faults", "oracle", "transactions", "groups", "crash", "net", "golden",
-    "compaction", "power_loss",
+    "compaction", "power_loss", "testing-exploration", "cluster-simulation",
 )  # fmt: skip
 """Groups that take 30 s or more start first and unit tests last, so that the workers finish together."""
 
