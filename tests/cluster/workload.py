@@ -312,7 +312,8 @@ class Workload:
                     producer.commit_transaction(TIMEOUT_S)
                     one.committed = True
             except KafkaException as error:
-                self.errors.append(error)
+                # The traceback would keep the last producer alive, to create topics in the next cluster.
+                self.errors.append(error.with_traceback(None))
                 producer = None
 
     def _ask_coordinator(self, group, request):
