@@ -120,7 +120,8 @@ def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -
     try:
         done = repair(found, mode=mode, backup_to=backup_to)
     except (CannotRepairError, OSError) as error:
-        print_notice(str(error))
+        for line in (str(error), *getattr(error, "__notes__", ())):
+            print_notice(line)
         return EXIT_USAGE
     if output == "json":
         for action in done.actions:

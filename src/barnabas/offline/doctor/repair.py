@@ -1,9 +1,9 @@
 """Applies repairs in a crash-safe order.
 
 The backup is synced first, and the clean shutdown marker is removed. Each segment is then replaced with one
-rename, and the storage layer's log recovery rebuilds the derived files. Before that rebuild, a log's recovery
-point is removed, so that startup after a crash checks it in full. While a log is still corrupt, its recovery
-point keeps startup from truncating it. The checkpoints are written last, from the repaired logs.
+rename, and the storage layer's log recovery rebuilds the derived files. Every log keeps its recovery point
+throughout: if the repair is interrupted, it stops startup from truncating the log at corruption or a gap. The
+checkpoints are written last, from the repaired logs.
 
 A second repair finds nothing to do.
 """
@@ -37,7 +37,7 @@ from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_metadata import write_topic_id
-from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX
+from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, RELATIVE_OFFSET_MAX
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, OsDisk
@@ -48,7 +48,7 @@ _FILE_TIME_STEP_S = 2
 
 
 class CannotRepairError(Exception):
-    """The repair stopped. Any changes made before that leave the directory usable."""
+    """The repair stopped. Another repair continues from any changes that it made."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,6 +83,7 @@ class _Plan:
     report: PartitionReport
     rewrites: Sequence[SegmentRewrite]
     removed: Sequence[str]
+    truncated_to: int | None
     set_aside: Sequence[str]
     rebuild: bool
     topic_id: bytes | None
@@ -97,10 +98,25 @@ def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
         backup_to: the directory for backups; None puts each next to its data directory.
 
     Raises:
-        CannotRepairError, OSError: the repair failed. A broker or another repair can still use the data.
+        CannotRepairError, OSError: the repair failed. The error's notes list the changes made so far.
     """
     disk = OsDisk()
     done = Repaired()
+    try:
+        _repair_roots(disk, found, mode, backup_to, done)
+    except (CannotRepairError, OSError) as error:
+        for action in done.actions:
+            error.add_note(f"{action.path}: {action.what}")
+        for copy in done.copies:
+            error.add_note(f"the original files are in {copy}; repair again before you start the broker")
+        raise
+    if any(finding.kind == "metadata" for finding in found.cluster.findings):
+        found.cluster = read_cluster(disk, [root.path for root in found.roots])  # it may replay now
+    done.left = sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
+    return done
+
+
+def _repair_roots(disk: Disk, found: Examination, mode: str, backup_to: str | None, done: Repaired) -> None:
     started = datetime.now(UTC)
     stamp = started.strftime("%Y%m%d-%H%M%S")
     for root in found.roots:
@@ -115,11 +131,6 @@ def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
                 _restore_owner(root.path, since_s=started.timestamp() - _FILE_TIME_STEP_S)
             except OSError as error:
                 done.record(root.path, f"new files belong to root ({error.strerror}); chown them")
-    if any(finding.kind == "metadata" for finding in found.cluster.findings):
-        found.cluster = read_cluster(disk, [root.path for root in found.roots])  # it may replay now
-    left = [f for f in found.all_findings() if f.severity is not Severity.NOTE]
-    done.left = len(left)
-    return done
 
 
 def _repair_root(  # noqa: PLR0917 - called once
@@ -134,28 +145,23 @@ def _repair_root(  # noqa: PLR0917 - called once
     done.copies.append(backup.target)
     _drop_invalid_log_starts(disk, root, mine, done)
     points = _recovery_points(root, mine)
-    points_before = dict(points)
-    _force_recovery(disk, root, points, [plan for plan in plans if not plan.rewrites])
+    _write_recovery_points(disk, root, points)
+    _remove_clean_marker(disk, root)
     for plan in plans:
         _change_files(disk, plan, backup, done)
-        if plan.rewrites:
-            _force_recovery(disk, root, points, [plan])
+        key = TopicPartition(plan.target.topic, plan.target.partition)
+        if plan.truncated_to is not None and plan.truncated_to < points.get(key, 0):
+            points[key] = plan.truncated_to
+            _write_recovery_points(disk, root, points)
         if plan.rebuild:
-            try:
-                _rebuild(disk, root, plan, done)
-            except CannotRepairError as error:
-                # Without its recovery point, startup would truncate the log that recovery has refused.
-                key = TopicPartition(plan.target.topic, plan.target.partition)
-                if key in points_before:
-                    _force_recovery(disk, root, points | {key: points_before[key]}, [])
-                raise CannotRepairError(f"{error}; the original files are in {backup.target}") from error
+            _rebuild(disk, root, plan, done)
         _examine_again(disk, found, plan.target)
     for finding in list(of_root):
         if finding.fix is Fix.SET_ASIDE and os.path.exists(finding.file):
             backup.move(finding.file)
             done.record(finding.file, f"moved to {backup.target}")
         root.findings.remove(finding)
-    _write_checkpoints(disk, found, root, done, reported={f.file for f in of_root})
+    _write_checkpoints(disk, found, root, done, points=points, reported={f.file for f in of_root})
 
 
 def _back_up(
@@ -213,9 +219,15 @@ def _drop_invalid_log_starts(
 def _recovery_points(
     root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]]
 ) -> dict[TopicPartition, int]:
-    """Return the checkpointed recovery points, and the log end offset of each log that has none."""
-    ends = {key: report.written_end_offset for key, report in _checkpointed_logs(root, mine).items()}
-    return ends | root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {})
+    """Return the recovery points that take over from the clean shutdown marker, which covers whole logs.
+
+    A log without a checkpointed recovery point gets its log end offset.
+    """
+    points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
+    for key, report in _checkpointed_logs(root, mine).items():
+        if root.clean or key not in points:
+            points[key] = max(points.get(key, 0), report.written_end_offset)
+    return points
 
 
 def _checkpointed_logs(
@@ -228,14 +240,11 @@ def _checkpointed_logs(
     }
 
 
-def _force_recovery(
-    disk: Disk, root: RootReport, points: dict[TopicPartition, int], plans: Sequence[_Plan]
-) -> None:
-    """Remove the logs to be rebuilt from `points`, checkpoint it, and remove the clean shutdown marker."""
-    for plan in plans:
-        if plan.rebuild:
-            points.pop(TopicPartition(plan.target.topic, plan.target.partition), None)
+def _write_recovery_points(disk: Disk, root: RootReport, points: dict[TopicPartition, int]) -> None:
     checkpoint_file.write_offsets(disk, f"{root.path}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
+
+
+def _remove_clean_marker(disk: Disk, root: RootReport) -> None:
     marker = f"{root.path}/{CLEAN_SHUTDOWN_FILE}"
     if disk.exists(marker):
         disk.unlink(marker)
@@ -265,10 +274,11 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
     ends: dict[str, int] = {f.file: f.position or 0 for f in tails}
     dropped: dict[str, list[Finding]] = {}
     removed: list[str] = []
+    truncated_to = None
     if corruptions and allowed:
         first = min(corruptions, key=lambda f: (f.file, f.position or 0))
         if mode == "truncate":
-            ends[first.file] = first.position or 0
+            ends[first.file], truncated_to = first.position or 0, first.offset
             removed = [path for path in _segments(target.path) if path > first.file]
         else:
             for finding in corruptions:
@@ -289,6 +299,7 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
         report=report,
         rewrites=rewrites,
         removed=removed,
+        truncated_to=truncated_to,
         set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE],
         # Recovery would truncate the log at corruption that this mode must leave in place.
         rebuild=not corruptions or allowed,
@@ -327,6 +338,10 @@ def _change_files(disk: Disk, plan: _Plan, backup: Backup, done: Repaired) -> No
         done.record(path, "removed: it follows the first corrupt batch")
     for rewrite in reversed(plan.rewrites):
         rewrite_segment(disk, rewrite)
+        index = rewrite.path.removesuffix(LOG_SUFFIX) + INDEX_SUFFIX
+        if rewrite.dropped and disk.exists(index):
+            # The batches have moved. Not earlier: Kafka truncates a corrupt segment that has no index.
+            disk.unlink(index)
         done.record(rewrite.path, _rewrite_text(rewrite))
     if plan.topic_id is not None:
         write_topic_id(disk, target.path, plan.topic_id)
@@ -398,7 +413,13 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
 
 
 def _write_checkpoints(
-    disk: Disk, found: Examination, root: RootReport, done: Repaired, *, reported: set[str]
+    disk: Disk,
+    found: Examination,
+    root: RootReport,
+    done: Repaired,
+    *,
+    points: dict[TopicPartition, int],
+    reported: set[str],
 ) -> None:
     """Rewrite the checkpoints to be consistent with the logs."""
     logs = _checkpointed_logs(root, found.partitions)
@@ -410,21 +431,19 @@ def _write_checkpoints(
     ):
         path = f"{root.path}/{name}"
         known = root.offsets.get(name)
-        made = name in (checkpoint_file.RECOVERY_POINT_FILE, checkpoint_file.HIGH_WATERMARK_FILE)
+        is_points = name == checkpoint_file.RECOVERY_POINT_FILE
         offsets: dict[TopicPartition, int] = {}
         for key, log in logs.items():
-            offset = None if known is None else known.get(key)
+            offset = points[key] if is_points else (known or {}).get(key)
             if not log.readable:
                 # Keep the entry: an unreadable log may still be repaired or copied, and then needs it.
                 if offset is not None:
                     offsets[key] = offset
                 continue
-            if offset is None and not (
-                made and (known is None or name == checkpoint_file.RECOVERY_POINT_FILE)
-            ):
+            if offset is None and not (known is None and name == checkpoint_file.HIGH_WATERMARK_FILE):
                 continue
             end = log.log_end_offset
-            if name == checkpoint_file.RECOVERY_POINT_FILE and log.is_corrupt:
+            if is_points and log.is_corrupt:
                 end = max(log.written_end_offset, offset or 0)
             offsets[key] = end if offset is None else min(max(offset, 0), end)
         if known is None or offsets != known:
@@ -434,5 +453,5 @@ def _write_checkpoints(
             root.offsets[name] = offsets
             if path in reported:
                 done.record(path, "rebuilt from the logs")
-        elif name == checkpoint_file.RECOVERY_POINT_FILE:
+        elif is_points:
             checkpoint_file.write_offsets(disk, path, offsets)

@@ -1,8 +1,12 @@
 """The doctor command: refusals, findings, repairs and backups."""
 
+import itertools
 import json
 import os
 import re
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +22,7 @@ from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_head
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import OsDisk
 from tests.support.log_manager_setup import LogManagerHarness
@@ -307,8 +312,8 @@ def test_a_repair_that_was_interrupted_is_finished_by_the_next(
         patched.setattr(repairing, "_rebuild", fails)
         assert doctor(data, "--repair", "drop-batches")[0] == 2
     assert not (data / CLEAN_SHUTDOWN_FILE).exists(), "a start must not trust this"
-    points = checkpoint_file.read_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}")
-    assert KEY not in points, "a start must check all of it"
+    assert recovery_point(data) == 2 * BATCHES
+    assert not sorted((data / "t-0").glob("*.log"))[1].with_suffix(".index").exists(), "it would be stale"
     assert doctor(data, "--repair", "drop-batches")[0] == 0
     assert doctor(data)[0] == 0
     assert offsets(data) == [offset for offset in range(2 * BATCHES) if not first <= offset <= last]
@@ -326,21 +331,111 @@ def test_startup_after_an_interrupted_repair_truncates_neither_the_log_nor_its_b
     def fails(*_: object) -> None:
         raise OSError(28, "no space left on device")
 
-    def segments() -> dict[Path, bytes]:
-        return {path: path.read_bytes() for path in data.parent.rglob("*.log")}
-
     monkeypatch.setattr(repairing, "rewrite_segment", fails)
     assert doctor(data, "--repair", mode)[0] == 2
-    before = segments()
-    machine = LogManagerHarness(str(data))
-    machine.disk = OsDisk()
-    machine.start().shutdown()
-    assert segments() == before
+    assert_startup_changes_no_segment(data)
     monkeypatch.undo()
     assert doctor(data, "--repair", mode)[0] == 0
-    manager = machine.start()
-    assert manager.get(*KEY) is not None
+    with started(data) as manager:
+        assert manager.get(*KEY) is not None
+
+
+@contextmanager
+def started(data: Path) -> Iterator[LogManager]:
+    harness = LogManagerHarness(str(data))
+    harness.disk = OsDisk()
+    manager = harness.start()
+    yield manager
     manager.shutdown()
+
+
+def segment_files(folder: Path) -> dict[str, bytes]:
+    return {name: body for name, body in content(folder).items() if name.endswith(".log")}
+
+
+def assert_startup_changes_no_segment(data: Path) -> None:
+    """Check the segments of the logs and of their backups. In an intact log, look up every batch."""
+    before = segment_files(data.parent)
+    with started(data) as manager:
+        for folder in data.glob("*-0"):
+            bodies = segment_files(folder)
+            batches = [(name, *each) for name, body in bodies.items() for each in iter_batches(body)]
+            if all(crc_matches(bodies[name], position, header) for name, position, header in batches):
+                log = manager.get(folder.name.removesuffix("-0"), 0)
+                for name, position, header in batches:
+                    assert log.offset_metadata(header.base_offset)[1:] == (int(Path(name).stem), position)
+    assert segment_files(data.parent) == before
+
+
+def add_log_with_a_missing_segment(data: Path) -> None:
+    """Copy the log to topic `u`, without its second segment and with an index to rebuild."""
+    shutil.copytree(data / "t-0", data / "u-0")
+    for path in (data / "u-0").glob(sorted((data / "u-0").glob("*.log"))[1].stem + ".*"):
+        path.unlink()
+    max((data / "u-0").glob("*.timeindex")).unlink()
+    points = {KEY: 2 * BATCHES, TopicPartition("u", 0): 2 * BATCHES}
+    checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
+
+
+def repair_until(data: Path, mode: str, step: int) -> bool:
+    """Interrupt a repair before its nth change to a file. Return False if it finished first."""
+    steps = itertools.count()
+
+    def interrupting(operation):
+        def call(*arguments, **options):
+            if next(steps) == step:
+                raise KeyboardInterrupt
+            return operation(*arguments, **options)
+
+        return call
+
+    with pytest.MonkeyPatch.context() as patched:
+        for name in ("open", "rename", "unlink"):
+            patched.setattr(OsDisk, name, interrupting(getattr(OsDisk, name)))
+        doctor(data, "--repair", mode)
+    return next(steps) > step
+
+
+@pytest.mark.parametrize("mode", ["lossless", "drop-batches", "truncate"])
+def test_a_repair_interrupted_at_any_step_loses_no_more_than_a_whole_one(data: Path, mode: str) -> None:
+    add_log_with_a_missing_segment(data)
+    wreck(data, 3, segment=1)
+    whole = shutil.copytree(data, data.parent / "whole/data")
+    doctor(whole, "--repair", mode)
+    left = found(doctor(whole)[1])
+    for step in itertools.count():
+        copy = shutil.copytree(data, data.parent / f"{step}/data")
+        if not repair_until(copy, mode, step):
+            break
+        assert_startup_changes_no_segment(copy)
+        doctor(copy, "--repair", mode)
+        assert segment_files(copy) == segment_files(whole), step
+        assert found(doctor(copy)[1]) == left, step
+    assert step > 10
+
+
+def test_a_failed_repair_lists_its_changes_and_keeps_the_recovery_points_of_later_logs(
+    data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fails(*_: object) -> None:
+        raise OSError(5, "input/output error")
+
+    add_log_with_a_missing_segment(data)
+    first, _ = wreck(data, 3, segment=1)
+    monkeypatch.setattr(repairing, "_rebuild", fails)
+    result = CliRunner().invoke(root, ["doctor", str(data), "-j", "1", "--repair", "truncate"])
+    assert result.exit_code == 2
+    assert re.search(r"(?s)output error.*truncated at byte.*data\.doctor-.*repair again", result.stderr)
+    assert recovery_point(data) == first
+    assert_startup_changes_no_segment(data)
+
+
+def test_lossless_repair_raises_a_low_recovery_point_when_it_removes_the_clean_marker(data: Path) -> None:
+    wreck(data, 3, segment=1)
+    checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}", {KEY: 10})
+    assert doctor(data, "--repair", "lossless")[0] == 1
+    assert recovery_point(data) == 2 * BATCHES
+    assert_startup_changes_no_segment(data)
 
 
 def test_repair_moves_a_misnamed_log_file_out_of_its_partition(data: Path) -> None:
