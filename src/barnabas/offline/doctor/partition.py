@@ -16,6 +16,7 @@ from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport
 from barnabas.offline.doctor.indexes import OffsetIndexCheck, TimeIndexCheck, TransactionIndexCheck
 from barnabas.offline.doctor.metadata_files import check_metadata_files
 from barnabas.offline.doctor.producers import ProducerTracker
+from barnabas.offline.doctor.rewriting import REBUILD_MARKER
 from barnabas.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
@@ -109,6 +110,11 @@ def _classify_files(disk: Disk, target: PartitionToExamine, report: PartitionRep
             continue
         elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
             left += 1
+        elif name == REBUILD_MARKER:
+            path, cause = f"{target.path}/{name}", "a repair was interrupted, so derived files may be wrong"
+            report.add(
+                Finding(severity=Severity.DERIVED, kind="leftover", file=path, cause=cause, fix=Fix.REBUILD)
+            )
         elif is_left_by_restore(name):
             report.add(_leftover(target, name, "is left from an interrupted write; startup deletes it"))
         elif suffix in SEGMENT_SUFFIXES:

@@ -1,9 +1,11 @@
 """Applies repairs in a crash-safe order.
 
 The backup is synced first, and the clean shutdown marker is removed. Each segment is then replaced with one
-rename, and the storage layer's log recovery rebuilds the derived files. Every log keeps its recovery point
-throughout: if the repair is interrupted, it stops startup from truncating the log at corruption or a gap. The
-checkpoints are written last, from the repaired logs.
+rename, and the storage layer's log recovery rebuilds the derived files. The checkpoints are written last,
+from the repaired logs.
+
+If the repair is interrupted, each log's recovery point stops startup from truncating it at corruption or a
+gap, and a marker file makes the next repair rebuild it.
 
 A second repair finds nothing to do.
 """
@@ -28,7 +30,12 @@ from barnabas.offline.doctor.partition import (
     PartitionToExamine,
     examine_partition,
 )
-from barnabas.offline.doctor.rewriting import TEMPORARY_SUFFIX, SegmentRewrite, rewrite_segment
+from barnabas.offline.doctor.rewriting import (
+    REBUILD_MARKER,
+    TEMPORARY_SUFFIX,
+    SegmentRewrite,
+    rewrite_segment,
+)
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.deletions import PendingDeletions
@@ -141,13 +148,16 @@ def _repair_root(  # noqa: PLR0917 - called once
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
     if not plans and not of_root:
         return
+    points = _recovery_points(root, mine)
     _back_up(disk, root, plans, of_root, backup)
     done.copies.append(backup.target)
     _drop_invalid_log_starts(disk, root, mine, done)
-    points = _recovery_points(root, mine)
     _write_recovery_points(disk, root, points)
     _remove_clean_marker(disk, root)
     for plan in plans:
+        if plan.rebuild:
+            disk.open(f"{plan.target.path}/{REBUILD_MARKER}", create=True).close()
+            disk.sync_dir(plan.target.path)
         _change_files(disk, plan, backup, done)
         key = TopicPartition(plan.target.topic, plan.target.partition)
         if plan.truncated_to is not None and plan.truncated_to < points.get(key, 0):
@@ -221,12 +231,27 @@ def _recovery_points(
 ) -> dict[TopicPartition, int]:
     """Return the recovery points that take over from the clean shutdown marker, which covers whole logs.
 
-    A log without a checkpointed recovery point gets its log end offset.
+    After a crash, a log without one must still be recovered from its start, unless that would truncate it.
+
+    Raises:
+        CannotRepairError: only the marker protects a log, whose end is unknown.
     """
-    points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
+    known = root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
+    points = dict(known or {})
+    compacted = {target.path for target, _ in mine if target.compacted}
     for key, report in _checkpointed_logs(root, mine).items():
-        if root.clean or key not in points:
-            points[key] = max(points.get(key, 0), report.written_end_offset)
+        if root.clean and not report.readable and key not in points:
+            raise CannotRepairError(
+                f"{report.path} has no recovery point and cannot be read; make it readable or move it away"
+            )
+        # Startup accepts every gap while the checkpoint is corrupt, but not after it is rewritten.
+        would_truncate = (known is None and report.path in compacted) or any(
+            finding.severity is Severity.DAMAGE for finding in report.findings
+        )
+        point = points.get(key, 0)
+        if root.clean or (key not in points and would_truncate):
+            point = max(point, report.written_end_offset)
+        points[key] = point
     return points
 
 
@@ -327,7 +352,7 @@ def _segments(path: str) -> list[str]:
 def _change_files(disk: Disk, plan: _Plan, backup: Backup, done: Repaired) -> None:
     target = plan.target
     for name in disk.list_dir(target.path):
-        if name.endswith(TEMPORARY_SUFFIX):
+        if name.endswith(TEMPORARY_SUFFIX) and name != REBUILD_MARKER:
             disk.unlink(f"{target.path}/{name}")  # left by an interrupted repair
     for path in plan.set_aside:
         backup.move(path)
@@ -409,6 +434,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
         open_log(opening).log.close()
     except (ApiError, UnsupportedLogError) as error:
         raise CannotRepairError(f"{target.path}: {error}") from error
+    disk.unlink(f"{target.path}/{REBUILD_MARKER}")
     done.record(target.path, "indexes, producer snapshots and leader epochs rebuilt")
 
 

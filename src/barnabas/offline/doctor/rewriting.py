@@ -20,6 +20,8 @@ from barnabas.protocol.record_batch import (
 from barnabas.system.disk import Disk, DiskFile
 
 TEMPORARY_SUFFIX = ".doctor"
+REBUILD_MARKER = "rebuild" + TEMPORARY_SUFFIX
+"""Exists in a partition from a repair's first change until its derived files are rebuilt."""
 _PIECE_BYTES = 4 * 1024 * 1024
 _DELTA_MAX = 2**31 - 1
 

@@ -21,6 +21,7 @@ from barnabas.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
+from barnabas.storage.loading.recovery import open_log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
@@ -436,6 +437,38 @@ def test_lossless_repair_raises_a_low_recovery_point_when_it_removes_the_clean_m
     assert doctor(data, "--repair", "lossless")[0] == 1
     assert recovery_point(data) == 2 * BATCHES
     assert_startup_changes_no_segment(data)
+
+
+def test_a_repair_leaves_an_intact_log_without_a_recovery_point_to_crash_recovery(data: Path) -> None:
+    for name in (CLEAN_SHUTDOWN_FILE, checkpoint_file.RECOVERY_POINT_FILE, "t-0/leader-epoch-checkpoint"):
+        (data / name).unlink()
+    (data / "lost+found").mkdir()
+    assert doctor(data, "--repair", "lossless")[0] == 0
+    assert recovery_point(data) == 0
+
+
+def test_an_unfinished_rebuild_is_reported_until_a_repair_finishes_it(data: Path, monkeypatch) -> None:
+    def fails_at_the_end(opening) -> None:
+        open_log(opening).log.close()
+        raise OSError(5, "input/output error")
+
+    wreck(data, 3, segment=1)
+    with monkeypatch.context() as patched:
+        patched.setattr(repairing, "open_log", fails_at_the_end)
+        assert doctor(data, "--repair", "drop-batches")[0] == 2
+    assert found(doctor(data)[1]) == ["leftover"]
+    assert doctor(data, "--repair", "lossless")[0] == 0
+    assert doctor(data)[0] == 0
+
+
+def test_a_repair_keeps_the_clean_marker_that_alone_protects_an_unreadable_log(data: Path) -> None:
+    (data / checkpoint_file.RECOVERY_POINT_FILE).write_text("junk")
+    (data / "t-0/00000000000000000999.log").symlink_to("nowhere")
+    (data / ".lock").touch()
+    before = content(data.parent)
+    result = CliRunner().invoke(root, ["doctor", str(data), "-j", "1", "--repair", "lossless"])
+    assert (result.exit_code, "make it readable" in result.stderr) == (2, True)
+    assert content(data.parent) == before
 
 
 def test_repair_moves_a_misnamed_log_file_out_of_its_partition(data: Path) -> None:
