@@ -155,8 +155,8 @@ def _repair_root(  # noqa: PLR0917 - called once
     _write_recovery_points(disk, root, points)
     _remove_clean_marker(disk, root)
     for plan in plans:
-        if plan.rebuild:
-            disk.open(f"{plan.target.path}/{REBUILD_MARKER}", create=True).close()
+        if plan.rebuild and not disk.exists(marker := f"{plan.target.path}/{REBUILD_MARKER}"):
+            disk.open(marker, create=True).close()
             disk.sync_dir(plan.target.path)
         _change_files(disk, plan, backup, done)
         key = TopicPartition(plan.target.topic, plan.target.partition)
@@ -236,18 +236,15 @@ def _recovery_points(
     Raises:
         CannotRepairError: only the marker protects a log, whose end is unknown.
     """
-    known = root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
-    points = dict(known or {})
-    compacted = {target.path for target, _ in mine if target.compacted}
+    points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
     for key, report in _checkpointed_logs(root, mine).items():
         if root.clean and not report.readable and key not in points:
             raise CannotRepairError(
                 f"{report.path} has no recovery point and cannot be read; make it readable or move it away"
             )
-        # Startup accepts every gap while the checkpoint is corrupt, but not after it is rewritten.
-        would_truncate = (known is None and report.path in compacted) or any(
-            finding.severity is Severity.DAMAGE for finding in report.findings
-        )
+        # Startup takes even a compaction gap for data loss if it follows a checkpointed recovery point.
+        has_gaps = report.records < report.log_end_offset - report.log_start_offset
+        would_truncate = has_gaps or any(finding.severity is Severity.DAMAGE for finding in report.findings)
         point = points.get(key, 0)
         if root.clean or (key not in points and would_truncate):
             point = max(point, report.written_end_offset)

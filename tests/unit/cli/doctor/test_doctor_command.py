@@ -16,6 +16,7 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from barnabas.metadata.formatting import MetaProperties, write_meta_properties
 from barnabas.offline.doctor import repair as repairing
+from barnabas.offline.doctor.cluster import Cluster
 from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
@@ -445,6 +446,22 @@ def test_a_repair_leaves_an_intact_log_without_a_recovery_point_to_crash_recover
     (data / "lost+found").mkdir()
     assert doctor(data, "--repair", "lossless")[0] == 0
     assert recovery_point(data) == 0
+
+
+@pytest.mark.parametrize("checkpoint", [None, "junk"])
+def test_startup_keeps_compaction_gaps_after_a_repair_writes_a_lost_checkpoint(
+    data: Path, monkeypatch: pytest.MonkeyPatch, checkpoint: str | None
+) -> None:
+    monkeypatch.setattr(Cluster, "is_compacted", lambda *_: True)
+    second = sorted((data / "t-0").glob("*.log"))[1]
+    for path in (*(data / "t-0").glob(f"{second.stem}.*"), data / CLEAN_SHUTDOWN_FILE):
+        path.unlink()
+    (data / checkpoint_file.RECOVERY_POINT_FILE).unlink()
+    if checkpoint is not None:
+        (data / checkpoint_file.RECOVERY_POINT_FILE).write_text(checkpoint)
+    (data / "lost+found").mkdir()
+    assert doctor(data, "--repair", "lossless")[0] == 0
+    assert_startup_changes_no_segment(data)
 
 
 def test_an_unfinished_rebuild_is_reported_until_a_repair_finishes_it(data: Path, monkeypatch) -> None:
