@@ -144,20 +144,22 @@ def _repair_root(  # noqa: PLR0917 - called once
     disk: Disk, found: Examination, root: RootReport, backup: Backup, mode: str, done: Repaired
 ) -> None:
     mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
-    plans = [plan for plan in (_plan(target, report, mode) for target, report in mine) if plan is not None]
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
-    if not plans and not of_root:
+    if not of_root and not any(_plan(target, report, mode) for target, report in mine):
         return
+    plans = [
+        plan
+        for target, report in mine
+        if (plan := _plan(target, report, mode, recover=_needs_full_recovery(target, report)))
+    ]
     points = _recovery_points(root, mine)
     _back_up(disk, root, plans, of_root, backup)
     done.copies.append(backup.target)
     _drop_invalid_log_starts(disk, root, mine, done)
+    _mark_rebuilds(disk, plans)
     _write_recovery_points(disk, root, points)
     _remove_clean_marker(disk, root)
     for plan in plans:
-        if plan.rebuild and not disk.exists(marker := f"{plan.target.path}/{REBUILD_MARKER}"):
-            disk.open(marker, create=True).close()
-            disk.sync_dir(plan.target.path)
         _change_files(disk, plan, backup, done)
         key = TopicPartition(plan.target.topic, plan.target.partition)
         if plan.truncated_to is not None and plan.truncated_to < points.get(key, 0):
@@ -226,29 +228,39 @@ def _drop_invalid_log_starts(
         done.record(path, "rewritten without log start offsets past the log end")
 
 
+def _needs_full_recovery(target: PartitionToExamine, report: PartitionReport) -> bool:
+    """Whether a crash left a log without a recovery point. The repair gives it one, so it must rebuild it."""
+    has_no_point = target.recovery_point is None and target.topic != METADATA_TOPIC
+    return has_no_point and not target.clean and report.batches > 0
+
+
+def _mark_rebuilds(disk: Disk, plans: Sequence[_Plan]) -> None:
+    """Record the pending rebuilds, which a raised recovery point would hide from the next repair."""
+    for plan in plans:
+        if plan.rebuild and not disk.exists(marker := f"{plan.target.path}/{REBUILD_MARKER}"):
+            disk.open(marker, create=True).close()
+            disk.sync_dir(plan.target.path)
+
+
 def _recovery_points(
     root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]]
 ) -> dict[TopicPartition, int]:
-    """Return the recovery points that take over from the clean shutdown marker, which covers whole logs.
+    """Return the recovery points, at the log end after a clean shutdown and for a log that has none.
 
-    After a crash, a log without one must still be recovered from its start, unless that would truncate it.
+    An unknown one must not become 0: startup truncates a log at a gap or corruption after its recovery point.
 
     Raises:
-        CannotRepairError: only the marker protects a log, whose end is unknown.
+        CannotRepairError: a log has no recovery point, and its end is unknown.
     """
     points = dict(root.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}))
     for key, report in _checkpointed_logs(root, mine).items():
-        if root.clean and not report.readable and key not in points:
+        if not report.readable and key not in points:
             raise CannotRepairError(
-                f"{report.path} has no recovery point and cannot be read; make it readable or move it away"
+                f"{report.path} has no recovery point and cannot be read; make it readable, "
+                "or move it away and repair again if you move it back"
             )
-        # Startup takes even a compaction gap for data loss if it follows a checkpointed recovery point.
-        has_gaps = report.records < report.log_end_offset - report.log_start_offset
-        would_truncate = has_gaps or any(finding.severity is Severity.DAMAGE for finding in report.findings)
-        point = points.get(key, 0)
-        if root.clean or (key not in points and would_truncate):
-            point = max(point, report.written_end_offset)
-        points[key] = point
+        if root.clean or key not in points:
+            points[key] = max(points.get(key, 0), report.written_end_offset)
     return points
 
 
@@ -274,8 +286,10 @@ def _remove_clean_marker(disk: Disk, root: RootReport) -> None:
     root.clean = False
 
 
-def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Plan | None:
-    """Return the repairs for a partition, or None if there are none."""
+def _plan(
+    target: PartitionToExamine, report: PartitionReport, mode: str, *, recover: bool = False
+) -> _Plan | None:
+    """Return the repairs for a partition, or None if it needs none. `recover` also rebuilds an intact log."""
     if not target.path.endswith(f"/{target.name}"):
         return None  # an unfinished move between directories starts over
     fixable = [finding for finding in report.findings if finding.fix is not Fix.NONE]
@@ -287,7 +301,8 @@ def _plan(target: PartitionToExamine, report: PartitionReport, mode: str) -> _Pl
         corruptions += _missing_end(target, report)
     # Startup refuses a corrupt tail of the metadata log that a snapshot covers.
     cuts_metadata = allowed and target.topic == METADATA_TOPIC and tails
-    if not (corruptions or cuts_metadata or [f for f in fixable if f.severity is not Severity.NOTE]):
+    has_fixes = any(finding.severity is not Severity.NOTE for finding in fixable)
+    if not (recover or corruptions or cuts_metadata or has_fixes):
         return None
     patches: dict[str, list[Patch]] = {}
     for finding in fixable:

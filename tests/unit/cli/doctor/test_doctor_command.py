@@ -440,12 +440,47 @@ def test_lossless_repair_raises_a_low_recovery_point_when_it_removes_the_clean_m
     assert_startup_changes_no_segment(data)
 
 
-def test_a_repair_leaves_an_intact_log_without_a_recovery_point_to_crash_recovery(data: Path) -> None:
+def test_a_log_without_a_recovery_point_is_rebuilt_wherever_the_repair_is_interrupted(data: Path) -> None:
+    epochs = (data / "t-0/leader-epoch-checkpoint").read_text()
     for name in (CLEAN_SHUTDOWN_FILE, checkpoint_file.RECOVERY_POINT_FILE, "t-0/leader-epoch-checkpoint"):
         (data / name).unlink()
     (data / "lost+found").mkdir()
+    for step in itertools.count():
+        copy = shutil.copytree(data, data.parent / f"{step}/data")
+        interrupted = repair_until(copy, "lossless", step)
+        assert doctor(copy, "--repair", "lossless")[0] == 0
+        assert recovery_point(copy) == 2 * BATCHES, step
+        assert (copy / "t-0/leader-epoch-checkpoint").read_text() == epochs, step
+        if not interrupted:
+            break
+    assert step > 5
+
+
+def test_startup_keeps_the_gap_of_a_compaction_swap_that_a_repair_finished(data: Path) -> None:
+    first = min((data / "t-0").glob("*.log"))
+    body = first.read_bytes()
+    *_, (last_batch, _) = iter_batches(body)
+    first.with_suffix(".log.swap").write_bytes(body[:last_batch])
+    for path in (data / CLEAN_SHUTDOWN_FILE, max((data / "t-0").glob("*.timeindex"))):
+        path.unlink()
+    (data / checkpoint_file.RECOVERY_POINT_FILE).write_text("junk")
+    doctor(data, "--repair", "lossless")
+    assert first.read_bytes() == body[:last_batch]
+    assert_startup_changes_no_segment(data)
+
+
+def test_a_compacted_log_that_was_moved_in_after_a_crash_is_reported_and_repaired(
+    data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Cluster, "is_compacted", lambda *_: True)
+    second = sorted((data / "t-0").glob("*.log"))[1]
+    for path in (*(data / "t-0").glob(f"{second.stem}.*"), data / CLEAN_SHUTDOWN_FILE):
+        path.unlink()
+    checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}", {})
+    assert found(doctor(data)[1]) == ["checkpoint"]
     assert doctor(data, "--repair", "lossless")[0] == 0
-    assert recovery_point(data) == 0
+    assert doctor(data)[0] == 0
+    assert_startup_changes_no_segment(data)
 
 
 @pytest.mark.parametrize("checkpoint", [None, "junk"])
@@ -478,7 +513,10 @@ def test_an_unfinished_rebuild_is_reported_until_a_repair_finishes_it(data: Path
     assert doctor(data)[0] == 0
 
 
-def test_a_repair_keeps_the_clean_marker_that_alone_protects_an_unreadable_log(data: Path) -> None:
+@pytest.mark.parametrize("crashed", [False, True])
+def test_no_repair_starts_if_an_unreadable_log_has_no_recovery_point(data: Path, *, crashed: bool) -> None:
+    if crashed:
+        (data / CLEAN_SHUTDOWN_FILE).unlink()
     (data / checkpoint_file.RECOVERY_POINT_FILE).write_text("junk")
     (data / "t-0/00000000000000000999.log").symlink_to("nowhere")
     (data / ".lock").touch()
