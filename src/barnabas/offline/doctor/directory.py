@@ -211,16 +211,11 @@ def compare_checkpoints(
                 if wrong is not None and not live:
                     report.findings.append(_finding("checkpoint", path, wrong, Fix.REBUILD))
     points = report.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
-    if not live and points is not None:
+    if report.clean and not live and points is not None:
         path = f"{report.path}/{checkpoint_file.RECOVERY_POINT_FILE}"
         for key, log in logs.items():
-            if key in points or not log.batches or key.topic == METADATA_TOPIC:
-                continue
-            if report.clean:
+            if key not in points and log.batches and key.topic != METADATA_TOPIC:
                 report.findings.append(_finding("checkpoint", path, f"has no entry for {key}", Fix.REBUILD))
-            elif log.has_compaction_gap:
-                cause = f"has no entry for {key}: startup may truncate that log at a gap in its offsets"
-                report.findings.append(_finding("checkpoint", path, cause, Fix.REBUILD))
 
 
 def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int, cluster: Cluster) -> None:

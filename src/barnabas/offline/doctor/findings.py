@@ -120,7 +120,6 @@ class PartitionReport:
         cut_loss: what truncating the log at its first corrupt batch would lose.
         more_findings: the number of findings dropped because of the limit.
         epochs: (leader epoch, first offset) as the batches have them.
-        has_compaction_gap: the topic is compacted, and offsets are missing between two segments.
         readable: False after an I/O error, in which case the offsets are unknown.
     """
 
@@ -137,7 +136,6 @@ class PartitionReport:
     cut_loss: Loss = NO_LOSS
     epochs: list[tuple[int, int]] = field(default_factory=list)
     topic_id: bytes | None = None
-    has_compaction_gap: bool = False
     readable: bool = True
 
     def add(self, finding: Finding) -> None:

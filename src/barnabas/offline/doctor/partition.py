@@ -260,7 +260,6 @@ class _Examination:
         if base < due:
             cause = f"begins with offset {base}, the previous segment ends at {due - 1}"
         elif self._target.compacted:
-            self._report.has_compaction_gap = True
             return
         else:
             cause = f"offsets {due} to {base - 1} are missing before it, and the topic is not compacted"

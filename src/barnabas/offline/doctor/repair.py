@@ -257,7 +257,7 @@ def _recovery_points(
         if not report.readable and key not in points:
             raise CannotRepairError(
                 f"{report.path} has no recovery point and cannot be read; make it readable, "
-                "or move it away and repair again if you move it back"
+                "or move it away and bring it back only after a clean shutdown"
             )
         if root.clean or key not in points:
             points[key] = max(points.get(key, 0), report.written_end_offset)
@@ -439,6 +439,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
             deletions=PendingDeletions(disk),
             random_below=SystemEntropy().random_below,
             recovery_point=0,
+            producer_expiration_ms=EVERYTHING,  # the broker's setting is unknown, so it expires them
             synced_to=EVERYTHING,  # a truncation would also cut the hard-linked backup
             log_start_offset=root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0),
             names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],

@@ -469,18 +469,32 @@ def test_startup_keeps_the_gap_of_a_compaction_swap_that_a_repair_finished(data:
     assert_startup_changes_no_segment(data)
 
 
-def test_a_compacted_log_that_was_moved_in_after_a_crash_is_reported_and_repaired(
-    data: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("points", [{}, {KEY: 0}])
+def test_a_repair_protects_a_log_with_a_gap_that_was_moved_in_after_a_clean_shutdown(
+    data: Path, points: dict[TopicPartition, int]
 ) -> None:
-    monkeypatch.setattr(Cluster, "is_compacted", lambda *_: True)
     second = sorted((data / "t-0").glob("*.log"))[1]
-    for path in (*(data / "t-0").glob(f"{second.stem}.*"), data / CLEAN_SHUTDOWN_FILE):
+    for path in (data / "t-0").glob(f"{second.stem}.*"):
         path.unlink()
-    checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}", {})
-    assert found(doctor(data)[1]) == ["checkpoint"]
-    assert doctor(data, "--repair", "lossless")[0] == 0
-    assert doctor(data)[0] == 0
+    checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}", points)
+    doctor(data, "--repair", "lossless")
+    assert recovery_point(data) == 2 * BATCHES
     assert_startup_changes_no_segment(data)
+
+
+def test_a_rebuild_keeps_an_idle_producer_that_only_a_snapshot_knows(data: Path) -> None:
+    log = LogHarness(OsDisk(), root=str(data), config=CONFIG).open(topic_id=TOPIC_ID)
+    for _ in range(BATCHES):
+        log.append([batch(2, value_bytes=60)], leader_epoch=2)
+    log.close()
+    *expired, _, last = sorted((data / "t-0").glob("*.log"))
+    for segment in expired:
+        for path in (data / "t-0").glob(f"{segment.stem}.*"):
+            path.unlink()
+    last.with_suffix(".timeindex").unlink()
+    assert doctor(data, "--repair", "lossless")[0] == 0
+    with started(data) as manager:
+        assert list(manager.get(*KEY).producers.producers) == [3]
 
 
 @pytest.mark.parametrize("checkpoint", [None, "junk"])
