@@ -470,6 +470,15 @@ def state_of(partition):
     )
 
 
+def load_into_page_cache(partitions):
+    """Undo evictions, which no seed controls: a cold read in one run changes its timing and counters."""
+    for partition in partitions:
+        for segment in partition.log.segments:
+            if segment.size:
+                with open(segment.path(".log"), "rb", buffering=0) as file:
+                    file.read()
+
+
 def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
     """Return every step's result with the files at the end, and how many requests took which path."""
     settings = AUTHORIZER if seed % 2 else ()
@@ -479,8 +488,12 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
         directory, seed=seed, is_fast=is_fast, segment_bytes=segment_bytes, settings=settings
     ) as broker:
         script = Script(broker, seed, is_fast, corruption_rate)
+        trace = []
         with script.coordinator.installed():
-            trace = [script.step() for _ in range(steps)]
+            for _ in range(steps):
+                if directory is not None:
+                    load_into_page_cache(script.partitions())
+                trace.append(script.step())
         paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
         logs = [partition.log for partition in script.partitions()]
         assert not any(segment.may_be_leased for log in logs for segment in log.segments), (
