@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 
 
 def run(*command, cwd=None, **variables):
@@ -14,12 +15,7 @@ def run(*command, cwd=None, **variables):
 
 def run_pytest(directory, *arguments):
     plugins = ["-p", "barnabas.testing.pytest_plugin", "-p", "no:cacheprovider"]
-    return run(
-        sys.executable,
-        "-m",
-        "pytest",
-        *plugins,
-        *arguments,
-        cwd=directory,
-        PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
-    )
+    # In the shared temporary folder, pytest would delete earlier runs' files, which can take minutes.
+    with tempfile.TemporaryDirectory() as temporary:
+        command = [sys.executable, "-m", "pytest", *plugins, f"--basetemp={temporary}", *arguments]
+        return run(*command, cwd=directory, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
