@@ -1,7 +1,10 @@
 """The Python path is the specification: the fast path gives the same responses, state and files."""
 
+from collections import Counter
+
 import pytest
 
+from barnabas.sim.disk import MemoryDisk
 from tests.fast_path.traffic import compare
 
 QUICK = range(6)
@@ -13,3 +16,13 @@ def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requ
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
     assert paths["Produce"][""] > 10
     assert paths["Fetch"][""] > 50
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 24))])
+def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monkeypatch):
+    """The C extension cannot read simulated files, so only the Python path misses the page cache here."""
+    operations = Counter()
+    monkeypatch.setattr(MemoryDisk, "operation", lambda _disk, what, _path: operations.update([what]))
+    paths = compare(seed, 1500, cold_steps=range(0, 1500, 3))
+    assert paths["Fetch"][""] > 50
+    assert operations["refuse"], "no nonblocking read missed the page cache"

@@ -470,17 +470,24 @@ def state_of(partition):
     )
 
 
+def segment_paths(partitions):
+    return [segment.path(".log") for one in partitions for segment in one.log.segments if segment.size]
+
+
 def load_into_page_cache(partitions):
     """Undo evictions, which no seed controls: a cold read in one run changes its timing and counters."""
-    for partition in partitions:
-        for segment in partition.log.segments:
-            if segment.size:
-                with open(segment.path(".log"), "rb", buffering=0) as file:
-                    file.read()
+    for path in segment_paths(partitions):
+        with open(path, "rb", buffering=0) as file:
+            file.read()
 
 
-def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
-    """Return every step's result with the files at the end, and how many requests took which path."""
+def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=()):
+    """Return every step's result with the files at the end, and how many requests took which path.
+
+    Args:
+        directory: None for the simulated disk.
+        cold_steps: the steps before which the simulated disk evicts all segments from its page cache.
+    """
     settings = AUTHORIZER if seed % 2 else ()
     settings += (f"transaction.partition.verification.enable={seed % 5 != 4}",)
     segment_bytes = (4000, 20_000, 1 << 20)[seed % 3]
@@ -490,10 +497,15 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03):
         script = Script(broker, seed, is_fast, corruption_rate)
         trace = []
         with script.coordinator.installed():
-            for _ in range(steps):
+            for number in range(steps):
                 if directory is not None:
                     load_into_page_cache(script.partitions())
+                if number in cold_steps:
+                    for path in segment_paths(script.partitions()):
+                        broker.machine.disk.evict(path)
                 trace.append(script.step())
+            if cold_steps:
+                broker.settle()  # a cold read in progress still holds its slice
         paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
         logs = [partition.log for partition in script.partitions()]
         assert not any(segment.may_be_leased for log in logs for segment in log.segments), (
