@@ -3,6 +3,7 @@
 import ast
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -26,36 +27,46 @@ def relative(path: Path) -> str:
     return path.relative_to(ROOT).as_posix()
 
 
-def functions(tree: ast.Module) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield node
+def functions(node: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
+    """Yield all functions, nested ones too. Expressions are most of a tree and cannot contain one."""
+    for child in ast.iter_child_nodes(node):
+        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield child
+        if not isinstance(child, ast.expr):
+            yield from functions(child)
+
+
+class Outline(NamedTuple):
+    lacks_docstring: bool
+    function_lengths: dict[str, int]
+
+
+def outline(path: Path) -> Outline:
+    tree = ast.parse(path.read_text())
+    lengths = sorted(((one.end_lineno or 0) - one.lineno + 1, one.name) for one in functions(tree))
+    longest = {f"{relative(path)}:{name}": lines for lines, name in lengths}
+    return Outline(bool(tree.body) and not ast.get_docstring(tree), longest)
 
 
 @pytest.fixture(scope="module")
-def trees() -> dict[str, ast.Module]:
-    return {relative(path): ast.parse(path.read_text()) for path in FILES}
+def outlines() -> dict[str, Outline]:
+    return {relative(path): outline(path) for path in FILES}
 
 
-def test_every_python_file_has_a_module_docstring(trees: dict[str, ast.Module]) -> None:
-    silent = [name for name, tree in trees.items() if tree.body and not ast.get_docstring(tree)]
+def test_every_python_file_has_a_module_docstring(outlines: dict[str, Outline]) -> None:
+    silent = [name for name, one in outlines.items() if one.lacks_docstring]
     assert not silent, "no docstring at the top: " + ", ".join(silent)
 
 
-def test_functions_are_not_long(trees: dict[str, ast.Module]) -> None:
-    lengths = {
-        f"{name}:{function.name}": (function.end_lineno or 0) - function.lineno + 1
-        for name, tree in trees.items()
-        for function in functions(tree)
-    }
+def test_functions_are_not_long(outlines: dict[str, Outline]) -> None:
+    lengths = {name: lines for one in outlines.values() for name, lines in one.function_lengths.items()}
     long = {name: lines for name, lines in lengths.items() if lines > FUNCTION_LINES_MAX}
     unexplained = {name: lines for name, lines in long.items() if name not in LONG_FUNCTIONS}
     assert not unexplained, f"more than {FUNCTION_LINES_MAX} lines: {unexplained}"
 
 
-def test_every_listed_long_function_exists(trees: dict[str, ast.Module]) -> None:
-    names = {f"{name}:{function.name}" for name, tree in trees.items() for function in functions(tree)}
-    assert set(LONG_FUNCTIONS) <= names
+def test_every_listed_long_function_exists(outlines: dict[str, Outline]) -> None:
+    assert set(LONG_FUNCTIONS) <= {name for one in outlines.values() for name in one.function_lengths}
 
 
 def test_no_file_has_a_generic_name() -> None:
