@@ -19,8 +19,11 @@ from pathlib import Path
 
 from harness import console, toolchain
 
-WORKERS = 3
-"""For CI's two cores: tests spend a third of their time waiting for clients, JVMs and timeouts."""
+WORKERS = 4
+"""For CI's two cores: tests spend almost half of their time waiting for clients, JVMs and timeouts."""
+
+SLOW_WORKERS = 3
+"""A full-size run can keep both cores busy by itself."""
 
 RETIRED_FLAGS = ("--compiled", "--trained")
 
@@ -124,8 +127,9 @@ def main(arguments: list[str]) -> int:
     if not chosen:
         # Brokers that run as an unprivileged user cannot write bytecode.
         compileall.compile_dir(sysconfig.get_path("purelib"), quiet=2, workers=0)
+        workers = SLOW_WORKERS if "--slow" in arguments else WORKERS
         # Groups begin in the order of conftest.py, not by how many tests they have.
-        command += ["-n", str(WORKERS), "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "8"]
+        command += ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "8"]
     return subprocess.run([*command, *arguments], check=False).returncode
 
 
