@@ -65,9 +65,18 @@ def acquired(response: m.ShareFetchResponse) -> list[tuple[int, int, int]]:
 
 def configure_request(group: str, **configs: object) -> m.Message:
     """Return a request that sets a group's `share.*` configs, named without prefix and with _ for dots."""
+    return _configure(group, "share", configs)
+
+
+def dead_letter_request(group: str, topic: str, *, copies: bool = False) -> m.Message:
+    """Return a request that sets a group's dead letter queue."""
+    return _configure(group, "errors.deadletterqueue", {"topic_name": topic, "copy_record_enable": copies})
+
+
+def _configure(group: str, prefix: str, configs: dict[str, object]) -> m.Message:
     entries = [
         m.IncrementalAlterConfigsRequestAlterableConfig(
-            name=f"share.{name.replace('_', '.')}", value=str(value)
+            name=f"{prefix}.{name.replace('_', '.')}", value=str(value)
         )
         for name, value in configs.items()
     ]

@@ -13,7 +13,7 @@ from barnabas.cli.root import root
 from barnabas.cli.serve_options import ServeOptions
 from barnabas.config.definitions import BROKER, GROUP, TOPIC, BrokerConfigs
 from barnabas.config.settings import Settings
-from barnabas.config.share_group import ShareGroupConfig
+from barnabas.config.share_group import _DEAD_LETTER_FIELDS, ShareGroupConfig
 from barnabas.config.status import APPLIED
 from barnabas.config.topic_table import TOPIC_SYNONYMS
 from barnabas.controller.config_changes import ConfigAlteration, ResourceAlteration
@@ -138,23 +138,31 @@ def test_topic_and_group_configs_are_marked_as_applied_exactly_if_the_source_rea
     )
     assert config.segment_bytes == 77
     fields = {name.replace("_", ".") for name in config.__dataclass_fields__ if name in used}
-    assert fields | {"internal.segment.bytes", "remote.log.delete.on.disable"} == applied(TOPIC)
+    by_name = {
+        "internal.segment.bytes",
+        "remote.log.delete.on.disable",
+        "errors.deadletterqueue.group.enable",
+    }
+    assert fields | by_name == applied(TOPIC)
     shared = {f"share.{field.replace('_', '.')}": field for field in ShareGroupConfig.__slots__}
     del shared["share.max.size"], shared["share.is.strict"]  # broker keys only
-    assert {name for name, field in (_GROUP_FIELDS | shared).items() if field in used} == applied(GROUP)
+    del shared["share.dead.letter.topic"], shared["share.dead.letter.copies"]
+    assert {
+        name for name, field in (_GROUP_FIELDS | shared | _DEAD_LETTER_FIELDS).items() if field in used
+    } == applied(GROUP)
 
 
 def test_dynamic_configs_without_effect_are_logged_when_set_and_at_startup(caplog):
     with started(settings_of(data_dir="d")) as (_, services):
         services.controller.create_topics(
-            [TopicCreation(name=n, configs={"errors.deadletterqueue.group.enable": "true"}) for n in "ab"]
+            [TopicCreation(name=n, configs={"unclean.leader.election.enable": "true"}) for n in "ab"]
         )
         alter(services, ConfigResourceType.GROUP, "g", {"streams.num.standby.replicas": "1"})
         alter(services, ConfigResourceType.BROKER, "1", {"num.io.threads": "9", "log.retention.ms": "5"})
     identity(data_dir="d")
     named = [line.split()[7] for line in caplog.messages if "have no effect" in line]
     assert sorted(named) == sorted(
-        ["errors.deadletterqueue.group.enable", "streams.num.standby.replicas", "num.io.threads"] * 2
+        ["unclean.leader.election.enable", "streams.num.standby.replicas", "num.io.threads"] * 2
     )
 
 

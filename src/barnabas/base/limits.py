@@ -83,6 +83,12 @@ SESSION_PARTITIONS_MAX = 1_000_000
 SHARE_SESSION_PARTITIONS_MAX = 500_000
 """Partitions in all share sessions, plus the share partitions that are loaded."""
 
+DEAD_LETTER_RANGES_MAX = 10_000
+"""Offset ranges that a share partition may finish after a record that waits for the dead letter queue.
+
+They must fit in one snapshot of its state.
+"""
+
 FAILED_SESSION_PARTITIONS_MAX = 1000
 FAILED_SESSION_CHARS_MAX = 32_000
 """Unknown or denied partitions per session, and the length of their topic names. Clients can invent them."""

@@ -9,11 +9,15 @@ from barnabas.config.definitions import BROKER, GROUP
 from barnabas.config.settings import Settings
 
 _UNIT_MS = {"D": 86_400_000, "H": 3_600_000, "M": 60_000, "S": 1000}
+_DEAD_LETTER_FIELDS = {
+    "errors.deadletterqueue.topic.name": "dead_letter_topic",
+    "errors.deadletterqueue.copy.record.enable": "dead_letter_copies",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShareGroupConfig:
-    """A share group's effective configs, named after their `share.*` or `group.share.*` keys."""
+    """A share group's effective configs, most named after their `share.*` or `group.share.*` keys."""
 
     assignment_interval_ms: int = 1000
     auto_offset_reset: str = "latest"
@@ -27,6 +31,8 @@ class ShareGroupConfig:
     session_timeout_ms: int = 45_000
     is_strict: bool = False
     """`compatibility.strict`."""
+    dead_letter_topic: str = ""
+    dead_letter_copies: bool = False
 
     def reset_timestamp(self, now_ms: int) -> int:
         """Return the start timestamp under `by_duration:`: `now_ms` minus the duration, at least 0."""
@@ -37,7 +43,11 @@ class ShareGroupConfig:
 
 def share_group_config(settings: Settings, overrides: Mapping[str, str]) -> ShareGroupConfig:
     """Return a share group's config: the broker's defaults, with its overrides clamped to current limits."""
-    values: dict[str, Any] = {}
+    values: dict[str, Any] = {
+        field: GROUP.parse(key, overrides[key])
+        for key, field in _DEAD_LETTER_FIELDS.items()
+        if key in overrides
+    }
     for field in fields(ShareGroupConfig):
         key = field.name.replace("_", ".")
         if f"share.{key}" in overrides:

@@ -48,7 +48,9 @@ def share_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
         yield b"null"
         return
     service = services.made_shares.service
-    yield _json({"sessions": service.session_count, "records": service.context.records})[:-1]
+    queues = services.shares.dead_letters and services.shares.dead_letters.statistics()
+    totals = {"sessions": service.session_count, "records": service.context.records, "dead_letters": queues}
+    yield _json(totals)[:-1]
     yield b',"columns":["group","topic","partition","progress","high_watermark"],"rows":['
     if with_rows:
         yield from _rows(_share_rows(services))

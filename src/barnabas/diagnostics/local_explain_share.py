@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from barnabas.diagnostics.local_commands import LocalServices
-from barnabas.fetch.share.in_flight import ACQUIRED
+from barnabas.fetch.share.in_flight import ACQUIRED, ARCHIVING, Range
 
 
 def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[str, Any]:
@@ -19,12 +19,20 @@ def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[st
     if found.leader != services.node_id:
         raise ValueError(f"{topic}-{number} is led by broker {found.leader}; ask that broker")
     key = services.image.topics[topic].topic_id, number
-    share = services.made_shares.service.loaded(group, key) if services.made_shares else None
+    share = (
+        services.made_shares.service.loaded(group, key, or_draining=True) if services.made_shares else None
+    )
     if share is None or share.state is None:
         return {"active": False, "ranges": []}
     config = services.groups.config_of(group).share
     now_ms = services.clock.wall_ms()
     to_wall_ms = now_ms - services.clock.monotonic_ms()
+    start = share.state.start
+    passed = [
+        Range(one.first, min(one.last, start - 1), ARCHIVING, one.delivery_count)
+        for one in share.state.dead_letters
+        if one.first < start
+    ]
     return {
         "active": True,
         "now_ms": now_ms,
@@ -33,6 +41,11 @@ def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[st
         "high_watermark": share.partition.high_watermark,
         "window": config.partition_max_record_locks,
         "delivery_limit": config.delivery_count_limit,
+        "dead_letter_queue": {
+            "topic": config.dead_letter_topic or None,
+            "waiting": share.state.waiting_count,
+            "error": share.queue_error,
+        },
         "ranges": [
             {
                 "first_offset": one.first,
@@ -43,6 +56,6 @@ def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[st
                 "member_id": one.member if one.state is ACQUIRED else None,
                 "locked_until_ms": one.deadline_ms + to_wall_ms if one.state is ACQUIRED else None,
             }
-            for one in share.state.ranges
+            for one in passed + share.state.ranges
         ],
     }

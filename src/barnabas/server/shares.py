@@ -2,10 +2,12 @@
 
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 from barnabas.base.errors import ApiError
 from barnabas.config.settings import Settings
+from barnabas.config.share_group import ShareGroupConfig
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.runtime.config import RuntimeConfig
 from barnabas.coordinator.runtime.internal_topic import InternalTopic
@@ -14,7 +16,8 @@ from barnabas.coordinator.runtime.runtime import CoordinatorRuntime
 from barnabas.coordinator.share.coordinator import ShareGroups
 from barnabas.coordinator.share.lifecycle import StateLifecycle
 from barnabas.coordinator.share.persister import Done, Persister
-from barnabas.coordinator.share.state import StateConfig, StateShard
+from barnabas.coordinator.share.state import ShareKey, StateConfig, StateShard
+from barnabas.fetch.share.dead_letters import DeadLetterQueues
 from barnabas.fetch.share.partition import ShareContext
 from barnabas.fetch.share.service import ShareService
 from barnabas.handlers.services import Services
@@ -56,6 +59,15 @@ def make_share_groups(
         except ApiError as error:
             _log.warning("%s-%d cannot be pruned: %s", SHARE_STATE_TOPIC, number, error)
 
+    def remind(key: ShareKey) -> None:
+        call_soon(lambda: shares.remind(key))  # not from within an operation of the shard
+
+    def config_of(group_id: str) -> ShareGroupConfig:
+        share = groups.config_of(group_id).share
+        if share.dead_letter_topic and image.features.get("share.version", 0) < 2:
+            return replace(share, dead_letter_topic="")
+        return share
+
     creation = _state_topic(setting)
     config = StateConfig(
         updates_per_snapshot=setting("snapshot.update.records.per.snapshot"),
@@ -76,17 +88,19 @@ def make_share_groups(
         clock=clock,
         wheel=wheel,
         call_soon=call_soon,
-        make_shard=lambda number, timers: StateShard(config, image, timers, partial(prune, number)),
+        make_shard=lambda number, timers: StateShard(config, image, timers, partial(prune, number), remind),
         cold_reads=cold_reads,
     )
     topic = InternalTopic(creation, services.controller)
     persister = Persister(runtime, topic, node_id=services.node_id, send=send, clock=clock, wheel=wheel)
+    dead_letters = DeadLetterQueues(services.controller, services.fetches, services.node_id, send)
     context = ShareContext(
         replicas=replicas,
         clock=clock,
         wheel=wheel,
-        config_of=lambda group_id: groups.config_of(group_id).share,
+        config_of=config_of,
         persist=persister.call,
+        write_dead_letters=dead_letters.wake,
     )
     shares = ShareGroups(
         topic=topic,
@@ -95,6 +109,7 @@ def make_share_groups(
         lifecycle=StateLifecycle(groups, persister, image, replicas.steps),
         service=ShareService(context, image, settings.integer("group.share.max.share.sessions")),
         send=send,
+        dead_letters=dead_letters,
     )
     shares.partitions_changed()
     return shares

@@ -8,8 +8,17 @@ import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.config.share_group import ShareGroupConfig
+from barnabas.coordinator.share.state_batches import merge
 from barnabas.fetch.share.batches import Batches
-from barnabas.fetch.share.in_flight import ACKNOWLEDGED, ACQUIRED, ARCHIVED, AVAILABLE, Demand, InFlight
+from barnabas.fetch.share.in_flight import (
+    ACKNOWLEDGED,
+    ACQUIRED,
+    ARCHIVED,
+    ARCHIVING,
+    AVAILABLE,
+    Demand,
+    InFlight,
+)
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.region import FileSlice, LeasedFile
@@ -138,3 +147,54 @@ def test_corrupt_headers_give_an_error_or_ascending_batches():
 )
 def test_by_duration_resets_to_now_minus_the_duration_but_not_below_zero(text, timestamp):
     assert ShareGroupConfig(auto_offset_reset=text).reset_timestamp(10**9) == timestamp
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_dead_letters_hold_back_the_stored_start_offset_and_survive_a_reload(seed):
+    rng, config = random.Random(seed), ShareGroupConfig(dead_letter_topic="dlq", delivery_count_limit=2)
+    data = b"".join(batch(range(first, first + 5)) for first in range(0, 100, 5))
+    state, stored, stored_start, waiting, finished = InFlight(0), [], 0, set(), set()
+
+    def store(ranges):
+        entries = [
+            SimpleNamespace(
+                first_offset=r.first,
+                last_offset=r.last,
+                delivery_state=r.state,
+                delivery_count=r.delivery_count,
+            )
+            for r in ranges
+        ]
+        start, complete = state.progress(0)
+        assert start + complete == len(finished)
+        assert stored_start <= start <= min(waiting, default=100)
+        merge(stored, entries, start)
+        return start
+
+    while len(finished) < 100:
+        state.acquire(batches(data), Demand("m", 5, 5, True), config, 0)
+        for offset in offsets_of(state.locked()):
+            outcome = rng.choice((AVAILABLE, ACKNOWLEDGED, ARCHIVING))
+            (one,) = state.acknowledge("m", [(offset, offset, outcome)], config, 0)
+            if rng.random() < 0.2:
+                state.roll_back([one], 0)
+                continue
+            {ARCHIVING: waiting, ACKNOWLEDGED: finished}.get(one.state, set()).add(offset)
+            stored_start = store([one])
+            state.commit([one])
+        if rng.random() < 0.3:
+            written = sorted(waiting)[: rng.randrange(8)]
+            waiting.difference_update(written)
+            finished.update(written)
+            stored_start = store(state.dequeue(written))
+        if rng.random() < 0.2:
+            state = InFlight(stored_start, [(first, last, kind, n) for first, last, (n, kind) in stored])
+        assert offsets_of(state.dead_letters) == sorted(waiting)
+
+
+def test_delivery_stops_once_too_many_ranges_follow_a_dead_letter(monkeypatch):
+    monkeypatch.setattr("barnabas.fetch.share.in_flight.DEAD_LETTER_RANGES_MAX", 6)
+    state = InFlight(0, [(offset, offset, (ARCHIVING, ACKNOWLEDGED)[offset % 2], 1) for offset in range(20)])
+    assert (state.start, state.fetch_offset(10), state.waiting_count) == (7, None, 10)
+    state.dequeue(range(0, 20, 2))
+    assert (state.progress(0), state.fetch_offset(10)) == ((20, 0), 20)

@@ -53,6 +53,10 @@ def explain_share(*, offset: int | None, bootstrap_server: Bootstrap | None, out
         print_line(
             f"The window of {found['window']} is full: new records wait until offset {start} is finished."
         )
+    if (queue := found.get("dead_letter_queue")) and queue["waiting"]:
+        print_line("Records waiting for the dead letter queue {topic} (archiving): {waiting}".format(**queue))
+        if queue["error"]:
+            print_line(f"The last attempt failed and will be repeated: {queue['error']}")
     if found["ranges"]:
         print_table(_COLUMNS, [_row(one, found) for one in found["ranges"]])
     elif offset is not None:

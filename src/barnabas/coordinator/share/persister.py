@@ -14,13 +14,12 @@ from barnabas.coordinator.runtime.internal_topic import InternalTopic
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.coordinator.runtime.runtime import CoordinatorRuntime
 from barnabas.coordinator.share.state import ShareKey, StateShard
+from barnabas.fetch.share.partition import Send
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.timer_wheel import TimerWheel
 
 Done = Callable[[Any], None]
-Send = Callable[[int, messages.Message, Done], None]
-"""Sends a request to a broker and passes on the response, or None."""
 
 _RETRY_MS: Final = 15_000
 """Outlasts the failover from a crashed broker, but not a client's request timeout."""

@@ -16,6 +16,7 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome, Timers
 from barnabas.coordinator.share.state_batches import StateBatch, as_entries, merge
+from barnabas.fetch.share.in_flight import ARCHIVING
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
 
@@ -25,6 +26,7 @@ ShareKey = tuple[str, bytes, int]
 UNKNOWN_PARTITION: Final = "This server does not host this topic-partition."
 _RECORDS_PER_STEP: Final = 200
 _STEP_MS: Final = 10
+_REMIND_MS: Final = 3000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,11 +62,25 @@ class ShareState:
 
 
 class StateShard:
-    """The share partition states of one `__share_group_state` partition; `prune` trims the log's start."""
+    """The share partition states of one `__share_group_state` partition.
+
+    Args:
+        prune: trims the log's start.
+        remind: asks a share partition's leader to write its dead letters. Without members, a new leader
+            would not know of them.
+    """
 
     def __init__(
-        self, config: StateConfig, image: MetadataImage, timers: Timers, prune: Callable[[int], None]
+        self,
+        config: StateConfig,
+        image: MetadataImage,
+        timers: Timers,
+        prune: Callable[[int], None],
+        remind: Callable[[ShareKey], None] = lambda _: None,
     ) -> None:
+        self._remind = remind
+        self._archiving: dict[ShareKey, None] = {}
+        self._is_loaded = False
         self._config = config
         self._image = image
         self._timers = timers
@@ -199,6 +215,10 @@ class StateShard:
         state.fence_epoch = max(state.fence_epoch, value.leader_epoch)
         state.complete_count = value.delivery_complete_count
         merge(state.batches, value.state_batches, state.start_offset)
+        if ARCHIVING in [batch.delivery_state for batch in value.state_batches]:
+            if self._is_loaded and not self._archiving:
+                self._timers.schedule("remind", _REMIND_MS, self._remind_leaders)
+            self._archiving[key] = None
 
     def replay_transaction_end(self, producer_id: int, *, committed: bool) -> None:
         """Do nothing: `__share_group_state` has no transactions."""
@@ -206,6 +226,9 @@ class StateShard:
     def loaded(self, now_ms: int) -> None:  # noqa: ARG002
         """Drop the state of deleted topics, and schedule periodic snapshots and log pruning."""
         self.topics_deleted()
+        self._is_loaded = True
+        if self._archiving:
+            self._timers.schedule("remind", _STEP_MS, self._remind_leaders)
         self._timers.schedule("snapshot", self._config.cold_snapshot_interval_ms, self._snapshot_cold)
         self._timers.schedule("prune", self._config.prune_interval_ms, self._prune_log)
 
@@ -225,6 +248,19 @@ class StateShard:
             return Outcome(records=records, is_atomic=False)
 
         self._timers.schedule("drop", _STEP_MS, drop)
+
+    def _remind_leaders(self, _now_ms: int) -> Outcome[None]:
+        waiting = []
+        for key in list(islice(self._archiving, _RECORDS_PER_STEP)):
+            del self._archiving[key]
+            if key in self.states and any(batch[2][1] == ARCHIVING for batch in self.states[key].batches):
+                self._archiving[key] = None
+                waiting.append(key)
+        if self._archiving:
+            self._timers.schedule("remind", _REMIND_MS if waiting else _STEP_MS, self._remind_leaders)
+        for key in waiting:
+            self._remind(key)
+        return Outcome()
 
     def _oldest_needed(self) -> int:
         return min((state.log_offset for state in self.states.values()), default=self._next_offset)

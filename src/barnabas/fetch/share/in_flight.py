@@ -4,11 +4,14 @@
         ^                    |  |
         +-release or expiry--+  +--reject, or release or expiry at the delivery limit--> ARCHIVED
 
+With a dead letter queue, the way to ARCHIVED leads through ARCHIVING. Such records are listed in
+`dead_letters`. They hold back the stored start offset, but not delivery.
+
 A transition out of ACQUIRED is pending until the share coordinator has stored it. A pending range is not
 delivered, split or passed by the start offset, so the transition can be rolled back.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
@@ -17,6 +20,7 @@ from operator import attrgetter
 from typing import Final, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import DEAD_LETTER_RANGES_MAX
 from barnabas.config.share_group import ShareGroupConfig
 from barnabas.fetch.share.batches import Batches
 
@@ -27,12 +31,13 @@ class RecordState(IntEnum):
     AVAILABLE = 0
     ACQUIRED = 1
     ACKNOWLEDGED = 2
+    ARCHIVING = 3
     ARCHIVED = 4
 
 
-AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVED = RecordState
+AVAILABLE, ACQUIRED, ACKNOWLEDGED, ARCHIVING, ARCHIVED = RecordState
 
-OUTCOMES: Final = (ARCHIVED, ACKNOWLEDGED, AVAILABLE, ARCHIVED, ACQUIRED)
+OUTCOMES: Final = (ARCHIVED, ACKNOWLEDGED, AVAILABLE, ARCHIVING, ACQUIRED)
 """The state that each acknowledge type asks for: gap, accept, release, reject, renew."""
 
 Acknowledgement = tuple[int, int, RecordState]
@@ -63,6 +68,17 @@ class Range:
     is_pending: bool = False
 
 
+@dataclass(slots=True)
+class DeadLetters:
+    """Consecutive offsets that wait for the dead letter queue, once `origin` is no longer pending."""
+
+    first: int
+    last: int
+    delivery_count: int
+    is_rejected: bool
+    origin: Range
+
+
 class Demand(NamedTuple):
     """The number of records that a ShareFetch wants; whole batches unless `is_strict` (record_limit mode)."""
 
@@ -80,10 +96,16 @@ class InFlight:
     """The delivery state of a share partition's offsets in [`start`, `end`), as `ranges` without holes.
 
     Attributes:
-        complete_count: how many of them are acknowledged or archived.
+        complete_count: how many of them will not be delivered again.
+        dead_letters: the ARCHIVING offsets in ascending order, including those below `start`.
     """
 
-    def __init__(self, start: int, stored: Iterable[tuple[int, int, int, int]] = ()) -> None:
+    def __init__(
+        self, start: int, stored: Iterable[tuple[int, int, int, int]] = (), delivery_limit: int = 5
+    ) -> None:
+        self.dead_letters: list[DeadLetters] = []
+        # The ranges that `start` has passed since the first dead letter. The share coordinator keeps them.
+        self._passed_count, self._passed_last = 0, (AVAILABLE, 0)
         self.start = self.end = start
         self.ranges: list[Range] = []
         self.complete_count = 0
@@ -92,7 +114,9 @@ class InFlight:
         for first, last, state, delivery_count in stored:
             for one in self._cut(first, last):
                 one.delivery_count, one.unit = delivery_count, range(first, last + 1)
-                if state >= ACKNOWLEDGED:
+                if state == ARCHIVING:  # the reason is not stored
+                    self._enqueue(one, is_rejected=delivery_count < delivery_limit)
+                elif state >= ACKNOWLEDGED:
                     self._set(one, ACKNOWLEDGED if state == ACKNOWLEDGED else ARCHIVED)
         self._advance()
 
@@ -204,9 +228,48 @@ class InFlight:
         """
         for one in ranges:
             is_exhausted = outcome is AVAILABLE and one.delivery_count >= config.delivery_count_limit
-            self._set(one, ARCHIVED if is_exhausted else outcome)
+            if not is_exhausted and outcome is not ARCHIVING:
+                self._set(one, outcome)
+            elif config.dead_letter_topic:
+                self._enqueue(one, is_rejected=not is_exhausted)
+            else:
+                self._set(one, ARCHIVED)
             one.is_pending = True
         return ranges
+
+    def _enqueue(self, one: Range, *, is_rejected: bool) -> None:
+        self._set(one, ARCHIVING)
+        letters = DeadLetters(one.first, one.last, one.delivery_count, is_rejected, one)
+        insort(self.dead_letters, letters, key=_LAST)
+
+    def dequeue(self, offsets: Iterable[int]) -> list[Range]:
+        """Archive dead letters, and return the ranges to store. They are not pending: nothing rolls back.
+
+        `offsets` must ascend, and skip no earlier offset of a `DeadLetters`.
+        """
+        done: list[Range] = []
+        for offset in offsets:
+            index = bisect_left(self.dead_letters, offset, key=_LAST)
+            letters = self.dead_letters[index]
+            assert letters.first == offset
+            letters.first += 1
+            if offset == letters.last:
+                del self.dead_letters[index]
+            if done and (done[-1].last, done[-1].delivery_count) == (offset - 1, letters.delivery_count):
+                done[-1].last = offset
+            else:
+                done.append(Range(offset, offset, ARCHIVED, letters.delivery_count))
+        for archived in done:
+            if archived.last >= self.start:
+                for one in self._cut(max(archived.first, self.start), archived.last):
+                    one.state = ARCHIVED
+        self._advance()
+        return done
+
+    @property
+    def waiting_count(self) -> int:
+        """The number of records that wait for the dead letter queue."""
+        return sum([one.last + 1 - one.first for one in self.dead_letters])
 
     def commit(self, ranges: Sequence[Range]) -> None:
         """Make the pending state of these ranges final, once it is stored, and advance the start offset."""
@@ -221,6 +284,7 @@ class InFlight:
         for one in ranges:
             self._set(one, ACQUIRED)
             one.is_pending, one.deadline_ms = False, max(one.deadline_ms, not_before_ms)
+        self.dead_letters = [one for one in self.dead_letters if one.origin.state is not ACQUIRED]
 
     def skip_to(self, offset: int) -> None:
         """Archive the available offsets below `offset`, because the log no longer has them."""
@@ -230,12 +294,18 @@ class InFlight:
     def progress(self, log_start_offset: int) -> tuple[int, int]:
         """Return the share partition's start offset and how many later records are acknowledged or archived.
 
-        The start is at least the log start offset, even if members hold earlier records.
+        The start is at least the log start offset, even if members hold earlier records, but never after a
+        dead letter.
         """
-        if log_start_offset <= self.start:
-            return self.start, self.complete_count
-        complete = [one for one in self.ranges[self._index(log_start_offset) :] if one.state >= ACKNOWLEDGED]
-        return log_start_offset, sum(one.last + 1 - max(one.first, log_start_offset) for one in complete)
+        start, count = self.start, self.complete_count
+        if log_start_offset > start:
+            start = log_start_offset
+            complete = [one for one in self.ranges[self._index(start) :] if one.state >= ACKNOWLEDGED]
+            count = sum(one.last + 1 - max(one.first, start) for one in complete)
+        if not self.dead_letters:
+            return start, count
+        first = min(start, self.dead_letters[0].first)
+        return first, count + start - first - self.waiting_count
 
     def _archive(self, first: int, last: int) -> None:
         if last >= self.end:
@@ -262,6 +332,13 @@ class InFlight:
         for one in self.ranges:
             if one.state < ACKNOWLEDGED or one.is_pending:
                 break
+            if not self.dead_letters or self.dead_letters[0].first >= one.first:
+                self._passed_count = 0
+            elif self._passed_count >= DEAD_LETTER_RANGES_MAX:
+                break
+            elif one.state is ARCHIVING or self._passed_last != (one.state, one.delivery_count):
+                self._passed_count += 1
+            self._passed_last = one.state, one.delivery_count
             count += 1
             self.complete_count -= one.last + 1 - self.start
             self.start = one.last + 1

@@ -14,12 +14,15 @@ from barnabas.config.share_group import ShareGroupConfig
 from barnabas.fetch.share.in_flight import AVAILABLE, Acknowledgement, InFlight, Range
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.structures import Message
 from barnabas.replica.offset_requests import ListOffsetsParams, ListOffsetsPartition, ListOffsetsResult
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.timing.timer_wheel import Timer, TimerWheel
 
 Done = Callable[[ApiError | None], None]
+Send = Callable[[int, Message, Callable[[Any], None]], None]
+"""Sends a request to a broker and passes on the response, or None."""
 
 _RETRY_MS: Final = 1000
 _CLIENT_ERRORS: Final = {
@@ -40,6 +43,7 @@ class ShareContext:
     Attributes:
         persist: `Persister.call` of the share coordinator.
         records: how many records entered each state, and how many locks expired.
+        write_dead_letters: `DeadLetterQueues.wake`.
     """
 
     replicas: ReplicaManager
@@ -48,6 +52,7 @@ class ShareContext:
     config_of: Callable[[str], ShareGroupConfig]
     persist: Callable[..., None]
     records: Counter[str] = field(default_factory=Counter)
+    write_dead_letters: Callable[["SharePartition"], None] = lambda _: None
 
 
 class SharePartition:
@@ -58,10 +63,12 @@ class SharePartition:
     Attributes:
         state: None until loaded.
         error: why it cannot be used any more; the next request makes a new one.
+        queue_error: why the last write to the dead letter queue failed.
+        when_drained: set once it delivers nothing more and only finishes its dead letters.
     """
 
     def __init__(self, context: ShareContext, group_id: str, partition: Partition) -> None:
-        self._context = context
+        self.context = context
         self.group_id = group_id
         self.partition = partition
         self.key = partition.topic_id, partition.partition
@@ -72,6 +79,8 @@ class SharePartition:
         self._timer: Timer | None = None
         self._queued: list[tuple[list[Range], Done]] = []
         self.is_writing = False
+        self.queue_error: str | None = None
+        self.when_drained: Callable[[], None] | None = None
         self._persist(ApiKey.READ_SHARE_GROUP_STATE, self._loaded)
 
     def check(self) -> ErrorCode:
@@ -86,14 +95,25 @@ class SharePartition:
         if self._timer is not None:
             self._timer.cancel()
         self.wake()
+        self._write_dead_letters()
+
+    def drain(self, done: Callable[[], None]) -> None:
+        """Call `done` once no record waits for the dead letter queue, or this share partition has failed."""
+        self.when_drained = done
+        self._write_dead_letters()
+
+    def _write_dead_letters(self) -> None:
+        if not self.error and self.state is not None and self.state.dead_letters:
+            self.context.write_dead_letters(self)
+        elif self.when_drained is not None and (self.error or (self.state and not self.is_writing)):
+            done, self.when_drained = self.when_drained, None
+            done()
 
     def wake(self) -> None:
-        self._context.replicas.fetch_purgatory.check_later(self)
+        self.context.replicas.fetch_purgatory.check_later(self)
 
     def _persist(self, api: ApiKey, done: Callable[[Any], None], **fields: Any) -> None:
-        self._context.persist(
-            api, (self.group_id, *self.key), done, leader_epoch=self._leader_epoch, **fields
-        )
+        self.context.persist(api, (self.group_id, *self.key), done, leader_epoch=self._leader_epoch, **fields)
 
     # Loading
 
@@ -106,12 +126,13 @@ class SharePartition:
                 (b.first_offset, b.last_offset, b.delivery_state, b.delivery_count)
                 for b in stored.state_batches
             ]
-            self._begin(InFlight(stored.start_offset, rows))
+            limit = self.context.config_of(self.group_id).delivery_count_limit
+            self._begin(InFlight(stored.start_offset, rows, limit))
         else:
             self._reset()
 
     def _reset(self) -> None:
-        context, partition = self._context, self.partition
+        context, partition = self.context, self.partition
         config = context.config_of(self.group_id)
 
         def start_at(offset: int) -> None:
@@ -139,6 +160,7 @@ class SharePartition:
     def _begin(self, state: InFlight) -> None:
         self.state = state
         self.wake()
+        self._write_dead_letters()
 
     def _fail_load(self, error: ErrorCode) -> None:
         # Clients retry this error, but treat a coordinator error on a partition as fatal.
@@ -151,7 +173,7 @@ class SharePartition:
         """Apply acknowledgements and call `done` when they are stored, or raise ApiError."""
         if self.state is None:
             raise ApiError(ErrorCode.INVALID_RECORD_STATE, "No records have been acquired.")
-        config, now_ms = self._context.config_of(self.group_id), self._context.clock.monotonic_ms()
+        config, now_ms = self.context.config_of(self.group_id), self.context.clock.monotonic_ms()
         ranges = self.state.acknowledge(member, acks, config, now_ms)
         self.expire_at(now_ms + config.record_lock_duration_ms)
         if ranges:
@@ -167,10 +189,16 @@ class SharePartition:
         state = self.state
         ranges = [] if state is None or self.check() else list(filter(select, state.locked()))
         if state is not None and (ranges or self.is_writing):
-            self._store(state, state.unlock(ranges, AVAILABLE, self._context.config_of(self.group_id)), done)
+            self._store(state, state.unlock(ranges, AVAILABLE, self.context.config_of(self.group_id)), done)
         else:
             done(None)
         return sum(one.last - one.first + 1 for one in ranges)
+
+    def archive(self, offsets: Sequence[int]) -> None:
+        """Archive records that no longer wait for the dead letter queue."""
+        assert self.state is not None
+        if not self.error:
+            self._store(self.state, self.state.dequeue(offsets), lambda _: None)
 
     def expire_at(self, deadline_ms: int) -> None:
         """Schedule a check for expired record locks, no later than `deadline_ms`."""
@@ -178,15 +206,13 @@ class SharePartition:
             if self._timer.deadline_ms <= deadline_ms:
                 return
             self._timer.cancel()
-        self._timer = self._context.wheel.add(deadline_ms, self._expire)
+        self._timer = self.context.wheel.add(deadline_ms, self._expire)
 
     def _expire(self) -> None:
         assert self.state is not None
         self._timer = None
-        now_ms = self._context.clock.monotonic_ms()
-        self._context.records["expired"] += self.release(
-            lambda one: one.deadline_ms <= now_ms, lambda _: None
-        )
+        now_ms = self.context.clock.monotonic_ms()
+        self.context.records["expired"] += self.release(lambda one: one.deadline_ms <= now_ms, lambda _: None)
         if not self.error and (locked := self.state.locked()):
             self.expire_at(min(one.deadline_ms for one in locked))
 
@@ -197,28 +223,30 @@ class SharePartition:
 
     def _write(self, state: InFlight) -> None:
         waiting, self._queued = self._queued, []
-        ranges = [one for some, _ in waiting for one in some]
+        changed = [one for some, _ in waiting for one in some]
+        ranges = [one for one in changed if one.is_pending]
 
         def written(result: messages.WriteShareGroupStateResponsePartitionResult) -> None:
             self.is_writing = False
             error = _client_error(result) if result.error_code else None
             if error is None:
                 state.commit(ranges)
-                for one in ranges:
-                    self._context.records[one.state.name] += one.last - one.first + 1
-                window = self._context.config_of(self.group_id).partition_max_record_locks
+                for one in changed:
+                    self.context.records[one.state.name] += one.last - one.first + 1
+                window = self.context.config_of(self.group_id).partition_max_record_locks
                 if state.fetch_offset(window) != self.partition.log.log_end_offset:
                     self.wake()
             elif result.error_code in _OUTDATED:
                 self.close()
             elif ranges:
-                retry_ms = self._context.clock.monotonic_ms() + _RETRY_MS
+                retry_ms = self.context.clock.monotonic_ms() + _RETRY_MS
                 state.roll_back(ranges, retry_ms)
                 self.expire_at(retry_ms)
             if self._queued:
                 self._write(state)
             for _, done in waiting:
                 done(error)
+            self._write_dead_letters()
 
         self.is_writing = True
         start_offset, complete_count = state.progress(self.partition.log.log_start_offset)
@@ -235,7 +263,7 @@ class SharePartition:
                     delivery_state=one.state,
                     delivery_count=one.delivery_count,
                 )
-                for one in ranges
+                for one in changed
             ],
         )
 

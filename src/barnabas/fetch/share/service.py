@@ -1,11 +1,13 @@
 """The share sessions of this broker and the share partitions that they use.
 
 A session ends with its connection, which releases the member's records. A group's share partitions are
-unloaded with its last session, so that an offset reset or a deletion of the group takes effect.
+unloaded with its last session, so that an offset reset or a deletion of the group takes effect. One with
+records that wait for the dead letter queue is drained first; a new session loads its own instead.
 """
 
 from collections.abc import Hashable
 from dataclasses import dataclass, field
+from functools import partial
 from sys import intern
 from typing import Final
 
@@ -121,7 +123,7 @@ class ShareService:
                 # Loading it again now could miss an acceptance that is about to be confirmed.
                 self.context.wheel.add(self.context.clock.monotonic_ms() + 10, lambda: released(None))
             else:
-                self._unload(share)
+                share.drain(partial(self._unload, share))
 
         share.release(lambda one: one.member == member, released)
 
@@ -133,13 +135,21 @@ class ShareService:
             if not loaded:
                 del self.partitions[share.group_id]
 
-    def loaded(self, group_id: str, key: PartitionKey) -> SharePartition | None:
+    def loaded(self, group_id: str, key: PartitionKey, *, or_draining: bool = False) -> SharePartition | None:
         """Return a share partition that is loaded or loading; None if there is none or it has failed."""
         share = self.partitions.get(group_id, {}).get(key)
-        return None if share is None or share.check() else share
+        return None if share is None or share.check() or (share.when_drained and not or_draining) else share
+
+    def drain(self, group_id: str, key: PartitionKey) -> None:
+        """Load a share partition only to write its dead letters, unless it is loaded. Raises as `led`."""
+        if self.loaded(group_id, key, or_draining=True) is None:
+            share = self.load(group_id, key)
+            share.drain(partial(self._unload, share))
 
     def load(self, group_id: str, key: PartitionKey) -> SharePartition:
         """Create a share partition, begin to load its state, and return it. Raises as `led`."""
+        if (previous := self.partitions.get(group_id, {}).get(key)) is not None:
+            self._unload(previous)
         share = SharePartition(self.context, group_id, self.led(key))
         self.partitions.setdefault(group_id, {})[key] = share
         return share
@@ -156,6 +166,11 @@ class ShareService:
         if error := partition.access_error(NO_LEADER_EPOCH, only_leader=True):
             raise ApiError(error)
         return partition
+
+    def leader_of(self, key: PartitionKey) -> int:
+        """Return the leader of (topic id, number); -1 if there is none."""
+        topic = self._image.topics_by_id.get(key[0])
+        return topic.partitions[key[1]].leader if topic and key[1] in topic.partitions else -1
 
     def partitions_changed(self) -> None:
         """Unload the share partitions that have failed, or whose leader or leader epoch has changed."""

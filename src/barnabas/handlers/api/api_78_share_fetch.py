@@ -82,7 +82,7 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
     if request.share_session_epoch == CLOSE_EPOCH:
         yield from service.close(session)
     elif not request.is_renew_ack:
-        shares = yield from _share_partitions(context, session, entries)
+        shares = yield from _share_partitions(context, session, entries, is_probe=request.max_records <= 0)
     respond = partial(_respond, context, session, entries)
     may_wait = bool(shares) or (
         bool(entries) and not has_acks and _errors(session, entries) == session.errors
@@ -129,7 +129,7 @@ def _update_session(
 
 
 def _share_partitions(
-    context: RequestContext, session: ShareSession, entries: _Entries
+    context: RequestContext, session: ShareSession, entries: _Entries, *, is_probe: bool
 ) -> Steps[list[SharePartition]]:
     """Return the session's partitions that can be fetched, and put the errors of the others in `entries`."""
     service = context.services.shares.service
@@ -141,7 +141,8 @@ def _share_partitions(
         name = session.partitions[key] = known or share_requests.topic_name(context, key[0])
         try:
             share_requests.check_readable(context, name)
-            shares.append(service.loaded(session.group_id, key) or service.load(session.group_id, key))
+            share = service.loaded(session.group_id, key, or_draining=is_probe)
+            shares.append(share or service.load(session.group_id, key))
         except ApiError as error:
             entries[key].error_code = error.code
             if (failures := failures + 1) > FAILED_SESSION_PARTITIONS_MAX:

@@ -5,8 +5,25 @@ from typing import Any, Final
 
 from prometheus_client.metrics_core import Metric
 
-from barnabas.web.metrics.definition import Catalogue, MetricInfo
+from barnabas.web.metrics.definition import Catalogue, MetricInfo, beans
 
+_QUEUE_ROWS: Final = (
+    *beans(
+        "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueue",
+        ("RecordCount", "counter", "Records written to a group's dead letter queue."),
+        ("TotalProduceRequestsPerSec", "counter", "Batches sent to a group's dead letter queue."),
+        ("FailedProduceRequestsPerSec", "counter", "Those that failed. They are sent again."),
+    ),
+    MetricInfo(
+        "barnabas_share_dead_letters_waiting", "gauge", "Records that wait for the dead letter queue."
+    ),
+    MetricInfo(
+        "barnabas_share_dead_letters_dropped",
+        "counter",
+        "Records archived without a dead letter, because the queue failed the topic checks.",
+    ),
+)
+_QUEUE_COUNTS: Final = ("written", "requests", "failures", "waiting", "dropped")
 SHARE_ROWS: Final = (
     MetricInfo(
         "barnabas_share_group_lag",
@@ -25,6 +42,7 @@ SHARE_ROWS: Final = (
     ),
     MetricInfo("barnabas_share_expired_locks", "counter", "Records whose acquisition lock expired."),
     MetricInfo("barnabas_share_sessions", "gauge", "Open share sessions."),
+    *_QUEUE_ROWS,
 )
 _METRICS: Final = Catalogue.of(SHARE_ROWS)
 
@@ -45,3 +63,8 @@ def share_families(shares: Mapping[str, Any] | None) -> Iterator[Metric]:
     yield _METRICS.labelled("barnabas_share_records", states, "state")
     yield _METRICS.single("barnabas_share_expired_locks", records.get("expired", 0))
     yield _METRICS.single("barnabas_share_sessions", shares["sessions"])
+    queues = shares.get("dead_letters") or {}
+    for info, count in zip(_QUEUE_ROWS, _QUEUE_COUNTS, strict=True):
+        yield _METRICS.labelled(
+            info.name, {(name,): one.get(count, 0) for name, one in queues.items()}, "group"
+        )

@@ -1,0 +1,286 @@
+"""Dead letter queues of share groups. With --slow, the tests that take `either` also run on Apache Kafka."""
+
+import json
+from contextlib import closing
+
+import pytest
+from click.testing import CliRunner
+
+from barnabas.cli.root import root
+from barnabas.net.local_client import ask, socket_path
+from barnabas.protocol import messages as m
+from barnabas.protocol.compression import Codec
+from barnabas.protocol.record_batch import iter_batches, parse_records
+from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.web.metrics.shares import share_families
+from harness.broker import BarnabasBroker
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.kafka import ApacheKafka
+from harness.share import (
+    ACCEPT,
+    GAP,
+    REJECT,
+    RELEASE,
+    ShareRequests,
+    acquired,
+    configure_request,
+    dead_letter_request,
+    offsets_request,
+    reset_request,
+)
+from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
+from harness.waiting import wait_until
+from tests.scenarios.share.suite import prepare
+from tests.support.recording_client import RecordingClient
+
+SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
+CREATING = SMALL | {"errors.deadletterqueue.auto.create.topics.enable": "true"}
+ENABLED = {"errors_deadletterqueue_group_enable": "true"}
+REJECTED, EXHAUSTED = "Offset rejected by client.", "Offset delivery count exceeded the threshold."
+
+
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
+    with BarnabasBroker(tmp_path_factory.mktemp("letters"), overrides=CREATING) as running:
+        yield running
+    assert "Traceback" not in running.log_path.read_text()
+
+
+@pytest.fixture(scope="module", params=["barnabas", pytest.param("kafka", marks=pytest.mark.slow)])
+def either(request, tmp_path_factory):
+    if request.param == "barnabas":
+        yield request.getfixturevalue("broker")
+        return
+    with ApacheKafka(tmp_path_factory.mktemp("kafka"), overrides=CREATING) as running:
+        with closing(RecordingClient(running.port)) as asker:
+            prepare(asker)
+        yield running
+
+
+def connect(broker):
+    return TieredWire(broker.port, timeout_s=60)
+
+
+def batch(values, codec=Codec.NONE):
+    builder = BatchBuilder(codec=codec)
+    for value in values:
+        builder.append(timestamp=-1, key=b"key", value=value, headers=[("own", b"header")])
+    return builder.build()
+
+
+def jobs(wire, name, values, queue=None, *, copies=True, codec=Codec.NONE, **configs):
+    """Create a topic and a group of the same name, whose queue is dlq.NAME; return a member."""
+    topic_id = wire.make_topic(name, **configs)
+    wait_until(lambda: wire.produce(name, batch(values, codec)).error_code == 0, "a leader")
+    return join(wire, name, topic_id, queue or f"dlq.{name}", copies=copies)
+
+
+def join(wire, name, topic_id, queue, *, copies=True):
+    assert wire.ask(dead_letter_request(name, queue, copies=copies), 1).responses[0].error_code == 0
+    wire.ask(m.FindCoordinatorRequest(coordinator_keys=[name]), 4)
+    assert wire.ask(reset_request(name, {name: {0: 0}}), 0).responses[0].partitions[0].error_code == 0
+    return ShareRequests(name, "A" * 22, topic_id)
+
+
+def take(wire, member):
+    return wait_until(lambda: acquired(wire.ask(member.fetch(max_wait_ms=500), 2)), "records")
+
+
+def settle(wire, member, *acks):
+    assert wire.ask(member.acknowledge(*acks), 2).responses[0].partitions[0].error_code == 0
+
+
+def letters(wire, topic, count):
+    def read():
+        data = wire.fetch(topic, 0).records or b""
+        found = [one for at, head in iter_batches(data) for one in parse_records(data, at, head)]
+        return len(found) >= count and found
+
+    return wait_until(read, f"{count} dead letters")
+
+
+def offsets(records):
+    return [int(dict(one.headers)["__dlq.errors.offset"]) for one in records]
+
+
+def lag(wire, group):
+    return wire.ask(offsets_request(group), 1).groups[0].topics[0].partitions[0].lag
+
+
+def explain(broker, name, *options):
+    line = ["explain", "share", name, name, "0", "-b", broker.bootstrap, *options]
+    return CliRunner().invoke(root, line, catch_exceptions=False).output
+
+
+def metrics(broker, group):
+    families = share_families(ask(socket_path(str(broker.data_dir)), "statistics", {})["shares"])
+    return {
+        one.name.rpartition("letter")[2]: one.value
+        for family in families
+        for one in family.samples
+        if one.labels == {"group": group}
+    }
+
+
+@pytest.mark.parametrize("copies", [False, True])
+def test_rejected_and_exhausted_records_arrive_with_kafkas_headers(either, copies):
+    name = f"headers-{copies}"
+    with connect(either) as wire:
+        wire.make_topic(f"dlq.{name}", **ENABLED)
+        wire.ask(configure_request(name, delivery_count_limit=2), 1)
+        member = jobs(wire, name, [b"0", b"1", b"2", b"3"], copies=copies, codec=Codec.GZIP)
+        take(wire, member)
+        settle(wire, member, (0, 3, ACCEPT, REJECT, RELEASE, GAP))
+        letters(wire, f"dlq.{name}", 1)
+        assert take(wire, member) == [(2, 2, 2)]
+        settle(wire, member, (2, 2, RELEASE))
+        wait_until(lambda: lag(wire, name) == 0, "no lag")
+        found = letters(wire, f"dlq.{name}", 2)
+    fields = "topic", "partition", "offset", "group", "delivery.count", "message"
+    for record, (offset, count, reason) in zip(found, [(1, 1, REJECTED), (2, 2, EXHAUSTED)], strict=True):
+        values = name, 0, offset, name, count, reason
+        assert record.headers == [
+            (f"__dlq.errors.{field}", str(value).encode())
+            for field, value in zip(fields, values, strict=True)
+        ]
+        assert (record.key, record.value) == ((b"key", b"%d" % offset) if copies else (None, None))
+        assert record.timestamp > 0
+
+
+def test_a_missing_queue_is_created(either):
+    with connect(either) as wire:
+        member = jobs(wire, "created", [b"v"])
+        take(wire, member)
+        settle(wire, member, (0, 0, REJECT))
+        assert offsets(letters(wire, "dlq.created", 1)) == [0]
+        resource = m.DescribeConfigsRequestDescribeConfigsResource(
+            resource_type=2, resource_name="dlq.created", configuration_keys=None
+        )
+        configs = wire.ask(m.DescribeConfigsRequest(resources=[resource]), 4).results[0].configs
+    assert {one.name: one.value for one in configs if one.config_source == 1} == {
+        "errors.deadletterqueue.group.enable": "true",
+        "message.timestamp.type": "CreateTime",
+    }
+
+
+@pytest.mark.parametrize(("queue", "configs"), [("dlq.plain", {}), ("no-prefix", ENABLED), ("dlq. ", None)])
+def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived(either, queue, configs):
+    name = f"for-{queue.strip()}"
+    with connect(either) as wire:
+        if configs is not None:
+            wire.make_topic(queue, **configs)
+        member = jobs(wire, name, [b"a", b"b"], queue + "!" * (configs is None))
+        take(wire, member)
+        settle(wire, member, (0, 1, REJECT))
+        wait_until(lambda: lag(wire, name) == 0, "no lag")
+        assert configs is None or wire.end_offset(queue) == 0
+    if isinstance(either, BarnabasBroker):
+        assert metrics(either, name)["s_dropped_total"] == 2
+        assert f"share group {name!r}" in either.log_path.read_text()
+
+
+def test_batches_fit_the_queue_and_a_record_that_cannot_loses_only_its_copy(either):
+    values = [b"a" * 1200, b"b" * 1200, b"c" * 5000, b"d"]
+    with connect(either) as wire:
+        wire.make_topic("dlq.sizes", max_message_bytes="2000", **ENABLED)
+        member = jobs(wire, "sizes", values[:1])
+        for value in values[1:]:
+            wire.append("sizes", batch([value], Codec.GZIP))
+        assert take(wire, member) == [(0, 3, 1)]
+        settle(wire, member, (0, 3, REJECT))
+        assert [one.value for one in letters(wire, "dlq.sizes", 4)] == [*values[:2], None, b"d"]
+
+
+def test_an_unavailable_queue_blocks_nothing_and_gets_its_records_after_a_kill_without_members(tmp_path):
+    with BarnabasBroker(tmp_path, overrides=SMALL) as broker:
+        with connect(broker) as wire:
+            # A compacted topic refuses records without a key.
+            wire.make_topic("dlq.stuck", cleanup_policy="compact", **ENABLED)
+            wire.ask(configure_request("stuck", partition_max_record_locks=100), 1)
+            member = jobs(wire, "stuck", [b"v"] * 100, copies=False)
+            for first in (0, 100, 200):
+                assert take(wire, member) == [(first, first + 99, 1)]
+                settle(wire, member, (first, first + 1, REJECT), (first + 2, first + 99, ACCEPT))
+                wire.append("stuck", batch([b"v"] * 100 * (first < 200) or [b"last"]))
+            assert lag(wire, "stuck") == 7
+            wait_until(lambda: "repeated: INVALID_RECORD" in explain(broker, "stuck"), "the error")
+            assert "dead letter queue dlq.stuck (archiving): 6" in explain(broker, "stuck")
+            ranges = json.loads(explain(broker, "stuck", "-o", "json"))["ranges"]
+            assert [(one["first_offset"], one["state"]) for one in ranges] == [
+                (first, "archiving") for first in (0, 100, 200)
+            ]
+            found = metrics(broker, "stuck")
+            assert (found["s_waiting"], found["queuerecordcount_total"]) == (6, 0)
+            assert found["queuefailedproducerequests_total"] > 0
+            wire.delete_records("stuck", 150)
+        broker.kill()
+        broker.start()
+        with connect(broker) as wire:
+            wait_until(lambda: "(archiving): 6" in explain(broker, "stuck"), "the loaded state")
+            wire.ask(dead_letter_request("stuck", "dlq.stuck", copies=True), 1)
+            wire.alter("dlq.stuck", cleanup_policy="delete")
+            found = letters(wire, "dlq.stuck", 6)
+            assert offsets(found) == [0, 1, 100, 101, 200, 201]
+            assert [one.value for one in found] == [None] * 4 + [b"v"] * 2
+            wait_until(lambda: "no record is held" in explain(broker, "stuck"), "the unloading")
+            assert lag(wire, "stuck") == 1
+            assert take(wire, ShareRequests("stuck", "next", member.topic_id)) == [(300, 300, 1)]
+    assert "Traceback" not in broker.log_path.read_text()
+
+
+def test_a_reset_takes_effect_while_records_wait(broker):
+    with connect(broker) as wire:
+        wire.make_topic("dlq.reset", cleanup_policy="compact", **ENABLED)
+        member = jobs(wire, "reset", [b"a", b"b"], copies=False)
+        take(wire, member)
+        settle(wire, member, (0, 1, REJECT, ACCEPT))
+        wire.ask(member.acknowledge(epoch=-1), 2)
+        assert "(archiving): 1" in explain(broker, "reset")
+        assert take(wire, join(wire, "reset", member.topic_id, "")) == [(0, 1, 1)]
+
+
+def test_records_are_copied_from_remote_storage(tmp_path):
+    with tiered_broker(tmp_path, overrides=CREATING) as broker, connect(broker) as wire:
+        member = jobs(wire, "tiered", [b"first"], **TIERED)
+        assert take(wire, member) == [(0, 0, 1)]
+        for _ in range(10):
+            wire.append("tiered", batch([b"x" * 3000]))
+        wait_until(lambda: wire.lookup("tiered", EARLIEST_LOCAL).offset > 0, "local deletion")
+        settle(wire, member, (0, 0, REJECT))
+        assert letters(wire, "dlq.tiered", 1)[0].value == b"first"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("third", [BARNABAS, KAFKA])
+def test_a_new_leader_writes_to_a_queue_on_another_broker_that_was_down(tmp_path, third):
+    overrides = SMALL | {
+        "offsets.topic.replication.factor": "3",
+        "share.coordinator.state.topic.replication.factor": "3",
+        "share.coordinator.state.topic.min.isr": "1",
+    }
+    with Cluster(tmp_path, (BARNABAS, BARNABAS, third), overrides=overrides) as cluster:
+        one, two, three = cluster.brokers.values()
+        for internal in ("__consumer_offsets", "__share_group_state"):
+            cluster.create_topic(internal, [(1, 2)])
+        topic_id = cluster.create_topic("moved", [(2, 1)])
+        cluster.create_topic("dlq.moved", [(3,)], **ENABLED)
+        with connect(one) as coordinator, connect(two) as wire:
+            eventually(lambda: wire.produce("moved", batch([b"a", b"b"])).error_code == 0, "a leader")
+            member = join(coordinator, "moved", topic_id, "dlq.moved")
+            take(wire, member)
+            settle(wire, member, (0, 0, REJECT))
+            with connect(three) as queue:
+                letters(queue, "dlq.moved", 1)
+            eventually(lambda: lag(coordinator, "moved") == 1, "the first record's archiving")
+            three.stop()
+            settle(wire, member, (1, 1, REJECT))
+            two.kill()
+            eventually(lambda: cluster.partitions("moved", one)[0].leader_id == 1, "the failover")
+            two.start()
+            cluster.wait_in_sync("moved")
+            one.ask(m.ElectLeadersRequest(topic_partitions=None))
+            eventually(lambda: cluster.partitions("moved", two)[0].leader_id == 2, "the preferred leader")
+            three.start()
+            with connect(three) as queue:
+                assert [record.value for record in letters(queue, "dlq.moved", 2)] == [b"a", b"b"]
+            eventually(lambda: lag(coordinator, "moved") == 0, "no lag")
