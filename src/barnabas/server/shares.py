@@ -62,12 +62,6 @@ def make_share_groups(
     def remind(key: ShareKey) -> None:
         call_soon(lambda: shares.remind(key))  # not from within an operation of the shard
 
-    def config_of(group_id: str) -> ShareGroupConfig:
-        share = groups.config_of(group_id).share
-        if share.dead_letter_topic and image.features.get("share.version", 0) < 2:
-            return replace(share, dead_letter_topic="")
-        return share
-
     creation = _state_topic(setting)
     config = StateConfig(
         updates_per_snapshot=setting("snapshot.update.records.per.snapshot"),
@@ -98,7 +92,7 @@ def make_share_groups(
         replicas=replicas,
         clock=clock,
         wheel=wheel,
-        config_of=config_of,
+        config_of=partial(_config_of, services),
         persist=persister.call,
         write_dead_letters=dead_letters.wake,
     )
@@ -113,6 +107,13 @@ def make_share_groups(
     )
     shares.partitions_changed()
     return shares
+
+
+def _config_of(services: Services, group_id: str) -> ShareGroupConfig:
+    share = services.groups.config_of(group_id).share
+    if share.dead_letter_topic and services.image.features.get("share.version", 0) < 2:
+        return replace(share, dead_letter_topic="")
+    return share
 
 
 def _state_topic(setting: Callable[[str], int]) -> TopicCreation:
