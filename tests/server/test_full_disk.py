@@ -1,4 +1,4 @@
-"""A standalone broker whose only disk is full to the last byte."""
+"""A standalone broker whose only disk is full to the last byte, and has no reserve or needs none."""
 
 import errno
 import shutil
@@ -15,6 +15,7 @@ from harness.wire import ClosedError, Wire
 from tests.support.mounts import small_file_system
 
 FOR_EVER = "log.retention.ms=-1"
+NO_RESERVE = "log.dir.reserved.bytes=0"
 
 
 @pytest.fixture
@@ -50,7 +51,7 @@ def produce_until_full(wire):
     [(1 << 30, "log.retention.ms=1"), (1 << 20, "log.retention.ms=1"), (1 << 20, "log.retention.bytes=1")],
 )
 def test_startup_fails_on_a_full_disk_and_succeeds_with_a_shorter_retention(disk, segment_bytes, retention):
-    with ThreadedBroker(disk / "data", FOR_EVER) as broker, Wire(broker.port) as wire:
+    with ThreadedBroker(disk / "data", FOR_EVER, NO_RESERVE) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", segment_bytes=str(segment_bytes))
         wire.make_topic("kept", retention_ms="-1", retention_bytes="-1")
         wire.produce_values("kept", [b"kept"])
@@ -98,7 +99,7 @@ def test_startup_on_a_full_disk_fails_instead_of_expiring_a_tiered_log(disk, tmp
     """Its local segments may have no remote copy yet, and the manifest must learn of its log start."""
     store = f"remote.log.storage.url=file://{tmp_path_factory.mktemp('store')}"
     tiering = "remote.log.storage.system.enable=true", store, "log.initial.task.delay.ms=600000"
-    with ThreadedBroker(disk / "data", FOR_EVER, *tiering) as broker, Wire(broker.port) as wire:
+    with ThreadedBroker(disk / "data", FOR_EVER, NO_RESERVE, *tiering) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", remote_storage_enable="true")
         wire.produce_values("t", [bytes(500_000)])
     take_the_rest(disk)

@@ -21,9 +21,18 @@ def _mounted(mount, *commands):
         subprocess.run(["umount", "-l", str(mount)], check=False, capture_output=True)
 
 
-def small_file_system(mount):
-    """Mount 8 MiB of tmpfs on a directory, or skip the test."""
-    return _mounted(mount, ["mount", "-t", "tmpfs", "-o", "size=8m", "barnabas-test", str(mount)])
+def small_file_system(mount, options="size=8m"):
+    """Mount a tmpfs on a directory, or skip the test."""
+    return _mounted(mount, ["mount", "-t", "tmpfs", "-o", options, "barnabas-test", str(mount)])
+
+
+def small_ext4(mount, size_mib, inodes):
+    """Mount an ext4 image without blocks reserved for root on a directory, or skip the test."""
+    image = mount.with_suffix(".image")
+    with image.open("wb") as file:
+        file.truncate(size_mib << 20)
+    make = ["mkfs.ext4", "-qF", "-m0", "-b4096", f"-N{inodes}", image]
+    return _mounted(mount, make, ["mount", "-o", "loop", image, mount])
 
 
 def volume_that_ignores_case(mount):

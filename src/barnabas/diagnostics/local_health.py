@@ -15,13 +15,18 @@ if TYPE_CHECKING:
 def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     """Return {"ready": bool, "problems": [text], ...}.
 
-    The broker is not ready during shutdown, or with an offline log directory or a replication problem.
+    The broker is not ready during shutdown, or with an offline or full directory or a replication problem.
     """
     services = local.services
     problems = [
         f"log directory {directory.path} is offline"
         for directory in services.logs.directories
         if not directory.online
+    ]
+    problems += [
+        f"the disk of {directory.path} is full and takes no records; delete a topic or lower a retention"
+        for directory in services.logs.directories
+        if directory.online and directory.is_full
     ]
     if services.replication is not None:
         problems += services.replication.problems()

@@ -30,11 +30,12 @@ from barnabas.metadata.snapshots import (
 )
 from barnabas.protocol import messages
 from barnabas.system.disk import Disk, write_file_durably
+from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
 META_PROPERTIES: Final = "meta.properties"
 BOOTSTRAP_CHECKPOINT: Final = "bootstrap.checkpoint"
 _FILE_BYTES_MAX: Final = 64 * 1024
-_IGNORED_FILES: Final = frozenset({".lock", "lost+found", META_PROPERTIES + ".tmp"})
+_IGNORED_FILES: Final = frozenset({".lock", "lost+found", META_PROPERTIES + ".tmp", FULL_MARKER})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -328,7 +329,7 @@ def _check_empty(disk: Disk, path: str) -> None:
         raise MetadataError(f"{path} is not a directory")
     left_by_formatting = {BOOTSTRAP_ID.file_name, BOOTSTRAP_ID.file_name.replace(".checkpoint", PART_SUFFIX)}
     for name in disk.list_dir(path):
-        if name in _IGNORED_FILES:
+        if name in _IGNORED_FILES or is_reserve_file(name):
             continue
         if name == DIRECTORY_NAME and set(disk.list_dir(f"{path}/{name}")) <= left_by_formatting:
             continue

@@ -117,6 +117,7 @@ class Grant:
         first_timestamp, epoch = segment.first_timestamp, log.leader_epochs.latest_epoch
         if (
             log.is_idle
+            or log.directory.is_full
             or not log.topic_id_durable
             or log.durability.is_cut_unsynced
             or log.durability.held is not None

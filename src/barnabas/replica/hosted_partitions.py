@@ -30,7 +30,7 @@ from barnabas.replica.partition_traffic import PartitionTraffic
 from barnabas.storage.letter_case import NameTakenError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
-from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.log_directory import DiskFullError, LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import StepRunner, Steps, run_in_slices, run_slice
 
@@ -126,6 +126,7 @@ class HostedPartitions:
     """
 
     __slots__ = (
+        "_awaiting_space",
         "_blocked",
         "_call_soon",
         "_image",
@@ -176,6 +177,7 @@ class HostedPartitions:
         self._unopened: set[tuple[str, int]] = set()
         self._blocked: dict[str, set[tuple[str, int]]] = {}  # of those: by the lower-case name that is taken
         self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
+        self._awaiting_space: dict[bytes, dict[int, None]] = {}  # queued again once a disk has room
         self._is_opening = False  # whether `_open_batch` is scheduled
         self._to_delete: OrderedDict[tuple[str, int], bool] = OrderedDict()  # False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
@@ -200,6 +202,18 @@ class HostedPartitions:
     def unopened_count(self) -> int:
         """The number of partitions whose log could not be opened; they are not in `by_name`."""
         return len(self._unopened)
+
+    @property
+    def awaiting_space_count(self) -> int:
+        """The number of partitions whose logs are not created yet because the disks are full."""
+        return sum(map(len, self._awaiting_space.values()))
+
+    def open_awaiting_space(self) -> None:
+        """Queue those partitions to be opened."""
+        while self._awaiting_space:
+            topic_id, numbers = self._awaiting_space.popitem()
+            self._waiting.setdefault(topic_id, {}).update(numbers)
+        self._continue_opening()
 
     def is_offline(self, name: tuple[str, int]) -> bool:
         """Return whether this broker should host a partition, but cannot."""
@@ -274,6 +288,7 @@ class HostedPartitions:
         touched: list[Partition] = []
         deleting = bool(self._to_delete)
         for topic in delta.topics_deleted.values():
+            self._awaiting_space.pop(topic.topic_id, None)
             for number in topic.partitions:
                 self._remove(topic.name, number, PartitionState.DELETED, touched, delta)
         config: tuple[str, LogConfig] | None = None  # of the last topic: partitions come topic by topic
@@ -287,6 +302,7 @@ class HostedPartitions:
                 continue
             partition_now = topic_now.partitions.get(number)
             if partition_now is None or self._local_id not in partition_now.replicas:
+                self._awaiting_space.get(topic_id, {}).pop(number, None)
                 self._remove(topic_now.name, number, PartitionState.REMOVED, touched, delta)
                 continue
             is_new = before is None or self._local_id not in before.replicas
@@ -408,6 +424,10 @@ class HostedPartitions:
             if not is_new:
                 self._check_directory(topic, number)
             log = self._open_log(topic, number, config, is_new=is_new)
+        except DiskFullError:
+            # Not offline: a cluster's controller would not elect it again by itself.
+            self._awaiting_space.setdefault(topic.topic_id, {})[number] = None
+            return None
         except ApiError as error:
             if error.code is not ErrorCode.KAFKA_STORAGE_ERROR:
                 raise

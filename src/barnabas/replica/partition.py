@@ -21,6 +21,7 @@ from barnabas.replica.follower_state import FollowerState
 from barnabas.replica.offset_snapshot import OffsetSnapshot
 from barnabas.replica.partition_state import TRANSITIONS, PartitionState, state_error
 from barnabas.replica.partition_traffic import PartitionTraffic
+from barnabas.replica.produce import INTERNAL_TOPICS
 from barnabas.replica.quiet_readers import QuietReaders
 from barnabas.replica.replica_set import ReplicaSet
 from barnabas.replica.validation_rules import validation_rules
@@ -410,6 +411,8 @@ class Partition:
                 f"is below min.insync.replicas {self.min_insync_replicas}",
             )
         log = self.log
+        if log.directory.is_full:
+            log.directory.require_room(is_internal=origin is not AppendOrigin.CLIENT)
         if validated is None:
             header, parts = validate_produced_records(
                 records, self.validation_rules(), api_version=request_version, now_ms=now_ms, origin=origin
@@ -468,6 +471,7 @@ class Partition:
 
     def append_as_follower(self, records: Buffer) -> int:
         """Append fetched batches and return the bytes written; see `Log.append_fetched`."""
+        self.log.directory.require_room(is_internal=self.topic in INTERNAL_TOPICS)
         return self.log.append_fetched(records, self.leader_epoch)
 
     def follow_watermarks(self, high_watermark: int, log_start_offset: int) -> bool:

@@ -46,6 +46,7 @@ from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.server import component_configs as configs
 from barnabas.server.coordinators import Coordinators
 from barnabas.server.directory_failures import DirectoryFailures
+from barnabas.server.disk_space import DiskSpace
 from barnabas.server.dynamic_configs import DynamicConfigs
 from barnabas.server.log_cleaning import LogCleaning
 from barnabas.server.log_moves import LogMoves
@@ -148,6 +149,7 @@ class Broker:
         self._cleaning: LogCleaning
         self._tiering: Tiering | None = None
         self._failures: DirectoryFailures
+        self._space: DiskSpace
         self.coordinators: Coordinators | None = None
 
     def _make_cold_reads(self) -> ColdReads | None:
@@ -264,6 +266,14 @@ class Broker:
             call_soon=self._reactor.call_soon,
             stop=lambda: self.stop(now=True),
         )
+        self._space = DiskSpace(
+            self._logs,
+            metadata_dir=metadata_dir,
+            reserved_bytes=settings.integer("log.dir.reserved.bytes"),
+            run_blocking=self._threads.run_housekeeping,
+            call_later=self._reactor.call_later,
+        )
+        self._space.before_startup()
         if self._cluster is None:
             self._logs.lock_directories()
         try:
@@ -540,6 +550,7 @@ class Broker:
         if self._cluster and self._cluster.replication:
             self._moves.report_directories(self._cluster.replication.metadata_changed(delta))
         self._dynamic.changed(delta, self._reactor.call_soon)
+        self._space.metadata_changed(delta)
         if self._tiering is not None:
             self._tiering.metadata_changed(delta)
         if delta.partitions_changed:
@@ -564,6 +575,7 @@ class Broker:
     def _schedule_periodic_tasks(self) -> None:
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
         self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
+        self._space.start(self._replicas.partitions)
         self._run_log_tasks()
 
     def _every(self, interval_ms: int, task: Callable[[], None]) -> None:

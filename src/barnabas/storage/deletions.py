@@ -25,7 +25,10 @@ class PendingDeletions:
         on_error: called with a path that could not be unlinked, and the error.
     """
 
-    __slots__ = ("_busy", "_disk", "_due", "_in_run", "_now_ms", "_run_blocking", "_sequence", "on_error")
+    __slots__ = (
+        "_busy", "_disk", "_due", "_in_run", "_now_ms", "_run_blocking", "_sequence", "_urgent",
+        "on_error",
+    )  # fmt: skip
 
     def __init__(self, disk: Disk, run_blocking: RunBlocking = run_inline) -> None:
         self._disk = disk
@@ -36,6 +39,7 @@ class PendingDeletions:
         self._busy = False
         self._in_run = False
         self.on_error: Callable[[str, OSError], None] = lambda *_: None
+        self._urgent: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self._due)
@@ -43,7 +47,14 @@ class PendingDeletions:
     def add(self, path: str, due_ms: int) -> None:
         """Schedule a file or a directory tree to be unlinked at monotonic time `due_ms`."""
         self._sequence += 1
-        heapq.heappush(self._due, (due_ms, self._sequence, path))
+        heapq.heappush(self._due, (0 if path.startswith(self._urgent) else due_ms, self._sequence, path))
+
+    def skip_delay(self, directory: str) -> None:
+        """Make every path in a log directory due at once, from now on."""
+        self._urgent += (f"{directory}/",)
+        queued, self._due = sorted(self._due), []
+        for due_ms, _, path in queued:
+            self.add(path, due_ms)
 
     def next_deadline_ms(self) -> int | None:
         """When to call `run`; None if nothing is queued, or a running deletion will pick up what is due."""

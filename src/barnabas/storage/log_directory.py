@@ -15,6 +15,13 @@ from barnabas.system.disk import Disk
 FailureListener = Callable[["LogDirectory", OSError], None]
 
 
+class DiskFullError(ApiError):
+    """A KAFKA_STORAGE_ERROR that lasts only until the operator makes room."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(ErrorCode.KAFKA_STORAGE_ERROR, f"the disk of {path} is full")
+
+
 class LogDirectory:
     """A directory of `log.dirs`, and whether it is online.
 
@@ -26,11 +33,13 @@ class LogDirectory:
         cordoned: it gets no new logs (KIP-1066).
         ignores_case: its volume does not tell names apart by case; known once it is locked.
         log_count: its open logs, maintained by the registry.
+        is_full: it stays online, but takes no records from producers and no new logs; see `DiskSpace`.
+        is_exhausted: it is so full that it takes none from coordinators either.
     """
 
     __slots__ = (
         "_identity", "_on_failure", "cordoned", "disk", "failed_while", "failure", "ignores_case",
-        "log_count", "path",
+        "is_exhausted", "is_full", "log_count", "path",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, path: str, on_failure: FailureListener | None = None) -> None:
@@ -40,6 +49,7 @@ class LogDirectory:
         self.failed_while = ""
         self.cordoned = False
         self.ignores_case = False
+        self.is_full = self.is_exhausted = False
         self.log_count = 0
         self._on_failure = on_failure
         self._identity: tuple[int, int] | None = None
@@ -74,6 +84,11 @@ class LogDirectory:
         """Raise ApiError KAFKA_STORAGE_ERROR if the directory is offline."""
         if self.failure is not None:
             raise self._error(f"{self.path} is offline after {self.failure}")
+
+    def require_room(self, *, is_internal: bool = False) -> None:
+        """Raise DiskFullError if the directory is full, or for a coordinator's records, exhausted."""
+        if self.is_exhausted if is_internal else self.is_full:
+            raise DiskFullError(self.path)
 
     def failed(self, error: OSError, doing: str) -> ApiError:
         """Take the directory offline and return the error to raise. Only the first failure is reported.

@@ -133,6 +133,7 @@ class LogRegistry:
             log.warning("%s is in a checkpoint, but its directory is missing; creating it empty", key)
         for directory in self.placement.candidates(key):
             path = f"{directory.path}/{key}"
+            directory.require_room()  # the full ones come last
             try:
                 self._forget_stale(key)
                 directory.require_in_place()

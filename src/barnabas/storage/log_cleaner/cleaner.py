@@ -225,6 +225,8 @@ class LogCleaner:
             self._expire(key)
         if len(known.segments) == 1:
             return  # the active segment is never cleaned
+        if known.directory.is_full:
+            return  # its copy would take the room that the metadata log needs
         checkpointed = self._registry.checkpoints.cleaner_offsets.get(key)
         try:
             found = selection.measure(known, checkpointed, high_watermark, self._clock.wall_ms())

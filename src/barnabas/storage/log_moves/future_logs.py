@@ -125,6 +125,7 @@ class FutureLogs:
             return
         for directory in self._logs.directories:
             directory.check()
+        target.require_room()
         require_free_name(key, target, self._logs.logs)
         name = future_name(key, self._entropy.random_bytes(16).hex())
         self._begin(key, FutureLog(log, target, f"{target.path}/{name}"))
@@ -190,6 +191,7 @@ class FutureLogs:
             self._call_later(delay_ms, lambda: self._continue(move))
             return
         try:
+            move.future.directory.require_room()
             step = move.future.next_step(int(min(STEP_BYTES, max(STEP_BYTES_MIN, self.quota.rate / 4))))
         except ApiError as error:
             self._cancel(move, str(error))

@@ -30,7 +30,7 @@ class LogPlacement:
     def candidates(self, key: TopicPartition) -> list[LogDirectory]:
         """Return the online directories to try for a new log: only the requested one, else fewest logs first.
 
-        Cordoned directories come last.
+        Cordoned directories come after the others, and full ones last.
         """
         preferred = self._preferred.pop(key, None)
         if preferred is not None:
@@ -38,4 +38,4 @@ class LogPlacement:
         online = [directory for directory in self._directories if directory.online]
         # A cordoned directory is the last resort (KIP-1066), because the partition is already in the
         # metadata.
-        return sorted(online, key=lambda directory: (directory.cordoned, directory.log_count))
+        return sorted(online, key=lambda one: (one.is_full, one.cordoned, one.log_count))
