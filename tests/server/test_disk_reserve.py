@@ -9,18 +9,21 @@ from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 
 import pytest
+from click.testing import CliRunner
 
 from barnabas.base.errors import ErrorCode
+from barnabas.cli.root import root
 from barnabas.client import configs
 from barnabas.client.cluster import Cluster as Client
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
+from barnabas.server import disk_space
 from barnabas.server.broker import StartError
 from barnabas.system import reserve
 from barnabas.system.reserve import Room
 from harness.batches import build_batch
-from harness.cluster import BARNABAS, Cluster, topic_request
+from harness.cluster import BARNABAS, KAFKA, Cluster, topic_request
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import poll, wait_until
 from harness.wire import ClosedError, Wire
@@ -203,7 +206,7 @@ def test_a_directory_with_only_a_reserve_is_empty_and_zero_removes_it(disk):
 def test_a_reserve_holds_real_blocks_and_only_its_own_files_are_deleted(disk, monkeypatch, has_fallocate):
     if not has_fallocate:
         monkeypatch.delattr(os, "posix_fallocate")
-    others = {".barnabas-reserve-notes", ".barnabas-reserve.1", "17"}
+    others = {".barnabas-reserve.notes", ".barnabas-reserve-1", "17"}
     for name in others:
         (disk / name).touch()
     with (disk / reserve.FILE_NAME).open("wb") as sparse:
@@ -232,6 +235,42 @@ def test_a_partition_does_not_move_or_go_to_a_full_directory(tmp_path):
             response = wire.ask(m.AlterReplicaLogDirsRequest(dirs=[target]), 2)
             assert response.results[0].partitions[0].error_code == FULL
             assert wire.produce_values("t", [b"v"]) == 0
+
+
+def test_two_directories_with_reserves_start_again_and_doctor_finds_nothing(disk):
+    for _ in range(2):
+        with ThreadedBroker(f"{disk}/a,{disk}/b"):
+            wait_for_reserve(disk / "a")
+            wait_for_reserve(disk / "b")
+    reserve.mark_full(str(disk / "b"), is_full=True)
+    result = CliRunner().invoke(root, ["doctor", f"{disk}/a", f"{disk}/b"])
+    assert result.exit_code == 0, result.output
+    assert ".barnabas-" not in result.output
+
+
+def test_a_short_run_on_a_roomy_volume_makes_no_reserve(disk, monkeypatch):
+    monkeypatch.setattr(reserve, "volume_room", lambda _: (Room(1 << 40, 1 << 30),) * 2)
+    monkeypatch.setattr(disk_space, "_CHECK_MS", 600_000)
+    with ThreadedBroker(disk / "data") as broker:
+        broker.create("t")
+    assert reserve.measure(str(disk / "data")) == Room()
+
+
+@pytest.mark.slow
+def test_apache_kafka_starts_beside_a_reserve(tmp_path):
+    with Cluster(tmp_path, [BARNABAS]) as cluster:
+        node = cluster.brokers[1]
+        cluster.create_topic("t", [[1]])
+        with Wire(node.port) as wire:
+            wait_until_served(wire, "t")
+        wait_for_reserve(node.data_dir)
+        node.stop()
+        reserve.mark_full(str(node.data_dir), is_full=True)
+        node.kind = KAFKA
+        node.start()
+        with Wire(node.port) as wire:
+            wait_until_served(wire, "t")
+            assert wire.end_offset("t") == 2
 
 
 PARTITIONS = 200

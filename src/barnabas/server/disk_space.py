@@ -154,7 +154,7 @@ class DiskSpace:
         """Decide which directories are still full, now that the logs are open, and begin periodic checks."""
         self._partitions = partitions
         for volume in self._volumes:
-            if not (volume.directory.is_full and volume.look()):
+            if not (volume.look() and volume.directory.is_full):
                 continue
             if not volume.was_full and volume.free.covers(volume.floor.plus(self._missing_logs())):
                 self._accept_writes(volume.directory)
@@ -175,7 +175,8 @@ class DiskSpace:
             self._until_retention_ms = 0
 
     def _is_tight(self) -> bool:
-        return any(one.directory.is_full or not one.free.covers(_TIGHT) for one in self._volumes)
+        online = (one for one in self._volumes if one.directory.online)
+        return any(one.directory.is_full or not one.free.covers(_TIGHT) for one in online)
 
     def _check_all(self) -> None:
         for volume in self._volumes:

@@ -1,8 +1,8 @@
 """Files that hold bytes and inodes of a volume, so that deleting them makes room on a full one.
 
-`.barnabas-reserve` holds the bytes, and each empty `.barnabas-reserve-N` an inode. They are plain files,
-because Apache Kafka refuses to start beside an unknown directory. Nothing is synced: a reserve that a power
-failure shortens is measured and filled again.
+`.barnabas-reserve` holds the bytes, and each empty `.barnabas-reserve.N` an inode. They are plain files,
+because Apache Kafka refuses to start beside an unknown directory, and `-N` would make them look like
+partitions. Nothing is synced: a reserve that a power failure shortens is measured and filled again.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def volume_room(path: str) -> tuple[Room, Room]:
 
 
 def is_reserve_file(name: str) -> bool:
-    return name == FILE_NAME or (name.startswith(f"{FILE_NAME}-") and name[len(FILE_NAME) + 1 :].isdigit())
+    return name == FILE_NAME or (name.startswith(f"{FILE_NAME}.") and name[len(FILE_NAME) + 1 :].isdigit())
 
 
 def _held_bytes(found: os.stat_result) -> int:
@@ -81,7 +81,7 @@ def measure(directory: str) -> Room:
 def resize(directory: str, wanted: Room) -> None:
     """Make a directory's reserve hold `wanted`; with nothing, delete its files. Raises OSError."""
     present = set(filter(is_reserve_file, os.listdir(directory)))
-    spares = {f"{FILE_NAME}-{number}" for number in range(wanted.inodes)}
+    spares = {f"{FILE_NAME}.{number}" for number in range(wanted.inodes)}
     for name in present - spares - ({FILE_NAME} if wanted.size_bytes else set()):
         with suppress(FileNotFoundError):
             os.unlink(f"{directory}/{name}")
