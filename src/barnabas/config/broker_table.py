@@ -775,6 +775,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Memory for groups and offsets; transactional ids, share state and classic members get a quarter each."),
     ("producer.id.max.count", INT, "1000000", LOW, "1..", "own", APPLIED,
      "Producer ids that all partitions remember together, above which new ones are refused."),
+    ("partition.max.count", INT, "200000", LOW, "1..", "own", APPLIED,
+     "Partitions of all topics together, above which new ones are refused. Not for Kafka's controller."),
     ("log.dir.reserved.bytes", LONG, "8388608", LOW, "0..", "own", APPLIED,
      "Space that each log directory holds to start on a full disk, plus some per partition; 0 for none."),
     ("log.flush.threads", INT, "8", LOW, "1..64", "own", APPLIED,

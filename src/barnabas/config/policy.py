@@ -179,7 +179,7 @@ class BrokerPolicy:
             return Status(Effect.NONE, "a SASL_SSL listener needs listener.name.NAME.ssl.client.auth")
         if re.match(_SASL_KEY, name) and not self._sasl:
             return NO_SASL
-        if self._is_clustered and name.startswith("metadata."):
+        if self._is_clustered and (name.startswith("metadata.") or name == "partition.max.count"):
             return ON_CONTROLLER
         return self.for_this_node(value_status(BROKER.definition(name), text))
 

@@ -37,6 +37,7 @@ from barnabas.controller.node_records import (
     registration_records,
     shutdown_records,
 )
+from barnabas.controller.partition_limit import ALWAYS_CREATED, PartitionLimit
 from barnabas.controller.placement import Placement, candidate
 from barnabas.controller.topic_changes import (
     METADATA_TOPIC,
@@ -295,6 +296,7 @@ class Controller:
             return refuse_all(creations, error.message or "")
         placement = self._current_placement()
         effective = NewTopicConfigs(self.broker_configs())
+        limit = PartitionLimit(self.image, effective.brokers)
         records: list[VersionedRecord] = []
         results: list[TopicCreationResult] = []
         folded = (
@@ -313,6 +315,7 @@ class Controller:
                     collisions=self._collisions,
                 )
                 require_other_letters(creation.name, folded)
+                limit.add(result.num_partitions, is_exempt=creation.name in ALWAYS_CREATED)
             except ApiError as error:
                 result = TopicCreationResult(name=creation.name, error=error.code, message=error.message)
             else:
@@ -409,12 +412,15 @@ class Controller:
         records: list[VersionedRecord] = []
         results = []
         placement = self._current_placement()
+        limit = PartitionLimit(self.image, self.broker_configs())
         for growth in growths:
             try:
-                records += plan_partitions(growth, image=self.image, placement=placement)
+                planned = plan_partitions(growth, image=self.image, placement=placement)
+                limit.add(len(planned))
             except ApiError as error:
                 results.append(NamedResult(name=growth.name, error=error.code, message=error.message))
             else:
+                records += planned
                 results.append(NamedResult(name=growth.name))
         if not validate_only:
             self.commit(records)
