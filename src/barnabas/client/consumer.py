@@ -6,7 +6,7 @@ group and no fetch session, because its callers read few partitions and full fet
 
 import select
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import DecodeError, ErrorCode
@@ -14,6 +14,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.connection import Connection
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.protocol import messages
+from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import (
     BatchHeader,
     TimestampType,
@@ -108,6 +109,7 @@ class Consumer:
 
     Args:
         positions: partition -> next offset to read.
+        on_lost: called, in order with the records, with offsets whose records a repair has given up.
     """
 
     def __init__(
@@ -122,7 +124,9 @@ class Consumer:
         min_bytes: int = 1,
         fetch_bytes: int = DEFAULT_FETCH_BYTES,
         partition_bytes: int = DEFAULT_PARTITION_BYTES,
+        on_lost: Callable[[range], None] = lambda _: None,
     ) -> None:
+        self._on_lost = on_lost
         self._cluster = cluster
         self._topic = topic
         self.positions = dict(positions)
@@ -272,6 +276,8 @@ class Consumer:
         ):
             if batch.is_control:
                 aborted.marker(batch)
+            elif replaces_lost_records(batch):
+                self._on_lost(range(batch.base_offset, batch.next_offset))
             elif not (self._read_committed and aborted.hides(batch)):
                 yield from self._records_of(partition, records, position, batch)
             if partition not in self.positions:

@@ -210,9 +210,9 @@ def register(
         )
     retired_id = state.retired_ids.get(bundle.guid, 0)
     is_free = state.schemas.get(retired_id, schema) == schema
-    schema_id = state.ids.get(schema.guid) or (retired_id if is_free else 0) or state.id_max + 1
+    schema_id = state.ids.get(schema.guid) or (retired_id if is_free else 0) or state.next_id
     if schema_id > ID_MAX:
-        raise RegistryError(Code.NOT_PERMITTED, f"No id is left, because id {state.id_max} is taken")
+        raise RegistryError(Code.NOT_PERMITTED, f"No id is left, because id {state.next_id - 1} is taken")
     version = Version(subject=subject, version=following, id=schema_id, schema=schema)
     return _registered(version), [version]
 
@@ -244,9 +244,11 @@ def _import(context: Context, subject: str, candidate: Candidate, schema_id: int
 
 def _next_version(state: State, subject: str) -> int:
     numbers = state.subjects.get(subject, {})
-    if len(numbers) >= VERSIONS_MAX or ID_MAX in numbers:
+    highest = max(numbers, default=0)
+    following = highest + state.losses.skipped_versions(subject, highest) + 1
+    if len(numbers) >= VERSIONS_MAX or following > ID_MAX:
         raise RegistryError(Code.NOT_PERMITTED, f"Subject {subject} has reached the limit of its versions")
-    return max(numbers, default=0) + 1
+    return following
 
 
 def _registered(version: Version) -> dict[str, Any]:

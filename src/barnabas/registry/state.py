@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 
 from barnabas.registry import records
 from barnabas.registry.errors import Code, RegistryError
+from barnabas.registry.losses import Losses
 from barnabas.registry.model import LATEST, Bundle, Schema, Version, resolve, text_bytes
 from barnabas.registry.records import (
     Change,
@@ -68,11 +69,20 @@ class State:
         self.modes: dict[str | None, SetMode] = {}
         self.retired: dict[int, Retire] = {}
         self.retired_ids: dict[str, int] = {}
+        self.losses = Losses()
         self._other_keys: dict[bytes, dict[bytes, None]] = {}
         self._cleared: dict[Place, ClearSubject] = {}
         self._sequence = -1
 
-    def read(self, key: bytes | None, value: bytes | None, timestamp_ms: int = 0) -> Change | None:
+    @property
+    def next_id(self) -> int:
+        """The id for a new schema: after all that are known, and all that lost records may have held."""
+        id_max = self.id_max
+        return max([id_max, *(one.id for one in self.losses.reservations(id_max))]) + 1
+
+    def read(
+        self, key: bytes | None, value: bytes | None, timestamp_ms: int = 0, offset: int = -1
+    ) -> Change | None:
         """Apply a `_schemas` record; return its change. Raises ValueError or RecursionError to skip it."""
         if (change := records.decode(key, value, timestamp_ms)) is None:
             return None
@@ -83,6 +93,8 @@ class State:
                     raise ValueError("it lost a race in the registry that wrote it")
                 self._sequence = sequence
         self.apply(change)
+        if isinstance(change, Version) and change.version == max(self.subjects[change.subject]):
+            self.losses.stored(change, offset)
         return change
 
     def _track_key_variant(self, own: bytes, other: bytes, *, is_live: bool) -> None:
@@ -101,13 +113,15 @@ class State:
 
         Those are: a tombstone for each other encoding of a deleted key, whose record would reappear; a
         `Retire` for the highest id if another registry deleted its schema; and, before a `DeleteSubject`,
-        tombstones for the versions that Confluent cleared without any, which would reappear too.
+        tombstones for the versions that Confluent cleared without any, which would reappear too. The
+        first changes after a loss of records also reserve the lost ids.
         """
         subjects = {one.subject for one in changes if isinstance(one, DeleteSubject)}
         purges = [Purge(*place) for place in list(self._cleared) if place[0] in subjects]
         is_unreserved = self.id_max and self.id_max not in self.schemas and self.id_max not in self.retired
         batch = [records.encode(Retire(self.id_max, ""))] if is_unreserved and changes else []
-        for key, value in map(records.encode, [*purges, *changes]):
+        reservations = self.losses.reservations(self.id_max) if changes else []
+        for key, value in map(records.encode, [*reservations, *purges, *changes]):
             if value is None:
                 batch += [(other, None) for other in list(self._other_keys.get(key, ()))]
             batch.append((key, value))
@@ -146,6 +160,7 @@ class State:
                 self._set(self.retired, change.id, change)
                 self.retired_ids[change.guid] = change.id
                 self.id_max = max(self.id_max, change.id)
+                self.losses.retired(change)
 
     def counts_against_limit(self, change: Change) -> bool:
         """Whether a full registry refuses a change. It accepts those that a deletion may need."""
@@ -183,6 +198,7 @@ class State:
             self.subjects[subject] = versions
         else:
             self.subjects.pop(subject, None)
+            self.losses.forget(subject)
 
     def _index(self, version: Version) -> None:
         self.schemas[version.id] = version.schema

@@ -111,12 +111,20 @@ class Store:
         if source != self._source or end < state.next_offset or is_stale:  # a new leader may have truncated
             state = State()
             state.next_offset = admin.list_offsets(cluster, TOPIC, [0], admin.EARLIEST)[0]
-        for record in _records(cluster, state.next_offset, end):
+
+        def on_lost(lost: range) -> None:
+            if state.losses.add(lost):
+                self._warn(
+                    f"offsets {lost.start} to {lost[-1]} of {TOPIC} were lost, so schemas, deletions and "
+                    "configs may be missing; skipping the ids and versions that they may have held"
+                )
+
+        for record in _records(cluster, state.next_offset, end, on_lost):
             offset = record.offset
             if state.size_bytes > 2 * STATE_BYTES_MAX:
                 raise RegistryError(Code.STORE, f"The topic {TOPIC} holds more than the registry can load")
             try:
-                change = state.read(record.key, record.value, record.timestamp_ms)
+                change = state.read(record.key, record.value, record.timestamp_ms, offset)
                 if isinstance(change, SetConfig) and change.ignored:
                     self._warn(f"ignoring {change.ignored} in the config at offset {offset} of {TOPIC}")
             except (ValueError, RecursionError) as error:
@@ -214,8 +222,10 @@ def _check_room(state: State, changes: Sequence[Change]) -> None:
         )
 
 
-def _records(cluster: Cluster, start: int, end: int) -> Iterator[ConsumedRecord]:
-    consumer = Consumer(cluster, TOPIC, {0: start}, max_wait_ms=100)
+def _records(
+    cluster: Cluster, start: int, end: int, on_lost: Callable[[range], None] = lambda _: None
+) -> Iterator[ConsumedRecord]:
+    consumer = Consumer(cluster, TOPIC, {0: start}, max_wait_ms=100, on_lost=on_lost)
     progress_s = time.monotonic()
     while (position := consumer.positions[0]) < end:
         for one in consumer.poll():

@@ -7,7 +7,8 @@ compaction first sees a tombstone or such a marker, and replaces the base timest
 
 An emptied batch keeps its header if it is an active producer's last, from which a restart reads the sequence
 number or epoch, or the last below the high watermark, so that the log does not appear to end earlier. Other
-emptied batches leave a gap. A batch that loses no records is copied unchanged.
+emptied batches leave a gap. A batch that loses no records is copied unchanged, as is one that replaces lost
+records.
 """
 
 from collections.abc import Iterable
@@ -15,6 +16,7 @@ from collections.abc import Iterable
 from barnabas.base.limits import RECORD_BYTES_MAX
 from barnabas.protocol.compression import Codec, decompress
 from barnabas.protocol.control_records import ControlType, parse_control_type
+from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import (
     CODEC_MASK,
     HEADER_BYTES,
@@ -170,7 +172,7 @@ class BatchFilter:
 
     def _must_keep(self, header: BatchHeader) -> bool:
         """Whether a batch stays even if emptied: the last below the HW, or an active producer's last."""
-        if header.next_offset == self._high_watermark:
+        if header.next_offset == self._high_watermark or replaces_lost_records(header):
             return True
         if header.producer_id == NO_PRODUCER_ID:
             return False

@@ -1,0 +1,142 @@
+"""No id or version that a lost record of `_schemas` may have held is issued again."""
+
+import json
+import random
+
+import pytest
+from click.testing import CliRunner
+
+from barnabas.cli.root import root
+from barnabas.client.cluster import Cluster
+from barnabas.protocol.record_batch import iter_batches
+from barnabas.registry import changes, store
+from barnabas.registry.model import Schema
+from barnabas.registry.state import State
+from harness.batches import build_batch
+from harness.threaded_broker import ThreadedBroker
+from harness.waiting import wait_until
+from harness.wire import Wire
+from tests.registry.memory import PARSER, record
+
+QUICK_CLEANER = "log.cleaner.backoff.ms=10", "log.cleaner.dedupe.buffer.size=2097152"
+
+
+def registering(subject, number, schema_id=0, version=0):
+    schema = Schema(type="AVRO", text=json.dumps(record(**{f"f{number}": ("int", 0)}), separators=(",", ":")))
+    return lambda state: changes.register(
+        changes.Context(state=state, parser=PARSER),
+        subject,
+        schema,
+        normalize=False,
+        schema_id=schema_id,
+        number=version,
+    )
+
+
+class Topic:
+    """`_schemas` in memory: offset -> a record, or the range of a loss."""
+
+    def __init__(self):
+        self.log, self.end, self.state = {}, 0, State()
+
+    def write(self, decide):
+        result, decided = decide(self.state)
+        for one in self.state.batch(decided):
+            self.log[self.end] = one
+            self.state.read(*one, 1, self.end)
+            self.end += 1
+        return result
+
+    def register(self, *arguments):
+        result = self.write(registering(*arguments))
+        return result["id"], result["version"]
+
+    def lose(self, lost):
+        self.log = {at: one for at, one in self.log.items() if at not in lost} | {lost.start: lost}
+        self.restart()
+
+    def compact(self, *, keeps_losses=True):
+        last = {one[0]: at for at, one in sorted(self.log.items()) if isinstance(one, tuple)}
+        self.log = {
+            at: one
+            for at, one in self.log.items()
+            if (keeps_losses if isinstance(one, range) else last[one[0]] == at)
+        }
+        self.restart()
+
+    def restart(self):
+        self.state = State()
+        for at, one in sorted(self.log.items()):
+            self.state.losses.add(one) if isinstance(one, range) else self.state.read(*one, 1, at)
+
+
+@pytest.mark.parametrize("keeps_losses", [True, False], ids=["our compaction", "Kafka's compaction"])
+def test_lost_ids_and_versions_are_skipped_once(keeps_losses):
+    topic = Topic()
+    assert [topic.register(subject, n) for n, subject in enumerate("aab")] == [(1, 1), (2, 2), (3, 1)]
+    topic.lose(range(1, 3))
+    assert topic.register("a", 3) == (5, 4)
+    topic.compact(keeps_losses=keeps_losses)
+    assert [topic.register(subject, n) for n, subject in enumerate("abb", 4)] == [(6, 5), (7, 3), (8, 4)]
+
+
+def test_a_lost_schema_can_be_imported_with_its_id_and_version():
+    topic = Topic()
+    assert [topic.register("a", number) for number in range(2)] == [(1, 1), (2, 2)]
+    topic.lose(range(1, 2))
+    topic.write(lambda state: (None, changes.set_mode(state, None, "IMPORT", force=True)))
+    assert topic.register("a", 1, 2, 2) == (2, 2)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_no_id_or_version_is_issued_twice_whatever_is_lost(seed):
+    rng, topic, ids, versions = random.Random(seed), Topic(), set(), set()
+    for number in range(50):
+        subject, action = rng.choice("abc"), rng.random()
+        live = topic.state.versions(subject)
+        if action < 0.15 and topic.end:
+            first = rng.randrange(max(0, topic.end - 6), topic.end)
+            lost = range(first, rng.randint(first + 1, topic.end))
+            known = [one for one in topic.log.values() if isinstance(one, range)]
+            if not any(set(one) & set(lost) for one in known):
+                topic.lose(lost)
+        elif action < 0.25:
+            topic.compact()
+        elif action < 0.4 and live:
+            chosen = rng.choice(live).version
+            topic.write(lambda state: changes.delete_version(state, subject, chosen, permanent=False))  # noqa: B023
+        else:
+            schema_id, version = topic.register(subject, number)
+            assert schema_id not in ids
+            assert (subject, version) not in versions
+            ids.add(schema_id)
+            versions.add((subject, version))
+
+
+def test_an_id_that_doctor_dropped_is_not_issued_again_after_compaction(tmp_path):
+    def register(broker, subject, number):
+        with Cluster([("127.0.0.1", broker.port)]) as client:
+            result = store.Store().write(client, registering(subject, number))
+        return result["id"], result["version"]
+
+    with ThreadedBroker(tmp_path) as broker:
+        assert [register(broker, "a", number) for number in range(3)] == [(1, 1), (2, 2), (3, 3)]
+    (segment,) = tmp_path.glob("_schemas-0/*.log")
+    content = bytearray(segment.read_bytes())
+    position = [position for position, _ in iter_batches(memoryview(bytes(content)))][-1]
+    content[position + 70 : position + 110] = bytes(40)
+    segment.write_bytes(content)
+    repaired = CliRunner().invoke(root, ["doctor", str(tmp_path), "--repair", "drop-batches"])
+    assert b"f2" not in segment.read_bytes(), repaired.output
+
+    settings = *QUICK_CLEANER, "log.roll.ms=1", "log.cleaner.min.cleanable.ratio=0"
+    with ThreadedBroker(tmp_path, *settings) as broker, Wire(broker.port) as wire:
+
+        def is_compacted():
+            wire.append("_schemas", build_batch([b"filler"], key=b'{"keytype":"NOOP"}'))
+            return wire.fetch("_schemas", 3).records[:8] != (3).to_bytes(8, "big")
+
+        wait_until(is_compacted, "compaction past the lost offset")
+        assert register(broker, "a", 3) == (5, 4)
+    with ThreadedBroker(tmp_path) as broker:
+        assert register(broker, "a", 4) == (6, 5)
