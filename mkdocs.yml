@@ -49,6 +49,7 @@ nav:
       - docs/guides/repair.md
       - docs/guides/log-directories.md
       - docs/guides/share-groups.md
+      - docs/guides/streams-groups.md
       - docs/guides/tiered-storage.md
       - docs/guides/migration.md
   - Concepts:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from benchmarks.compare.results import OURS, Results
-from benchmarks.compare.workloads import coordinators, lifecycle, raw, share
+from benchmarks.compare.workloads import coordinators, lifecycle, raw, share, streams
 from benchmarks.tables import verdict
 from benchmarks.traffic import HEADLINE
 
@@ -43,6 +43,8 @@ TARGETS = {
     },
     ("features", raw.SMALL_BATCHES_CASE, "requests_per_s"): Target(1.0, at_least=True),
     **{("coordinators", case, "unit_cpu_ms"): Target(1.0) for case in coordinators.WORKLOAD.cases},
+    **{("streams", case, "unit_cpu_ms"): Target(1.5) for case in streams.WORKLOAD.cases},
+    **{("streams", case, "longest_ms"): Target(100, unit=" ms") for case in streams.WORKLOAD.cases},
     **{("share", case, "records_per_s"): Target(1.0, at_least=True) for case in share.THROUGHPUT.cases},
     **{
         ("share-delay", case, metric): Target(1.0)

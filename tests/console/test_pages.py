@@ -14,12 +14,13 @@ from hypothesis import strategies as st
 from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
 from barnabas.client.share_groups import reset_share_offsets
+from barnabas.protocol import messages as m
 from barnabas.testing import KafkaCluster
 from barnabas.web.console.app import FORM_BYTES_MAX, PAGES
 from barnabas.web.console.formats import payload
 from barnabas.web.console.records import SCAN_RECORDS_MAX
 from barnabas.web.console.visit import url
-from harness import share, tiered
+from harness import share, streams, tiered
 from harness.console import Visitor, console_broker
 from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request
@@ -31,6 +32,8 @@ def broker(tmp_path_factory):
     directory = tmp_path_factory.mktemp("pages")
     overrides = tiered.PROMPT | {
         "request.log.file": str(directory / "requests"),  # it wraps the callback of a parked fetch
+        "group.streams.initial.rebalance.delay.ms": "0",
+        "group.streams.assignment.interval.ms": "0",
         "remote.log.storage.system.enable": "true",
         "remote.log.storage.url": tmp_path_factory.mktemp("store").as_uri(),
     }
@@ -110,6 +113,19 @@ def test_parked_fetches_are_paged_and_filtered(broker, get):
         assert sorted(clients("") + clients("parked_skip=25")) == names
         assert clients("client=c2&topic=t") == names[20:]
         assert clients("topic=scratch") == []
+
+
+def test_the_page_of_a_streams_group_shows_its_tasks_or_its_missing_topics(broker, get):
+    with Wire(broker.port) as wire:
+        member = streams.StreamsMember("app", "thread", streams.topology(streams.subtopology("0", ["words"])))
+        wire.ask(m.FindCoordinatorRequest(key="app"), 3)
+        wait_until(lambda: member.beat(wire.ask).status, "a status")
+        assert "these topics are missing: words" in get("/group?group=app")[1]
+        wire.make_topic("words", 2)
+        wait_until(lambda: streams.round_is_quiet(wire.ask, [member]), "an assignment")
+        assert "0_0 0_1" in get("/group?group=app")[1]
+        member.beat(wire.ask, member_epoch=-1)
+        wire.ask(m.DeleteGroupsRequest(groups_names=["app"]), 2)
 
 
 def test_the_fetches_page_shows_that_a_share_fetch_waits_for_acknowledgements(broker, get):

@@ -1,4 +1,4 @@
-"""A live consumer group moves to Apache Kafka and back, and its members notice only the reconnect.
+"""A live consumer or streams group moves to Apache Kafka and back, and its members notice only the reconnect.
 
 Members keep their epochs and assignments, which shows that records, epochs, target assignments and the topic
 hash are read correctly.
@@ -12,6 +12,7 @@ import pytest
 from barnabas.protocol import messages as m
 from harness.broker import BarnabasBroker
 from harness.kafka import ApacheKafka, running
+from harness.streams import StreamsMember, describe, round_is_quiet, subtopology, topology
 from harness.waiting import wait_until
 from tests.support.recording_client import RecordingClient
 
@@ -113,3 +114,60 @@ def test_a_live_consumer_group_moves_to_apache_kafka_and_back(tmp_path: Path) ->
         settle(asker, members, sum(TOPICS.values()))
     finally:
         ours.kill()
+
+
+def test_a_live_streams_group_moves_to_apache_kafka_and_back(tmp_path: Path) -> None:
+    """Each broker hands the group over both in the middle of a rebalance and when it is stable."""
+    data = tmp_path / "data"
+    overrides = {"offsets.topic.num.partitions": "5", "group.streams.num.standby.replicas": "1"}
+    overrides |= {
+        "group.streams.assignment.interval.ms": "0",
+        "group.streams.initial.rebalance.delay.ms": "0",
+    }
+    graph = topology(
+        subtopology("0", ["first"], writes=["words"]),
+        subtopology("1", ["second"], reads={"words": 0}, changelogs=["counts"], copartitioned=True),
+    )
+    members: list[StreamsMember] = []
+
+    def add_member(ask: Any) -> None:
+        name = f"m{len(members)}"
+        endpoint = m.StreamsGroupHeartbeatRequestEndpoint(host=name, port=80)
+        tags = [m.StreamsGroupHeartbeatRequestKeyValue(key="zone", value=name)]
+        instance_id = name if len(members) % 2 else None
+        members.append(
+            StreamsMember(GROUP, name, graph, instance_id, user_endpoint=endpoint, client_tags=tags)
+        )
+        wait_until(lambda: not members[-1].beat(ask).error_code, "a join")
+
+    def snapshot(ask: Any) -> Any:
+        found = wait_until(
+            lambda: (one := describe(ask, GROUP)).error_code not in RETRIABLE and one, "loading"
+        )
+        found.members.sort(key=lambda member: member.member_id)
+        return found.group_state, found.group_epoch, found.assignment_epoch, found.members
+
+    ours = BarnabasBroker(tmp_path / "ours", data_dir=data, overrides=overrides | {"node.id": "1"})
+    with ours:
+        client = RecordingClient(ours.port)
+        for name, partitions in TOPICS.items():
+            client.make_topic(name, partitions)
+        client.wait_for_coordinator(0)
+        add_member(client.wire.ask)
+        wait_until(lambda: round_is_quiet(client.wire.ask, members), "an assignment")
+        before = snapshot(client.wire.ask)
+    theirs = ApacheKafka(tmp_path / "kafka", data_dir=data, overrides=overrides)
+    for broker, leaves_stable in (theirs, False), (ours, False), (theirs, True), (ours, True):
+        with broker:
+            ask = RecordingClient(broker.port).wire.ask
+            assert snapshot(ask) == before
+            wait_until(lambda: round_is_quiet(ask, members), "a stable group")  # noqa: B023
+            assert {member.epoch for member in members} == {before[1]}, "the move caused a rebalance"
+            assert sum(len(member.active) for member in members) == sum(TOPICS.values())
+            add_member(ask)
+            for member in members:
+                member.beat(ask)
+            if leaves_stable:
+                wait_until(lambda: round_is_quiet(ask, members), "a stable group")  # noqa: B023
+            before = snapshot(ask)
+            assert before[0] == ("Stable" if leaves_stable else "Reconciling")

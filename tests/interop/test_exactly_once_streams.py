@@ -5,15 +5,26 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from barnabas.protocol import messages
 from harness.broker import BarnabasBroker
-from harness.cluster import KAFKA, Cluster
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.kafka import ApacheKafka
-from tests.interop.streams.word_count import PARTITIONS, Processor, lines_of, produce, word_count, words_in
+from tests.cluster.faults import Faults
+from tests.cluster.requests import reassign
+from tests.interop.streams.word_count import (
+    PARTITIONS,
+    STREAMS_TIMEOUTS,
+    Processor,
+    lines_of,
+    produce,
+    word_count,
+    words_in,
+)
 from tests.interop.transactions.topic import Topic
 from tests.support.under_test import make_broker
 
@@ -37,7 +48,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
         "transaction.state.log.min.isr": "1",
         "group.initial.rebalance.delay.ms": "0",
     }
-    with make_broker(tmp_path / "broker", overrides) as started:
+    with make_broker(tmp_path / "broker", overrides | STREAMS_TIMEOUTS) as started:
         yield started
 
 
@@ -61,13 +72,14 @@ class Counts:
         self._topic.close()
 
 
-def test_words_are_counted_exactly_once_despite_kills(broker: Broker, tmp_path: Path) -> None:
+@pytest.mark.parametrize("protocol", ["classic", pytest.param("streams", marks=pytest.mark.slow)])
+def test_words_are_counted_exactly_once_despite_kills(broker: Broker, tmp_path: Path, protocol: str) -> None:
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     topics = [NewTopic(name, PARTITIONS, 1) for name in ("lines", "counts")]
     for made in admin.create_topics(topics).values():
         made.result(30)
     state = tmp_path / "state"
-    command = word_count(broker.bootstrap, state)
+    command = word_count(broker.bootstrap, state, f"-Dprotocol={protocol}")
     parts = [lines_of(seed) for seed in (1, 2, 3)]
     counts = Counts(broker.bootstrap, "counts")
     produce(broker.bootstrap, "lines", parts[0])
@@ -116,3 +128,60 @@ def test_words_are_counted_exactly_once_across_failovers(tmp_path: Path) -> None
             node.start()
             cluster.wait_in_sync()
             node.ask(messages.ElectLeadersRequest(topic_partitions=None))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("third", [BARNABAS, KAFKA])
+def test_a_streams_group_counts_exactly_once_through_faults(tmp_path: Path, third: str) -> None:
+    """Two instances with standby tasks. Most faults hit the coordinator."""
+    overrides = STREAMS_TIMEOUTS | {"default.replication.factor": "3", "min.insync.replicas": "2"}
+    overrides |= {"group.streams.num.standby.replicas": "1", "offsets.topic.num.partitions": "1"}
+    kinds = BARNABAS, BARNABAS, third
+    with Cluster(tmp_path, kinds, [third], overrides=overrides) as cluster, ExitStack() as cleanup:
+        for name in ("lines", "counts"):
+            cluster.create_topic(name, [[(n + i) % 3 + 1 for i in range(3)] for n in range(PARTITIONS)])
+        counts, lines = Counts(cluster.bootstrap, "counts"), []
+        cleanup.callback(counts.close)
+
+        def start(name: str) -> Processor:
+            command = word_count(cluster.bootstrap, tmp_path / name, "-Dprotocol=streams")
+            processor = Processor(command, tmp_path / f"{name}.log")
+            cleanup.callback(processor.kill)
+            return processor
+
+        def feed() -> None:
+            lines.extend(more := lines_of(len(lines)))
+            produce(cluster.bootstrap, "lines", more)
+
+        def wait_for_counts(what: str) -> None:
+            steady.wait(lambda: counts.read() == words_in(lines), f"the counts after {what}")
+
+        steady, other = start("steady"), start("other")
+        faults = Faults(cluster, SimpleNamespace(wait_for_progress=lambda: wait_for_counts("a backup")))
+        feed()
+        wait_for_counts("startup")
+        for kind in ("kill", "pause", "wipe", "kill_controller", "frozen_leader", "kill_all", "old_backup"):
+            coordinator = cluster.leader("__consumer_offsets").node_id
+            feed()
+            faults.inject(kind, 1 if kind == "old_backup" else coordinator, 7)
+            feed()
+            if kind in ("pause", "kill_all"):
+                other.kill()
+                other = start("other")
+            wait_for_counts(kind)
+            cluster.wait_in_sync()
+        # Make every broker the coordinator, whichever the elections have chosen.
+        for first in cluster.brokers.values():
+            replicas = sorted(cluster.brokers, key=lambda node_id: node_id != first.node_id)
+
+            def is_elected() -> bool:
+                first.ask(reassign("__consumer_offsets", 0, replicas))  # noqa: B023
+                first.ask(messages.ElectLeadersRequest(topic_partitions=None))  # noqa: B023
+                return cluster.leader("__consumer_offsets") is first  # noqa: B023
+
+            eventually(is_elected, "another coordinator")
+            feed()
+            wait_for_counts(f"the move to broker {first.node_id}")
+        listed = first.ask(messages.ListGroupsRequest()).groups
+        assert ("counting", "streams") in [(one.group_id, one.group_type) for one in listed]

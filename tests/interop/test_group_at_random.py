@@ -5,8 +5,11 @@ from pathlib import Path
 import pytest
 
 from barnabas.protocol import messages as m
+from harness import broker as barnabas
+from harness import kafka
 from tests.scenarios.groups.at_random import ComparedBroker, Conversation
-from tests.scenarios.groups.suite import GROUPS, TOPICS
+from tests.scenarios.groups.streams_at_random import INTERNAL, StreamsConversation
+from tests.scenarios.groups.suite import GROUPS, TOPICS, prepare
 from tests.support.recording_client import RecordingClient
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(400)]
@@ -49,3 +52,30 @@ def test_both_brokers_respond_alike_to_random_consumer_group_requests(tmp_path: 
                 f"Apache Kafka: {difference.theirs}\nBarnabas: {difference.ours}\n"
                 f"error messages: {[broker.wordings for broker in brokers]}"
             )
+
+
+@pytest.mark.parametrize("standbys", [0, 1])
+def test_both_brokers_respond_alike_to_random_streams_group_requests(tmp_path: Path, standbys: int) -> None:
+    overrides = {
+        "offsets.topic.num.partitions": "1",
+        "group.streams.initial.rebalance.delay.ms": "0",
+        "group.streams.assignment.interval.ms": "0",
+        "group.streams.num.standby.replicas": str(standbys),
+        # Otherwise a refused request with a taken instance id makes Kafka revoke the tasks of its holder.
+        "group.streams.num.warmup.replicas": "0",
+    }
+    with (
+        kafka.running(tmp_path / "kafka", overrides=overrides) as theirs,
+        barnabas.running(tmp_path / "barnabas", overrides) as ours,
+    ):
+        brokers = [ComparedBroker(RecordingClient(one.port)) for one in (theirs, ours)]
+        for broker in brokers:
+            prepare(broker.client)
+            for name, partitions in INTERNAL.items():
+                broker.client.make_topic(name, partitions)
+        differences = {seed: StreamsConversation(brokers, seed).run(2 * TURNS) for seed in SEEDS}
+    assert not any(differences.values()), "\n\n".join(
+        f"seed {seed}: asked {one.asked}\nApache Kafka: {one.theirs}\nBarnabas: {one.ours}"
+        for seed, one in differences.items()
+        if one
+    )

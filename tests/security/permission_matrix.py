@@ -28,6 +28,7 @@ from harness.security import (
     sasl_listener,
     user_request,
 )
+from harness.streams import subtopology, topology
 from harness.waiting import wait_until
 from harness.wire import Wire
 
@@ -62,6 +63,8 @@ SETTINGS = (
         "share.coordinator.state.topic.num.partitions": "1",
         "group.consumer.session.timeout.ms": "900000",
         "group.consumer.max.session.timeout.ms": "900000",
+        "group.streams.session.timeout.ms": "900000",
+        "group.streams.max.session.timeout.ms": "900000",
     }
 )
 
@@ -105,6 +108,13 @@ SHARE = {
     "partition_index": 9,
     "acknowledgement_batches": [],
 }
+JOIN_STREAMS = {
+    "member_id": "m",
+    "rebalance_timeout_ms": 900_000,
+    "topology": topology(subtopology("0", ["ok-a"])),
+}
+JOIN_STREAMS |= {name: [] for name in ("active_tasks", "standby_tasks", "warmup_tasks", "task_offsets")}
+JOIN_STREAMS |= {"task_end_offsets": [], "client_tags": [], "group_id": "ok-streams"}
 FILTER = {"resource_type_filter": 2, "resource_name_filter": "unused", "operation": 1, "permission_type": 1}
 CASES = {
     "Produce": [PRODUCE, {"acks": 1, "records": batch_of(b"", 1, attributes=16), "names": ["ok-absent"]}],
@@ -155,6 +165,11 @@ CASES = {
     "ConsumerGroupHeartbeat": [MEMBER],
     "ConsumerGroupDescribe": [{"names": ["ok-members", "ok-absent", "no-a"]}],
     "ShareGroupHeartbeat": [MEMBER],
+    "StreamsGroupHeartbeat": [
+        JOIN_STREAMS,
+        JOIN_STREAMS | {"topology": topology(subtopology("0", ["ok-a"], changelogs=["no-absent"]))},
+    ],
+    "StreamsGroupDescribe": [{"names": ["ok-streams", "ok-absent", "no-a"]}],
     "ShareFetch": [SHARE | {"forgotten_topics_data": [], "max_records": 1, "batch_size": 1}],
     "ShareAcknowledge": [SHARE | {"share_session_epoch": 1, "member_id": "absent0000000000000000"}],
     "DescribeShareGroupOffsets": [{}, {"topics": None}],
@@ -191,6 +206,7 @@ class Matrix:
                 v3_and_below_producer_id=producer.producer_id,
             )
         self.insist("AlterShareGroupOffsets", 0, group_id="ok-shared")
+        self.insist("StreamsGroupHeartbeat", 0, **JOIN_STREAMS)
         member = MEMBER | {
             "group_id": "ok-members",
             "member_epoch": 0,

@@ -15,6 +15,7 @@ from barnabas.config.definitions import BROKER, GROUP, TOPIC, BrokerConfigs
 from barnabas.config.settings import Settings
 from barnabas.config.share_group import _DEAD_LETTER_FIELDS, ShareGroupConfig
 from barnabas.config.status import APPLIED
+from barnabas.config.streams_group import StreamsGroupConfig
 from barnabas.config.topic_table import TOPIC_SYNONYMS
 from barnabas.controller.config_changes import ConfigAlteration, ResourceAlteration
 from barnabas.controller.topic_changes import TopicCreation
@@ -34,7 +35,7 @@ ENV_PROVIDER = (
 )
 USED_WHILE_LOADING = {
     "broker.id", "config.providers", "controller.quorum.voters", "listener.security.protocol.map",
-    "process.roles",
+    "process.roles", "group.streams.assignors",
 }  # fmt: skip
 """Each has a case in tests/unit/config/test_settings.py."""
 
@@ -105,7 +106,10 @@ def test_a_broker_reads_exactly_the_config_keys_that_are_marked_as_applied(tmp_p
             services,
             ConfigResourceType.GROUP,
             "g",
-            {n: GROUP.definition(n).default_text for n in applied(GROUP)},
+            {
+                n: GROUP.definition(n).default_text or {"streams.assignor.name": "sticky"}.get(n, "")
+                for n in applied(GROUP)
+            },
         )
         GroupConfigs(lambda: settings, services.image).of("g")
         serve._start_metrics(settings, broker)
@@ -146,6 +150,8 @@ def test_topic_and_group_configs_are_marked_as_applied_exactly_if_the_source_rea
     assert fields | by_name == applied(TOPIC)
     shared = {f"share.{field.replace('_', '.')}": field for field in ShareGroupConfig.__slots__}
     del shared["share.max.size"], shared["share.is.strict"]  # broker keys only
+    shared |= {f"streams.{field.replace('_', '.')}": field for field in StreamsGroupConfig.__slots__}
+    del shared["streams.max.size"], shared["streams.keeps.descriptions"]  # broker keys only
     del shared["share.dead.letter.topic"], shared["share.dead.letter.copies"]
     assert {
         name for name, field in (_GROUP_FIELDS | shared | _DEAD_LETTER_FIELDS).items() if field in used
@@ -157,12 +163,12 @@ def test_dynamic_configs_without_effect_are_logged_when_set_and_at_startup(caplo
         services.controller.create_topics(
             [TopicCreation(name=n, configs={"unclean.leader.election.enable": "true"}) for n in "ab"]
         )
-        alter(services, ConfigResourceType.GROUP, "g", {"streams.num.standby.replicas": "1"})
+        alter(services, ConfigResourceType.GROUP, "g", {"streams.num.warmup.replicas": "1"})
         alter(services, ConfigResourceType.BROKER, "1", {"num.io.threads": "9", "log.retention.ms": "5"})
     identity(data_dir="d")
     named = [line.split()[7] for line in caplog.messages if "have no effect" in line]
     assert sorted(named) == sorted(
-        ["unclean.leader.election.enable", "streams.num.standby.replicas", "num.io.threads"] * 2
+        ["unclean.leader.election.enable", "streams.num.warmup.replicas", "num.io.threads"] * 2
     )
 
 

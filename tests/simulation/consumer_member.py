@@ -7,7 +7,15 @@ from typing import Any
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol import messages as m
 from tests.simulation.reading import RETRY_MS, Reader
-from tests.simulation.simulated_group import GROUP, REBALANCE_MS, Ask, Life, SimulatedGroup, Sleep
+from tests.simulation.simulated_group import (
+    GROUP,
+    REBALANCE_MS,
+    Ask,
+    Life,
+    SimulatedGroup,
+    Sleep,
+    TopicPartition,
+)
 
 VERSION = 1
 LEAVES, PAUSES = -1, -2
@@ -52,8 +60,8 @@ class ConsumerMember(Reader):
                 self._tells_all = self._tells_owned = False
                 self.generation = answer.member_epoch
                 self.heard()
-                if answer.assignment is not None:
-                    yield from self._take(answer.assignment)
+                if (mine := self._assigned(answer)) is not None:
+                    yield from self._take(mine)
             case ErrorCode.UNKNOWN_MEMBER_ID | ErrorCode.FENCED_MEMBER_EPOCH:
                 self.lose()
                 self.generation = 0
@@ -76,13 +84,17 @@ class ConsumerMember(Reader):
             case unexpected:
                 raise AssertionError(f"{self.name} is answered {unexpected.name}: {answer.error_message}")
 
-    def _take(self, assignment: Any) -> Life:
+    def _assigned(self, answer: Any) -> set[TopicPartition] | None:
+        if answer.assignment is None:
+            return None
         names = {self.world.host.topic_id(name): name for name in self.world.topics}
-        mine = {
+        return {
             (names[bytes(topic.topic_id)], number)
-            for topic in assignment.topic_partitions
+            for topic in answer.assignment.topic_partitions
             for number in topic.partitions
         }
+
+    def _take(self, mine: set[TopicPartition]) -> Life:
         taken_away = self.owned - mine
         if taken_away:
             yield from self.commit()

@@ -17,6 +17,7 @@ from tests.simulation.simulated_group import (
     RuleBrokenError,
     SimulatedGroup,
 )
+from tests.simulation.streams_member import StreamsMember
 from tests.support.group_host import HostConnection
 
 TOPICS = {"events": 7, "orders": 3}
@@ -47,6 +48,7 @@ KINDS: dict[str, Make] = {
     "cooperative": lambda world, name, instance_id: ClassicMember(world, name, instance_id, COOPERATIVE),
     "consumer": _consumer,
     "both protocols": _either,
+    "streams": StreamsMember,
 }
 
 

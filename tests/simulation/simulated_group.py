@@ -20,6 +20,7 @@ from collections.abc import Callable, Generator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from barnabas.config.streams_group import StreamsGroupConfig
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.runtime.record_codec import RecordCodec
@@ -117,6 +118,13 @@ class SimulatedGroup:
             group_consumer_assignment_interval_ms=self.random.choice((0, 0, 1000)),
             consumer_session_timeout_ms=SESSION_MS,
             consumer_heartbeat_interval_ms=HEARTBEAT_MS,
+            streams=StreamsGroupConfig(
+                session_timeout_ms=SESSION_MS,
+                heartbeat_interval_ms=HEARTBEAT_MS,
+                initial_rebalance_delay_ms=(0, 3000)[seed % 2],
+                assignment_interval_ms=(0, 0, 1000)[seed % 3],
+                num_standby_replicas=(1, 0, 1, 2)[seed // 2 % 4],
+            ),
         )
         self.host = GroupHost(topics, replace(config), seed=seed)
         self.host.appended = self._appended

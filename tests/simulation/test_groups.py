@@ -7,7 +7,7 @@ import pytest
 
 from tests.simulation.group_simulation import KINDS, GroupSimulation
 
-SEEDS = 50
+SEEDS = 65
 SLOW_SEEDS = 1000
 
 _KINDS = list(KINDS)

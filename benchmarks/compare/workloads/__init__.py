@@ -7,6 +7,7 @@ from benchmarks.compare.workloads import (
     lifecycle,
     raw,
     share,
+    streams,
     sustained,
     waiting,
 )
@@ -24,6 +25,7 @@ WORKLOADS = {
     "waiting": waiting.WORKLOAD,
     "cold-reads": cold_reads.WORKLOAD,
     "coordinators": coordinators.WORKLOAD,
+    "streams": streams.WORKLOAD,
     "sustained": sustained.WORKLOAD,
     "lifecycle": lifecycle.WORKLOAD,
 }

@@ -109,6 +109,15 @@ INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 PENDING_ASSIGNMENTS_SIZE_MAX = 1_000_000
 """The total size of assignments on worker threads, and of their results that wait for a heartbeat."""
 
+STREAMS_TASKS_MAX = 100_000
+"""The tasks of one streams group. A short topology could otherwise ask for millions."""
+
+STREAMS_REPORTS_BYTES_MAX = 64 * 1024 * 1024
+"""The task offsets and topology descriptions of all streams groups, which are in no record."""
+
+TOPIC_ATTEMPTS_MAX = 10_000
+"""The internal topics of streams groups whose creation is remembered as under way or failed."""
+
 COORDINATOR_WRITE_BYTES_MAX = 16 * 1024 * 1024
 """Uncompressed records of one atomic coordinator write. Every record repeats the group id."""
 

@@ -180,7 +180,7 @@ def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
             for partition in sorted({*committed, *owners})
         ],
         "members": [_member(member) for member in info.members],
-    }
+    } | ({"missing_topics": info.missing_topics} if info.kind == "streams" else {})
 
 
 def _end_offsets(cluster: Cluster, partitions: Iterable[TopicPartition]) -> dict[TopicPartition, int]:
@@ -213,6 +213,7 @@ def _partition(
 
 
 def _member(member: GroupMember) -> dict[str, Any]:
+    of_streams = ("process_id", "endpoint", "active_tasks", "standby_tasks")
     return {
         "member_id": member.member_id,
         "instance_id": member.instance_id,
@@ -221,7 +222,7 @@ def _member(member: GroupMember) -> dict[str, Any]:
         "epoch": member.epoch,
         "partitions": _texts(member.partitions),
         "target_partitions": _texts(member.target),
-    }
+    } | {name: getattr(member, name) for name in of_streams if member.process_id is not None}
 
 
 def _texts(partitions: tuple[TopicPartition, ...] | None) -> list[str] | None:
@@ -232,7 +233,8 @@ def _title(group: dict[str, Any]) -> str:
     epoch = "" if group["epoch"] is None else f"  epoch {group['epoch']}"
     assignor = f"  {group['assignor']}" if group["assignor"] else ""
     members = counted(len(group["members"]), "member")
-    return f"{group['name']}  {group['state']}  {group['type']}{assignor}{epoch}  {members}"
+    missing = f"  missing topics: {', '.join(names)}" if (names := group.get("missing_topics")) else ""
+    return f"{group['name']}  {group['state']}  {group['type']}{assignor}{epoch}  {members}{missing}"
 
 
 _PARTITION_COLUMNS = (
@@ -288,4 +290,12 @@ def _print_members(group: dict[str, Any]) -> None:
         ]
         for one in group["members"]
     ]
-    print_table(_MEMBER_COLUMNS, rows, title=_title(group))
+    columns = list(_MEMBER_COLUMNS)
+    if group["type"] == "streams":
+        columns[-1:] = (Column(heading=name) for name in ("Process", "Active tasks", "Standby tasks"))
+        for row, one in zip(rows, group["members"], strict=True):
+            row[-1:] = (
+                one["process_id"],
+                *(" ".join(one[f"{r}_tasks"]) or None for r in ("active", "standby")),
+            )
+    print_table(columns, rows, title=_title(group))

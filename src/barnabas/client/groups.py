@@ -22,6 +22,7 @@ DELETE_GROUPS = 42
 OFFSET_DELETE = 47
 CONSUMER_GROUP_DESCRIBE = 69
 SHARE_GROUP_DESCRIBE = 77
+STREAMS_GROUP_DESCRIBE = 89
 
 CONSUMER_PROTOCOL = "consumer"
 EMPTY, DEAD = "Empty", "Dead"
@@ -54,6 +55,7 @@ class GroupMember:
     Attributes:
         epoch: the member epoch (KIP-848); None for classic members.
         target: the target assignment; None for classic and share members.
+        process_id, endpoint, active_tasks, standby_tasks: of a streams member; a task is named like `0_1`.
     """
 
     member_id: str
@@ -63,6 +65,10 @@ class GroupMember:
     epoch: int | None
     partitions: tuple[TopicPartition, ...] | None
     target: tuple[TopicPartition, ...] | None
+    process_id: str | None = None
+    endpoint: str | None = None
+    active_tasks: tuple[str, ...] = ()
+    standby_tasks: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,9 +76,11 @@ class GroupInfo:
     """A group with its members.
 
     Attributes:
-        kind: `classic`, `consumer` or `share`.
+        kind: `classic`, `consumer`, `share` or `streams`.
         assignor: for a classic group, the protocol that its members chose.
         epoch: None for a classic group.
+        input_topics: the source and repartition topics of a streams group.
+        missing_topics: those of its input and changelog topics that do not exist.
     """
 
     group_id: str
@@ -83,6 +91,8 @@ class GroupInfo:
     epoch: int | None
     coordinator: int
     members: tuple[GroupMember, ...]
+    input_topics: tuple[str, ...] = ()
+    missing_topics: tuple[str, ...] = ()
 
     @property
     def is_active(self) -> bool:
@@ -135,9 +145,13 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupInfo:
     Raises:
         BrokerError: GROUP_ID_NOT_FOUND ...
     """
-    for kind in ("consumer", "share"):
+    for describe in (
+        partial(_describe_assigned, cluster, group_id, "consumer"),
+        partial(_describe_assigned, cluster, group_id, "share"),
+        partial(_describe_streams, cluster, group_id),
+    ):
         try:
-            return ask_coordinator(cluster, group_id, partial(_describe_assigned, cluster, group_id, kind))
+            return ask_coordinator(cluster, group_id, describe)
         except UnsupportedByBrokerError:
             pass
         except BrokerError as error:
@@ -304,6 +318,57 @@ def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) 
             )
             for member in found.members
         ),
+    )
+
+
+def _describe_streams(cluster: Cluster, group_id: str, broker: int) -> GroupInfo:
+    request = messages.StreamsGroupDescribeRequest(group_ids=[group_id])
+    found = cluster.request_broker(broker, STREAMS_GROUP_DESCRIBE, request).groups[0]
+    _check(found.error_code, group_id, found.error_message)
+    parts = (found.topology and found.topology.subtopologies) or ()
+    inputs = {
+        part.subtopology_id: [*part.source_topics, *(one.name for one in part.repartition_source_topics)]
+        for part in parts
+    }
+    input_topics = {name for names in inputs.values() for name in names}
+    changelogs = {one.name for part in parts for one in part.state_changelog_topics}
+    sizes = {topic.name: len(topic.partitions) for topic in cluster.topics()}
+
+    def partitions(tasks: Iterable[Any]) -> tuple[TopicPartition, ...]:
+        every = (
+            (name, n) for one in tasks for name in inputs.get(one.subtopology_id, ()) for n in one.partitions
+        )
+        return tuple(sorted((name, n) for name, n in every if n < sizes.get(name, 0)))
+
+    def names(tasks: Iterable[Any]) -> tuple[str, ...]:
+        return tuple(f"{one.subtopology_id}_{number}" for one in tasks for number in one.partitions)
+
+    return GroupInfo(
+        group_id=group_id,
+        kind="streams",
+        state=found.group_state,
+        protocol_type="streams",
+        assignor=found.assignor_name or "",
+        epoch=found.group_epoch,
+        coordinator=broker,
+        members=tuple(
+            GroupMember(
+                member_id=member.member_id,
+                instance_id=member.instance_id,
+                client_id=member.client_id,
+                host=member.client_host,
+                epoch=member.member_epoch,
+                partitions=partitions(member.assignment.active_tasks),
+                target=partitions(member.target_assignment.active_tasks),
+                process_id=member.process_id,
+                endpoint=member.user_endpoint and f"{member.user_endpoint.host}:{member.user_endpoint.port}",
+                active_tasks=names(member.assignment.active_tasks),
+                standby_tasks=names((*member.assignment.standby_tasks, *member.assignment.warmup_tasks)),
+            )
+            for member in found.members
+        ),
+        input_topics=tuple(sorted(input_topics)),
+        missing_topics=tuple(sorted((input_topics | changelogs) - sizes.keys())),
     )
 
 

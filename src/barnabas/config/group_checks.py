@@ -37,6 +37,11 @@ def validate_group_configs(values: Mapping[str, str], brokers: BrokerConfigs) ->
             _check_limits(name, value, brokers)
     for kind in _KINDS:
         _check_session(kind, parsed, brokers)
+    if parsed.get("streams.assignor.name", "sticky") != "sticky":
+        raise _invalid("streams.assignor.name must be sticky, the only task assignor of this broker")
+    tags = [tag.strip() for tag in (values.get("streams.rack.aware.assignment.tags") or "").split(",")]
+    if len(set(tags)) < len(tags):
+        raise _invalid("streams.rack.aware.assignment.tags names a tag twice")
     if str(parsed.get(_DEAD_LETTER_TOPIC) or "").startswith("__"):
         raise _invalid(f"{_DEAD_LETTER_TOPIC} cannot name a topic that begins with '__'")
 

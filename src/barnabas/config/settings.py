@@ -58,6 +58,7 @@ SHIPPED: Final[Mapping[str, str]] = {
 }
 """The built-in settings: a single combined node, as in Kafka's own config/server.properties."""
 
+IN_MEMORY_PLUGIN: Final = "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
 _ASSIGNORS: Final = ("uniform", "range")
 """The consumer group assignors, as named in coordinator/assignors/assignor.py."""
 
@@ -360,9 +361,10 @@ def _adjust_defaults(values: Values, draft: Settings) -> None:
 
 
 def _name_assignors(values: Values) -> None:
-    if given := values.get("group.consumer.assignors"):
-        pattern = r"org\.apache\.kafka\.coordinator\.group\.assignor\.(\w+)Assignor"
-        values["group.consumer.assignors"] = (re.sub(pattern, lambda m: m[1].lower(), given[0]), given[1])
+    pattern = r"org\.apache\.kafka\.coordinator\.group\.(?:streams\.)?assignor\.(\w+?)(?:Task)?Assignor"
+    for key in ("group.consumer.assignors", "group.streams.assignors"):
+        if given := values.get(key):
+            values[key] = (re.sub(pattern, lambda m: m[1].lower(), given[0]), given[1])
 
 
 def _check_values(values: Values, provided: frozenset[str]) -> None:
@@ -445,11 +447,24 @@ def _check_groups(settings: Settings) -> None:
             f"group.consumer.assignors: {unknown[0]} is neither {' nor '.join(_ASSIGNORS)}; "
             "assignors that are Java classes cannot be loaded"
         )
+    if problem := _group_range_problem(settings, "consumer"):
+        raise SettingsError(problem)
+    # Only warnings: releases without streams groups started with any of these values.
+    if problem := _group_range_problem(settings, "streams"):
+        _log.warning("%s; Apache Kafka would refuse to start", problem)
+    for key, known in (("assignors", "sticky"), ("topology.description.plugin.class", IN_MEMORY_PLUGIN)):
+        value = settings.value(f"group.streams.{key}")
+        if value not in (None, known, (known,)):
+            _log.warning("group.streams.%s: Java classes cannot be loaded; only %s is built in", key, known)
+
+
+def _group_range_problem(settings: Settings, kind: str) -> str | None:
     for name in ("session.timeout.ms", "heartbeat.interval.ms", "assignment.interval.ms"):
-        key, low, high = (f"group.consumer.{part}{name}" for part in ("", "min.", "max."))
+        key, low, high = (f"group.{kind}.{part}{name}" for part in ("", "min.", "max."))
         for less, more in ((low, high), (low, key), (key, high)):
             if settings.integer(less) > settings.integer(more):
-                raise SettingsError(f"{more} must be greater than or equal to {less}")
-    session, heartbeat = "group.consumer.session.timeout.ms", "group.consumer.heartbeat.interval.ms"
+                return f"{more} must be greater than or equal to {less}"
+    session, heartbeat = f"group.{kind}.session.timeout.ms", f"group.{kind}.heartbeat.interval.ms"
     if settings.integer(heartbeat) >= settings.integer(session):
-        raise SettingsError(f"{heartbeat} must be less than {session}")
+        return f"{heartbeat} must be less than {session}"
+    return None

@@ -75,6 +75,7 @@ def _overall(groups: GroupCoordinator, shards: list[GroupShard]) -> dict[str, ob
         "offset_deletions": sum(shard.offsets.deletions for shard in shards),
         "completed_rebalances": sum(shard.classic.completed_rebalances for shard in shards),
         "consumer_rebalances": sum(shard.consumers.rebalances for shard in shards),
+        "streams_rebalances": sum(shard.streams_rebalances for shard in shards),
         "shards": runtime.shards,
         "loads": runtime.loads,
         "load_us": runtime.load_us,

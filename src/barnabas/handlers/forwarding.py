@@ -75,7 +75,7 @@ def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
 
 
 def _relay(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
-    context.respond_encoded((yield from _forward(controller, context, request)))
+    context.respond_encoded((yield from forward(controller, context, request, context.api_version)))
 
 
 def _alter_configs(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
@@ -93,17 +93,19 @@ def _alter_configs(controller: RemoteController, context: RequestContext, reques
         and results[one.resource_type, one.resource_name].error_code in _PASSED_LOCALLY
     ]
     if rest.resources:
-        remote = response.decode((yield from _forward(controller, context, rest)), context.api_version)
+        body = yield from forward(controller, context, rest, context.api_version)
+        remote = response.decode(body, context.api_version)
         results |= {(one.resource_type, one.resource_name): one for one in remote.responses}
     response.responses = [results[one.resource_type, one.resource_name] for one in response.responses]
     context.respond(response)
 
 
-def _forward(
-    controller: RemoteController, context: RequestContext, request: messages.Message
+def forward(
+    controller: RemoteController, context: RequestContext, request: messages.Message, version: int
 ) -> Steps[bytes]:
     """Forward a request to the controller in an Envelope; return its response body, or raise ApiError."""
-    key, version = context.spec.key, context.api_version
+    key = request.api_key
+    assert key is not None
     header = frames.encode_request_header(key, version, context.correlation_id, context.client_id)
     kind, _, name = context.principal.partition(":")
     envelope = messages.EnvelopeRequest(

@@ -17,14 +17,20 @@ def _bucket(context: RequestContext) -> Bucket | None:
     return context.services.quotas.of(context.principal, context.client_id).get(MUTATION)
 
 
-def affordable(context: RequestContext, names: list[str]) -> list[str]:
-    """Return the prefix of `names` that the mutation quota lets the client auto-create, and charge for it."""
+def affordable(
+    context: RequestContext, names: list[str], partitions: Mapping[str, int] | None = None
+) -> list[str]:
+    """Return the prefix of `names` that the mutation quota lets the client auto-create, and charge for it.
+
+    Without `partitions`, each topic has the default number.
+    """
     bucket, now_ms = _bucket(context), context.services.clock.monotonic_ms()
     if bucket is not None:
         for position in range(len(names)):
             if bucket.wait_ms(now_ms):
                 return names[:position]
-            bucket.take(context.services.controller.default_partitions(), now_ms)
+            default = context.services.controller.default_partitions()
+            bucket.take(partitions[names[position]] if partitions else default, now_ms)
     return names
 
 

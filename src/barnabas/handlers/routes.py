@@ -243,12 +243,15 @@ _TABLE = (
     _route(ApiKey.WRITE_SHARE_GROUP_STATE, _ATOMIC, file="share_state"),
     _route(ApiKey.DELETE_SHARE_GROUP_STATE, _ATOMIC, file="share_state"),
     _route(ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, _ATOMIC, file="share_state"),
+    _route(ApiKey.STREAMS_GROUP_HEARTBEAT, _ATOMIC),
+    _route(ApiKey.STREAMS_GROUP_DESCRIBE, _chunked(1, "group_ids", "groups")),
     _route(
         ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,
         Bound(25_000, chunkings=(_chunking(1, "groups", response_bytes_max=16 * _MIB),)),
     ),
     _route(ApiKey.ALTER_SHARE_GROUP_OFFSETS, _ATOMIC),
     _route(ApiKey.DELETE_SHARE_GROUP_OFFSETS, _ATOMIC),
+    _route(ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, _ATOMIC),
 )
 
 ROUTES: Mapping[int, Route] = MappingProxyType(dict(_TABLE))

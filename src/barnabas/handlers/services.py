@@ -41,6 +41,7 @@ class HandlerSettings:
     max_request_partition_size_limit: int = 2000
     consumer_groups_enable: bool = True
     """Whether group.coordinator.rebalance.protocols names the consumer protocol."""
+    streams_groups_enable: bool = True
     transaction_partition_verification_enable: bool = True
     transaction_max_timeout_ms: int = 900_000
     compatibility_strict: bool = False

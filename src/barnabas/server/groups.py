@@ -14,6 +14,7 @@ from barnabas.base.entropy import Entropy
 from barnabas.config.definitions import GROUP
 from barnabas.config.settings import Settings
 from barnabas.config.share_group import share_group_config
+from barnabas.config.streams_group import streams_group_config
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.groups.coordinator import GroupCoordinator
@@ -100,6 +101,7 @@ def group_config(settings: Settings) -> GroupConfig:
         offsets_retention_minutes=settings.integer("offsets.retention.minutes"),
         offsets_retention_check_interval_ms=settings.integer("offsets.retention.check.interval.ms"),
         share=share_group_config(settings, {}),
+        streams=streams_group_config(settings, {}),
     )
 
 
@@ -127,6 +129,7 @@ class GroupConfigs:
                 if name in _GROUP_FIELDS
             }
             changes["share"] = share_group_config(settings, overrides)
+            changes["streams"] = streams_group_config(settings, overrides)
             known = self._of_group[group_id] = replace(self._broker, **changes)
         return known
 

@@ -92,10 +92,9 @@ def _delete_group(client: Cluster, name: str) -> str | None:
 
 
 def _leave_request(group: groups.GroupInfo, member: groups.GroupMember) -> Any:
-    if group.kind == "share":
-        return m.ShareGroupHeartbeatRequest(
-            group_id=group.group_id, member_id=member.member_id, member_epoch=-1
-        )
+    if group.kind in ("share", "streams"):
+        request = m.ShareGroupHeartbeatRequest if group.kind == "share" else m.StreamsGroupHeartbeatRequest
+        return request(group_id=group.group_id, member_id=member.member_id, member_epoch=-1)
     identity = m.LeaveGroupRequestMemberIdentity(
         member_id=member.member_id, group_instance_id=member.instance_id
     )

@@ -24,6 +24,7 @@ _FAULTS: Final = {
     "ShareFetch": ("", _LOST),
     "Heartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
     "ConsumerGroupHeartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
+    "StreamsGroupHeartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
     "AddPartitionsToTxn": ("CONCURRENT_TRANSACTIONS", (*_LOST, "error")),
     "AddOffsetsToTxn": ("CONCURRENT_TRANSACTIONS", (*_LOST, "error")),
     "InitProducerId": ("COORDINATOR_LOAD_IN_PROGRESS", (*_LOST, "error")),
@@ -33,7 +34,14 @@ _FAULTS: Final = {
     "ListOffsets": ("NOT_LEADER_OR_FOLLOWER", ("drop_request", "error")),
     "FindCoordinator": ("COORDINATOR_NOT_AVAILABLE", ("drop_request", "error")),
 }
-_POLLING: Final = ("Fetch", "ShareFetch", "Heartbeat", "ConsumerGroupHeartbeat", "FindCoordinator")
+_POLLING: Final = (
+    "Fetch",
+    "ShareFetch",
+    "Heartbeat",
+    "ConsumerGroupHeartbeat",
+    "StreamsGroupHeartbeat",
+    "FindCoordinator",
+)
 """How many of these a test sends depends on timing, so only the first gets faults."""
 
 _CONNECTING: Final = ("ApiVersions", "SaslHandshake", "SaslAuthenticate", "GetTelemetrySubscriptions")

@@ -344,7 +344,8 @@ class FaultDispatcher(Dispatcher):
         topics = topics_in(request, image)
         if key == ApiKey.FETCH:
             topics = {name for name, _ in self._fetched(request, header.api_version)}
-        if key == ApiKey.CONSUMER_GROUP_HEARTBEAT and request.member_epoch <= 0:  # joining or leaving
+        has_epoch = key in (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
+        if has_epoch and request.member_epoch <= 0:  # joining or leaving
             rules = [rule for rule in rules if rule.action != "rebalance"]
         groups = groups_in(request)
         return next((rule for rule in rules if rule.fires(header.client_id, topics, groups)), None), request

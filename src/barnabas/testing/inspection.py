@@ -70,7 +70,7 @@ def _group(client: Cluster, name: str) -> tuple[groups.GroupInfo, Offsets, list[
     else:
         offsets = groups.committed_offsets(client, name)
     assigned = (one for member in group.members for one in member.partitions or ())
-    return group, offsets, sorted({topic for topic, _ in (*offsets, *assigned)})
+    return group, offsets, sorted({topic for topic, _ in (*offsets, *assigned)}.union(group.input_topics))
 
 
 def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | None:
@@ -124,6 +124,8 @@ def _group_lines(connect: Callable[[], Cluster], used: Mapping[str, bool]) -> It
         for name in _ranked("group", (one.group_id for one in groups.list_groups(client)), used):
             group, offsets, topics = _group(client, name)
             yield f"{name!r}: {group.state}, {len(group.members)} member(s)"
+            if group.missing_topics:
+                yield f"  missing topics: {', '.join(group.missing_topics[:_PARTITIONS_MAX])}"
             for topic in _ranked("topic", filter(existing.__contains__, topics), used):
                 lines = {}
                 for number, (start, end) in _bounds(client, topic).items():

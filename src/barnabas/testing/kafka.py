@@ -532,7 +532,8 @@ class _Kafka:
         """Wait until a group has committed or acknowledged all records, or raise TimeoutError.
 
         Args:
-            topics: by default those that the group is assigned or has committed offsets for.
+            topics: by default those that the group is assigned or has committed offsets for, and all
+                source and repartition topics of a streams group.
         """
         self._used.note("group", arguments.text("group", group))
         for topic in topics:

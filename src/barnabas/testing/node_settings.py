@@ -27,6 +27,10 @@ DEFAULTS: Final = {
     "group.consumer.min.heartbeat.interval.ms": 100,
     "group.consumer.heartbeat.interval.ms": 100,
     "group.consumer.assignment.interval.ms": 0,
+    "group.streams.min.heartbeat.interval.ms": 100,
+    "group.streams.heartbeat.interval.ms": 100,
+    "group.streams.assignment.interval.ms": 0,
+    "group.streams.initial.rebalance.delay.ms": 0,
     # An application under a frozen clock writes timestamps far in the past or the future.
     "log.retention.hours": -1,
     "log.message.timestamp.after.max.ms": 2**63 - 1,

@@ -25,6 +25,7 @@ _IMPLIED_ERRORS: Final[dict[str, dict[int, ErrorCode]]] = {
     "rebalance": {
         ApiKey.HEARTBEAT: ErrorCode.REBALANCE_IN_PROGRESS,
         ApiKey.CONSUMER_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
+        ApiKey.STREAMS_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
     },
 }
 _ACTIONS: Final = ("delay", "drop_request", "drop_response", "error", "restart", "throttle", *_IMPLIED_ERRORS)

@@ -22,7 +22,8 @@ import org.apache.kafka.streams.state.KeyValueStore;
  * Arguments: bootstrap server, application id, state directory, topic of lines, topic of counts, and a
  * processing guarantee when it is not to be at_least_once. It says
  * "running", and "restored NUMBER" for each store that was read back from its changelog; it ends cleanly with
- * its standard input. With -Ddefaults=true it leaves all other settings at their defaults.
+ * its standard input. With -Ddefaults=true it leaves all other settings at their defaults, and with
+ * -Dprotocol=streams it joins a streams group.
  */
 public final class WordCount implements StateRestoreListener {
     private WordCount() {}
@@ -47,6 +48,13 @@ public final class WordCount implements StateRestoreListener {
         }
         if (arguments.length > 5) {
             properties.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, arguments[5]);
+        }
+
+        if (System.getProperty("protocol", "classic").equals("streams")) {
+            // The broker's group configs set the timeouts.
+            properties.remove(StreamsConfig.consumerPrefix("session.timeout.ms"));
+            properties.remove(StreamsConfig.consumerPrefix("heartbeat.interval.ms"));
+            properties.put(StreamsConfig.GROUP_PROTOCOL_CONFIG, "streams");
         }
 
         StreamsBuilder builder = new StreamsBuilder();

@@ -18,6 +18,13 @@ PARTITIONS = 3
 WORDS = ("broker", "log", "offset", "epoch", "leader", "batch", "record", "segment", "index", "replica")
 LINES = 300
 DEADLINE_S = 90
+STREAMS_TIMEOUTS = {
+    "group.streams.min.session.timeout.ms": "6000",
+    "group.streams.session.timeout.ms": "6000",
+    "group.streams.min.heartbeat.interval.ms": "500",
+    "group.streams.heartbeat.interval.ms": "500",
+}
+"""The broker settings that give a streams group the timeouts that WordCount.java sets for a classic one."""
 
 
 class Processor:

@@ -4,7 +4,8 @@ import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.consumer import records
-from barnabas.coordinator.consumer.group import ConsumerGroup, ConsumerGroupState
+from barnabas.coordinator.consumer.epoch_group import ConsumerGroupState
+from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import (
     ClassicMetadata,
     ClassicProtocol,

@@ -3,7 +3,7 @@
 import pytest
 
 from barnabas.base.errors import ErrorCode
-from barnabas.coordinator.consumer.group import ConsumerGroupState
+from barnabas.coordinator.consumer.epoch_group import ConsumerGroupState
 from barnabas.coordinator.consumer.member import MemberState
 from barnabas.protocol import messages
 from tests.support.consumer_members import GROUP, HEARTBEAT_MS, REBALANCE_MS, Members

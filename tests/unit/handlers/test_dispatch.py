@@ -26,7 +26,7 @@ def test_p5_an_unknown_api_versions_version_gets_a_version_0_response(peer):
     assert {api.api_key for api in response.api_keys} == set(ROUTES)
 
 
-@pytest.mark.parametrize("key", [ApiKey.STREAMS_GROUP_HEARTBEAT, ApiKey.BROKER_HEARTBEAT])
+@pytest.mark.parametrize("key", [ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.BROKER_HEARTBEAT])
 def test_p5_an_api_that_is_not_served_closes_the_connection(peer, key):
     with pytest.raises(ProtocolError, match="not served"):
         peer.dispatcher.request_received(peer.connection, memoryview(bytearray(_header(key, 0))))

@@ -61,10 +61,10 @@ class ClassicGroups:
         now_ms: int,
         reply: Reply[messages.JoinGroupResponse],
     ) -> Outcome[messages.JoinGroupResponse]:
-        """Handle a JoinGroup for a classic group, a missing group, or an empty consumer group.
+        """Handle a JoinGroup for a classic group, a missing group, or an empty consumer or streams group.
 
-        `reply` is deferred while the member waits for a rebalance. An empty consumer group is replaced by a
-        new classic group.
+        `reply` is deferred while the member waits for a rebalance. An empty group of those types is
+        replaced by a new classic group.
         """
         error_code = self.check_join(request)
         if error_code is not ErrorCode.NONE:

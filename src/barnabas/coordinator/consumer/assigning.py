@@ -1,4 +1,4 @@
-"""Runs a consumer or share group's assignor: inline, or on a worker thread for a large group.
+"""Runs a group's assignor: inline, or on a worker thread for a large group.
 
 The old target assignment stays in effect until the thread finishes, as it does within the assignment interval
 (KIP-1263). The next heartbeat of any member uses the result if the assignor's input is unchanged.
@@ -7,7 +7,7 @@ The old target assignment stays in effect until the thread finishes, as it does 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from barnabas.base.limits import INLINE_ASSIGNMENT_SIZE_MAX, PENDING_ASSIGNMENTS_SIZE_MAX
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
@@ -15,6 +15,8 @@ from barnabas.coordinator.assignors.assignor import ASSIGNORS
 from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.timing.steps import Steps, in_thread
+
+Targets = TypeVar("Targets")
 
 _KEEP_MS: Final = 600_000
 """How long an unused result is kept."""
@@ -29,7 +31,7 @@ class _Run:
     size: int
     began_ms: int
     is_running: bool = True
-    targets: dict[str, Partitions] | None = None
+    targets: Any = None
 
 
 class Assigner:
@@ -53,17 +55,15 @@ class Assigner:
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
         return self.run(group_id, work, size)
 
-    def run(
-        self, group_id: str, work: partial[dict[str, Partitions]], size: int
-    ) -> dict[str, Partitions] | None:
+    def run(self, group_id: str, work: partial[Targets], size: int, inputs: object = None) -> Targets | None:
         """Return the target assignments that `work` computes, or None if they are not ready yet.
 
         `size` counts partitions and subscriptions. Small work runs inline. Large work runs on a worker
-        thread, and a later call with the same inputs gets the result.
+        thread, and a later call with the same `inputs`, by default its arguments, gets the result.
         """
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
-        inputs, runs = (work.func, work.args), self._runs
+        inputs, runs = (work.func, inputs or work.args), self._runs
 
         def compute(run: _Run) -> Steps[None]:
             try:
@@ -85,7 +85,8 @@ class Assigner:
             self._context.steps.run(compute(run))
             if not run.is_running:  # a runner without threads finishes synchronously
                 del runs[group_id]
-        return run.targets
+        targets: Targets | None = run.targets
+        return targets
 
     def _make_room(self, size: int) -> bool:
         """Drop old uncollected results to fit the size limit; return whether a run of `size` may start."""

@@ -1,16 +1,21 @@
-"""Validation of ConsumerGroupHeartbeat requests, alone and against the member's state."""
+"""Validation of ConsumerGroupHeartbeat requests, alone and against the member's state.
+
+The checks that take any `EpochGroup` or `EpochMember` also serve StreamsGroupHeartbeat.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.consumer.epoch_group import EpochGroup, Member
 from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import (
     LEAVE_EPOCH,
     STATIC_LEAVE_EPOCH,
     ConsumerGroupMember,
+    EpochMember,
     PartitionEpochs,
 )
 from barnabas.coordinator.consumer.reconcile import OwnedPartitions
@@ -32,26 +37,32 @@ def check_heartbeat(
     epoch = request.member_epoch
     if api_version >= _FIRST_VERSION_WITH_CLIENTS_MEMBER_ID or epoch > 0 or epoch == LEAVE_EPOCH:
         _check_text(request.member_id, "The member id is empty.")
-    _check_text(request.group_id, "The group id is empty.")
-    _check_text(request.instance_id, "The instance id is empty.")
-    _check_text(request.rack_id, "The rack id is empty.")
+    check_member_fields(request)
     if epoch == JOIN_EPOCH:
-        if request.rebalance_timeout_ms == -1:
-            raise _invalid("A joining member must give its rebalance timeout.")
         if request.topic_partitions is None or request.topic_partitions:
             raise _invalid("A joining member must send an empty list of owned partitions.")
         if request.subscribed_topic_names is None and request.subscribed_topic_regex is None:
             raise _invalid("A joining member must subscribe by topic names or by a regular expression.")
-    elif epoch == STATIC_LEAVE_EPOCH:
-        if request.instance_id is None:
-            raise _invalid("Only a member with an instance id can leave temporarily.")
-    elif epoch < STATIC_LEAVE_EPOCH:
-        raise _invalid("The member epoch cannot be below -2.")
     if request.server_assignor is not None and request.server_assignor not in assignors:
         raise ApiError(
             ErrorCode.UNSUPPORTED_ASSIGNOR,
             f"There is no server-side assignor {request.server_assignor}; use one of {', '.join(assignors)}.",
         )
+
+
+def check_member_fields(
+    request: messages.ConsumerGroupHeartbeatRequest | messages.StreamsGroupHeartbeatRequest,
+) -> None:
+    """Raise INVALID_REQUEST for a bad group id, instance id, rack id, rebalance timeout or member epoch."""
+    _check_text(request.group_id, "The group id is empty.")
+    _check_text(request.instance_id, "The instance id is empty.")
+    _check_text(request.rack_id, "The rack id is empty.")
+    if request.member_epoch == JOIN_EPOCH and request.rebalance_timeout_ms == -1:
+        raise _invalid("A joining member must give its rebalance timeout.")
+    if request.member_epoch == STATIC_LEAVE_EPOCH and request.instance_id is None:
+        raise _invalid("Only a member with an instance id can leave temporarily.")
+    if request.member_epoch < STATIC_LEAVE_EPOCH:
+        raise _invalid("The member epoch cannot be below -2.")
 
 
 def _check_text(text: str | None, message: str) -> None:
@@ -65,12 +76,17 @@ def _invalid(message: str) -> ApiError:
 
 def check_room(group: ConsumerGroup, config: GroupConfig, member_id: str, instance_id: str | None) -> None:
     """Raise GROUP_MAX_SIZE_REACHED if the group is full and has neither this member id nor instance id."""
+    check_size(group, config.group_consumer_max_size, member_id, instance_id)
+
+
+def check_size(group: EpochGroup[Any, Any], size_max: int, member_id: str, instance_id: str | None) -> None:
+    """Like `check_room`, for either group type."""
     if instance_id is not None and instance_id in group.static_members:
         return
-    if len(group.members) >= config.group_consumer_max_size and member_id not in group.members:
+    if len(group.members) >= size_max and member_id not in group.members:
         raise ApiError(
             ErrorCode.GROUP_MAX_SIZE_REACHED,
-            f"The group is full: group.consumer.max.size is {config.group_consumer_max_size}.",
+            f"The group is full: group.{group.protocol}.max.size is {size_max}.",
         )
 
 
@@ -83,9 +99,13 @@ def check_epoch(member: ConsumerGroupMember, epoch: int, owned: OwnedPartitions 
     Raises:
         ApiError: FENCED_MEMBER_EPOCH.
     """
-    if epoch in (JOIN_EPOCH, member.member_epoch):
-        return
-    if epoch == member.previous_member_epoch < member.member_epoch and _is_subset(owned, member.assigned):
+    if epoch not in (JOIN_EPOCH, member.member_epoch):
+        check_other_epoch(member, epoch, owns_only_assigned=_is_subset(owned, member.assigned))
+
+
+def check_other_epoch(member: EpochMember, epoch: int, *, owns_only_assigned: bool) -> None:
+    """The part of `check_epoch` for an epoch that is neither 0 nor the current one, for either group type."""
+    if epoch == member.previous_member_epoch < member.member_epoch and owns_only_assigned:
         return
     relation = "greater" if epoch > member.member_epoch else "smaller"
     raise ApiError(
@@ -103,7 +123,7 @@ def _is_subset(owned: OwnedPartitions | None, assigned: PartitionEpochs) -> bool
     )
 
 
-def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: str) -> None:
+def check_released(existing: EpochMember, member_id: str, instance_id: str) -> None:
     """Raise UNRELEASED_INSTANCE_ID unless the previous holder of the instance id has left."""
     if existing.member_epoch != STATIC_LEAVE_EPOCH:
         raise ApiError(
@@ -113,7 +133,7 @@ def check_released(existing: ConsumerGroupMember, member_id: str, instance_id: s
         )
 
 
-def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) -> ConsumerGroupMember:
+def known_static_member(group: EpochGroup[Member, Any], member_id: str, instance_id: str) -> Member:
     """Return an instance id's member; raise UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if not `member_id`."""
     member = group.static_member(instance_id)
     if member is None:
@@ -122,7 +142,7 @@ def known_static_member(group: ConsumerGroup, member_id: str, instance_id: str) 
     return member
 
 
-def check_not_fenced(member: ConsumerGroupMember, member_id: str, instance_id: str) -> None:
+def check_not_fenced(member: EpochMember, member_id: str, instance_id: str) -> None:
     """Raise FENCED_INSTANCE_ID if the instance id's holder, `member`, has another member id."""
     if member.member_id != member_id:
         raise ApiError(

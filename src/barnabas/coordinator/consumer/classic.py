@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.base.uuids import random_uuid, uuid_text
 from barnabas.coordinator.consumer.checks import check_not_fenced, check_room, known_static_member
-from barnabas.coordinator.consumer.core import JOIN, SYNC
+from barnabas.coordinator.consumer.epoch_groups import JOIN, SYNC
 from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.heartbeat import replace_static_member
 from barnabas.coordinator.consumer.member import (

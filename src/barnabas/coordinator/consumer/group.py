@@ -10,53 +10,27 @@ That matters when 10,000 members heartbeat every few seconds.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from enum import Enum
 from typing import Final
 
-from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import Partitions
 from barnabas.coordinator.consumer import records
 from barnabas.coordinator.consumer.commits import check_commit
+from barnabas.coordinator.consumer.epoch_group import NO_EPOCH, EpochGroup
 from barnabas.coordinator.consumer.member import ConsumerGroupMember, PartitionEpochs
 from barnabas.coordinator.consumer.regex import ResolvedRegex
 from barnabas.coordinator.consumer.subscriptions import Counts, Subscriptions
 from barnabas.coordinator.model.group import GroupType, OffsetCommitCheck
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 
-FIRST_EPOCH: Final = 1
-"""The epoch of a group without records; the first member bumps it to 2."""
-
-NO_EPOCH: Final = -1
-
 CONSUMER_PROTOCOL: Final = "consumer"
 
 _NO_TARGET: Final[Partitions] = {}
 
 
-class ConsumerGroupState(Enum):
-    """Group states, named as in ListGroups and ConsumerGroupDescribe. Derived, not stored."""
-
-    EMPTY = "Empty"
-    """No members."""
-    ASSIGNING = "Assigning"
-    """The group epoch is ahead of the assignment epoch."""
-    RECONCILING = "Reconciling"
-    """Some members have not reached their target assignment."""
-    STABLE = "Stable"
-    DEAD = "Dead"
-
-
-class ConsumerGroup:
+class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
     """A group of the consumer protocol (KIP-848). Implements `Group`.
 
     Attributes:
-        group_epoch: bumped when members or topics change.
-        metadata_hash: of the subscribed topics at the last bump.
-        assignment_epoch: the group epoch that the target assignments were computed for; -1 after its
-            tombstone.
-        assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
-        static_members: member id by instance id.
-        targets: target assignment by member id; a missing entry means no partitions.
         resolved_regexes: the topics that each subscription regex matched.
         has_partition_metadata_record: Kafka before 4.1 wrote one; it is deleted at the next change.
         checked_at_epoch: the group epoch when topic metadata was last checked; None forces a check. Not
@@ -67,33 +41,20 @@ class ConsumerGroup:
 
     __slots__ = (
         "_partition_epochs",
-        "_state",
-        "assigned_at_ms",
-        "assignment_epoch",
         "checked_at_epoch",
         "classic_member_count",
         "classic_protocols",
-        "group_epoch",
-        "group_id",
         "has_partition_metadata_record",
-        "members",
-        "metadata_hash",
         "resolved_regexes",
         "resolved_topics_created",
-        "static_members",
         "subscriptions",
-        "targets",
     )
 
+    protocol = CONSUMER_PROTOCOL
+    member_class = ConsumerGroupMember
+
     def __init__(self, group_id: str) -> None:
-        self.group_id = group_id
-        self.group_epoch = FIRST_EPOCH
-        self.metadata_hash = 0
-        self.assignment_epoch = FIRST_EPOCH
-        self.assigned_at_ms = 0
-        self.members: dict[str, ConsumerGroupMember] = {}
-        self.static_members: dict[str, str] = {}
-        self.targets: dict[str, Partitions] = {}
+        super().__init__(group_id)
         self.subscriptions = Subscriptions()
         self.classic_member_count = 0
         self.classic_protocols = Counts()
@@ -103,7 +64,6 @@ class ConsumerGroup:
         self.checked_at_epoch: int | None = None
         self.resolved_topics_created: int | None = None
         self._partition_epochs: dict[bytes, dict[int, int]] = {}
-        self._state: ConsumerGroupState | None = None
 
     # Queries
 
@@ -112,50 +72,8 @@ class ConsumerGroup:
         return GroupType.CONSUMER
 
     @property
-    def state(self) -> ConsumerGroupState:
-        """The group state, cached until the next change because computing it scans all members."""
-        if self._state is None:
-            self._state = self._find_state()
-        return self._state
-
-    def _find_state(self) -> ConsumerGroupState:
-        if not self.members:
-            return ConsumerGroupState.EMPTY
-        if self.group_epoch > self.assignment_epoch:
-            return ConsumerGroupState.ASSIGNING
-        if all(member.is_reconciled_to(self.assignment_epoch) for member in self.members.values()):
-            return ConsumerGroupState.STABLE
-        return ConsumerGroupState.RECONCILING
-
-    @property
-    def state_name(self) -> str:
-        return str(self.state.value)
-
-    @property
-    def protocol_type(self) -> str:
-        return CONSUMER_PROTOCOL
-
-    @property
-    def is_empty(self) -> bool:
-        return not self.members
-
-    @property
-    def member_count(self) -> int:
-        return len(self.members)
-
-    @property
     def is_homogeneous(self) -> bool:
         return self.subscriptions.are_homogeneous(len(self.members))
-
-    def member(self, member_id: str) -> ConsumerGroupMember:
-        found = self.members.get(member_id)
-        if found is None:
-            raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, f"Group {self.group_id} has no member {member_id}.")
-        return found
-
-    def static_member(self, instance_id: str | None) -> ConsumerGroupMember | None:
-        member_id = None if instance_id is None else self.static_members.get(instance_id)
-        return None if member_id is None else self.members[member_id]
 
     def target(self, member_id: str) -> Partitions:
         return self.targets.get(member_id, _NO_TARGET)
@@ -200,35 +118,8 @@ class ConsumerGroup:
             api_version=api_version,
         )
 
-    def check_offset_fetch(self, member_id: str | None, member_epoch: int) -> None:
-        if member_id is None and member_epoch < 0:
-            return
-        member = self.member(member_id or "")
-        if member.member_epoch == member_epoch:
-            return
-        if member.uses_classic_protocol:
-            raise ApiError(
-                ErrorCode.ILLEGAL_GENERATION,
-                f"Generation {member_epoch} is wrong: the member is at epoch {member.member_epoch}.",
-            )
-        raise ApiError(
-            ErrorCode.STALE_MEMBER_EPOCH,
-            f"Member epoch {member_epoch} is wrong: the member is at epoch {member.member_epoch}.",
-        )
-
-    def check_offset_delete(self) -> None:
-        """Do nothing: a consumer group allows deleting the offsets of unsubscribed topics at any time."""
-
-    def check_delete(self) -> None:
-        if self.members:
-            raise ApiError(ErrorCode.NON_EMPTY_GROUP)
-
     def is_subscribed_to(self, topic: str) -> bool:
         return topic in self.subscriptions.topics
-
-    def offsets_expire_since_ms(self, commit_ms: int) -> int | None:
-        """Return `commit_ms`: the retention of an unsubscribed topic's offset counts from its commit."""
-        return commit_ms
 
     def tombstones(self) -> list[CoordinatorRecord]:
         return self.tombstones_for(self.members)
@@ -246,26 +137,7 @@ class ConsumerGroup:
             records.group_epoch_tombstone(group_id),
         ]
 
-    def heartbeat_noted(self, member_id: str) -> None:
-        """Do nothing: a commit does not extend the session, as clients heartbeat from a background thread."""
-
     # Mutators, called by replay
-
-    def set_group_epoch(self, epoch: int, metadata_hash: int) -> None:
-        self.group_epoch = epoch
-        self.metadata_hash = metadata_hash
-        self._state = None
-
-    def set_assignment_epoch(self, epoch: int, assigned_at_ms: int) -> None:
-        self.assignment_epoch = epoch
-        self.assigned_at_ms = assigned_at_ms
-        self._state = None
-
-    def set_target(self, member_id: str, target: Partitions) -> None:
-        self.targets[member_id] = target
-
-    def remove_target(self, member_id: str) -> None:
-        self.targets.pop(member_id, None)
 
     def set_regex(self, regex: str, resolved: ResolvedRegex | None) -> None:
         """Store the topics that a regex resolved to, or remove the regex if `resolved` is None."""
@@ -277,25 +149,7 @@ class ConsumerGroup:
             frozenset() if resolved is None else resolved.topics,
         )
 
-    def update_member(self, member: ConsumerGroupMember) -> None:
-        before = self.members.get(member.member_id)
-        self.members[member.member_id] = member
-        if before is not None and before.instance_id is not None:
-            self.static_members.pop(before.instance_id, None)
-        if member.instance_id is not None:
-            self.static_members[member.instance_id] = member.member_id
-        self._update_counts(before, member)
-
-    def remove_member(self, member_id: str) -> None:
-        before = self.members.pop(member_id, None)
-        if before is None:
-            return
-        if before.instance_id is not None and self.static_members.get(before.instance_id) == member_id:
-            del self.static_members[before.instance_id]
-        self._update_counts(before, None)
-
     def _update_counts(self, before: ConsumerGroupMember | None, after: ConsumerGroupMember | None) -> None:
-        self._state = None
         self.subscriptions.count_member(before, after)
         old_classic = None if before is None else before.classic
         new_classic = None if after is None else after.classic

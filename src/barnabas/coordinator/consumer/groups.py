@@ -8,7 +8,7 @@ Reading order: member, group, heartbeat, update, reconcile, core, resolution, cl
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -17,7 +17,7 @@ from barnabas.coordinator.consumer import heartbeat as consumer_group_heartbeat
 from barnabas.coordinator.consumer import replay as consumer_group_replay
 from barnabas.coordinator.consumer.core import ConsumerGroupCore
 from barnabas.coordinator.consumer.description import describe, describe_in_steps
-from barnabas.coordinator.consumer.group import ConsumerGroup, ConsumerGroupState
+from barnabas.coordinator.consumer.epoch_group import ConsumerGroupState
 from barnabas.coordinator.consumer.member import MemberState
 from barnabas.coordinator.model.group import Group, GroupClient, GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome, Reply
@@ -153,7 +153,7 @@ class ConsumerGroups:
     def loaded(self, now_ms: int) -> None:  # noqa: ARG002 - as all parts of a shard
         """Restart every member's session and revocation timeout; none could heartbeat during loading."""
         self._is_loaded = True
-        for group in self._consumers():
+        for group in self._core.all():
             for member in group.members.values():
                 classic = member.classic
                 self._core.start_session(
@@ -165,14 +165,10 @@ class ConsumerGroups:
     def metadata_changed(self, delta: MetadataDelta, now_ms: int) -> None:  # noqa: ARG002
         """Mark groups whose subscribed topics changed, so that the next heartbeat rehashes their metadata."""
         self._core.topics_created += len(delta.topics_created)
-        names = {topic.name for topic in (*delta.topics_created.values(), *delta.topics_deleted.values())}
-        for topic in delta.topics_deleted.values():
-            self._core.topics.forget(topic.name)
-        by_id = self._core.context.image.topics_by_id
-        names.update(by_id[topic_id].name for topic_id, _ in delta.partitions_changed if topic_id in by_id)
+        names = self._core.topics.changed(delta)
         if not names:
             return
-        for group in self._consumers():
+        for group in self._core.all():
             topics = group.subscriptions.topics
             if any(name in topics for name in names):
                 group.checked_at_epoch = None
@@ -185,12 +181,7 @@ class ConsumerGroups:
     def statistics(self) -> ConsumerGroupStatistics:
         groups = dict.fromkeys(ConsumerGroupState, 0)
         members = 0
-        for group in self._consumers():
+        for group in self._core.all():
             groups[group.state] += 1
             members += len(group.members)
         return ConsumerGroupStatistics(groups=groups, members=members, rebalances=self._rebalances)
-
-    def _consumers(self) -> Iterator[ConsumerGroup]:
-        for group in self._core.groups.values():
-            if isinstance(group, ConsumerGroup):
-                yield group

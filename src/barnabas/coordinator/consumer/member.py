@@ -52,17 +52,13 @@ class ClassicMetadata:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ConsumerGroupMember:
-    """An immutable member of a consumer group.
+class EpochMember:
+    """An immutable member of a consumer group or a streams group.
 
     Attributes:
         member_epoch: 0 when joining, -2 after a temporary static leave, else the assignment epoch it has
             reached.
         previous_member_epoch: the epoch that its client may still send if a response was lost.
-        subscribed_topic_regex: empty for none.
-        assigned: partitions that it owns and may keep.
-        pending_revocation: partitions that it owns and must revoke.
-        classic: set when it uses JoinGroup instead of ConsumerGroupHeartbeat.
     """
 
     member_id: str
@@ -74,6 +70,26 @@ class ConsumerGroupMember:
     rebalance_timeout_ms: int = -1
     client_id: str = ""
     client_host: str = ""
+
+    @property
+    def uses_classic_protocol(self) -> bool:
+        return False
+
+    def is_reconciled_to(self, assignment_epoch: int) -> bool:
+        return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ConsumerGroupMember(EpochMember):
+    """An immutable member of a consumer group.
+
+    Attributes:
+        subscribed_topic_regex: empty for none.
+        assigned: partitions that it owns and may keep.
+        pending_revocation: partitions that it owns and must revoke.
+        classic: set when it uses JoinGroup instead of ConsumerGroupHeartbeat.
+    """
+
     subscribed_topic_names: frozenset[str] = frozenset()
     subscribed_topic_regex: str = ""
     server_assignor: str | None = None
@@ -84,9 +100,6 @@ class ConsumerGroupMember:
     @property
     def uses_classic_protocol(self) -> bool:
         return self.classic is not None
-
-    def is_reconciled_to(self, assignment_epoch: int) -> bool:
-        return self.state is MemberState.STABLE and self.member_epoch == assignment_epoch
 
     def assignment_epoch_of(self, topic_id: bytes, partition: int) -> int | None:
         """Return the epoch at which a partition was assigned; None unless the member still owns it."""

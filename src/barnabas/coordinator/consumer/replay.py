@@ -1,7 +1,7 @@
 """Applies consumer group records, the only way that these groups' persistent state changes.
 
 Records arrive in log order, but compaction may have removed some. Tombstones for unknown entries are
-therefore skipped, and any record of a group may be its first.
+therefore skipped, and any record of a group may be its first. Streams groups use the public functions too.
 """
 
 from __future__ import annotations
@@ -11,16 +11,17 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from barnabas.coordinator.classic.group import ClassicGroup
-from barnabas.coordinator.consumer.group import NO_EPOCH, ConsumerGroup
-from barnabas.coordinator.consumer.member import LEAVE_EPOCH, ConsumerGroupMember
+from barnabas.coordinator.consumer.epoch_group import NO_EPOCH, EpochGroup
+from barnabas.coordinator.consumer.group import ConsumerGroup
+from barnabas.coordinator.consumer.member import LEAVE_EPOCH
 from barnabas.coordinator.consumer.regex import ResolvedRegex
 from barnabas.coordinator.model.group import Group
 from barnabas.protocol import messages
 from barnabas.protocol.structures import Message
 
 Groups = dict[str, Group]
-
-_GROUP_EPOCH: Final = 3
+Replays = Mapping[int, Callable[[Any, Any, Any], None]]
+"""Record type -> the function that applies a key and a value to a group."""
 
 
 def replay(groups: Groups, key: Any, value: Message | None) -> None:
@@ -29,33 +30,38 @@ def replay(groups: Groups, key: Any, value: Message | None) -> None:
     Raises:
         ValueError: the record contradicts earlier ones, so the log is inconsistent.
     """
-    group = _group(groups, key.group_id, value)
+    replay_into(groups, ConsumerGroup, _REPLAYS, key, value)
+
+
+def replay_into(groups: Groups, kind: type[Any], replays: Replays, key: Any, value: Message | None) -> None:
+    """Apply a record to a group of class `kind`. The lowest type in `replays` is that of the group epoch."""
+    group = _group(groups, kind, key.group_id, value)
     if group is None:
         return
-    if value is None and key.api_key == _GROUP_EPOCH:
+    if value is None and key.api_key == min(replays):
         _check_empty(group)
         del groups[group.group_id]
     else:
-        _REPLAYS[key.api_key](group, key, value)
+        replays[key.api_key](group, key, value)
 
 
-def _group(groups: Groups, group_id: str, value: Message | None) -> ConsumerGroup | None:
+def _group(groups: Groups, kind: type[Any], group_id: str, value: Message | None) -> Any:
     """Return the record's group, creating it if needed; None for a tombstone of an unknown group."""
     found = groups.get(group_id)
-    if isinstance(found, ConsumerGroup):
+    if isinstance(found, kind):
         return found
     if found is None or (isinstance(found, ClassicGroup) and found.is_simple):
         if value is None:
             return None
         # Earlier offset records may have created a simple group as a placeholder.
-        made = groups[group_id] = ConsumerGroup(group_id)
+        made = groups[group_id] = kind(group_id)
         return made
     if value is None:
         return None
-    raise ValueError(f"group {group_id} is not a consumer group")
+    raise ValueError(f"group {group_id} is not a {kind.protocol} group")
 
 
-def _check_empty(group: ConsumerGroup) -> None:
+def _check_empty(group: EpochGroup[Any, Any]) -> None:
     if group.members or group.targets or group.assignment_epoch != NO_EPOCH:
         raise ValueError(
             f"tombstone for group {group.group_id}, which still has members or target assignments"
@@ -78,14 +84,10 @@ def _replay_partition_metadata(
     group.has_partition_metadata_record = value is not None
 
 
-def _replay_member(
-    group: ConsumerGroup,
-    key: messages.ConsumerGroupMemberMetadataKey,
-    value: messages.ConsumerGroupMemberMetadataValue | None,
-) -> None:
+def replay_member(group: EpochGroup[Any, Any], key: Any, value: Any) -> None:
     member = group.members.get(key.member_id)
     if value is not None:
-        member = member or ConsumerGroupMember(member_id=key.member_id)
+        member = member or group.member_class(member_id=key.member_id)
         group.update_member(member.with_metadata(value))
     elif member is not None:
         if member.member_epoch != LEAVE_EPOCH or key.member_id in group.targets:
@@ -95,11 +97,7 @@ def _replay_member(
         group.remove_member(key.member_id)
 
 
-def _replay_target_epoch(
-    group: ConsumerGroup,
-    key: messages.ConsumerGroupTargetAssignmentMetadataKey,
-    value: messages.ConsumerGroupTargetAssignmentMetadataValue | None,
-) -> None:
+def replay_target_epoch(group: EpochGroup[Any, Any], key: Any, value: Any) -> None:
     if value is not None:
         group.set_assignment_epoch(value.assignment_epoch, value.assignment_timestamp)
         return
@@ -122,14 +120,10 @@ def _replay_target(
     group.set_target(key.member_id, target)
 
 
-def _replay_current_assignment(
-    group: ConsumerGroup,
-    key: messages.ConsumerGroupCurrentMemberAssignmentKey,
-    value: messages.ConsumerGroupCurrentMemberAssignmentValue | None,
-) -> None:
+def replay_current_assignment(group: EpochGroup[Any, Any], key: Any, value: Any) -> None:
     member = group.members.get(key.member_id)
     if value is not None:
-        member = member or ConsumerGroupMember(member_id=key.member_id)
+        member = member or group.member_class(member_id=key.member_id)
         group.update_member(member.with_current_assignment(value))
     elif member is not None:
         group.update_member(member.without_current_assignment())
@@ -148,14 +142,14 @@ def _replay_regex(
     group.set_regex(key.regular_expression, resolved)
 
 
-_REPLAYS: Final[Mapping[int, Callable[[ConsumerGroup, Any, Any], None]]] = MappingProxyType(
+_REPLAYS: Final[Replays] = MappingProxyType(
     {
-        _GROUP_EPOCH: _replay_group_epoch,
+        3: _replay_group_epoch,
         4: _replay_partition_metadata,
-        5: _replay_member,
-        6: _replay_target_epoch,
+        5: replay_member,
+        6: replay_target_epoch,
         7: _replay_target,
-        8: _replay_current_assignment,
+        8: replay_current_assignment,
         16: _replay_regex,
     }
 )

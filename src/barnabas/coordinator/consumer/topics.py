@@ -1,4 +1,4 @@
-"""Topic ids and metadata hashes for consumer and share groups.
+"""Topic ids and metadata hashes for consumer, share and streams groups.
 
 A group stores a hash of its subscribed topics and bumps its epoch when the hash changes: a topic was created,
 deleted, recreated or expanded, or its replicas moved to other racks. The hash is persisted, so it must match
@@ -17,7 +17,7 @@ from typing import Final
 import xxhash
 
 from barnabas.metadata.image import MetadataImage
-from barnabas.metadata.image_types import TopicImage
+from barnabas.metadata.image_types import MetadataDelta, TopicImage
 
 _MAGIC: Final = 0
 """Version of the hash."""
@@ -43,6 +43,15 @@ class GroupTopics:
         if not existing:
             return 0
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
+
+    def changed(self, delta: MetadataDelta) -> set[str]:
+        """Return the names of the topics whose hash a metadata change may have affected."""
+        names = {topic.name for topic in (*delta.topics_created.values(), *delta.topics_deleted.values())}
+        for topic in delta.topics_deleted.values():
+            self.forget(topic.name)
+        by_id = self.image.topics_by_id
+        names.update(by_id[topic_id].name for topic_id, _ in delta.partitions_changed if topic_id in by_id)
+        return names
 
     def forget(self, name: str) -> None:
         self._hashes.pop(name, None)

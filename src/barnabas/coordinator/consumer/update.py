@@ -115,7 +115,7 @@ class ConsumerGroupUpdate:
         targets = self._assign() if group.assignment_epoch < self.group_epoch and self._may_assign() else None
         if targets is None:
             return group.assignment_epoch, group.target_for(member.member_id, member.instance_id)
-        old = self._old_targets()
+        old = self.group.targets_with(self.member)
         for member_id, target in targets.items():
             if target != old.get(member_id):
                 self.records.append(records.target_record(group.group_id, member_id, target))
@@ -126,33 +126,14 @@ class ConsumerGroupUpdate:
         if self._core.assigner.is_running(self.group.group_id):
             return False
         interval_ms = self._core.config(self.group.group_id).group_consumer_assignment_interval_ms
-        # A clock that was set back must not keep the group waiting until it has caught up.
-        return not 0 <= self._now_ms - self.group.assigned_at_ms < interval_ms
-
-    def _members(self) -> dict[str, ConsumerGroupMember]:
-        members = dict(self.group.members)
-        replaced = self.group.static_members.get(self.member.instance_id or "")
-        if replaced is not None and replaced != self.member.member_id:
-            del members[replaced]
-        members[self.member.member_id] = self.member
-        return members
-
-    def _old_targets(self) -> Mapping[str, Partitions]:
-        """The current targets, with a replaced static member's target moved to its new id."""
-        replaced = self.group.static_members.get(self.member.instance_id or "")
-        if replaced is None or replaced == self.member.member_id:
-            return self.group.targets
-        targets = dict(self.group.targets)
-        if replaced in targets:
-            targets[self.member.member_id] = targets.pop(replaced)
-        return targets
+        return not self.group.was_assigned_within(interval_ms, self._now_ms)
 
     def _assign(self) -> dict[str, Partitions] | None:
         core = self._core
-        old = self._old_targets()
+        old = self.group.targets_with(self.member)
         topic_ids: dict[tuple[frozenset[str], str], frozenset[bytes]] = {}
         specs = {}
-        for member_id, member in self._members().items():
+        for member_id, member in self.group.members_with(self.member).items():
             key = (member.subscribed_topic_names, member.subscribed_topic_regex)
             if key not in topic_ids:
                 topic_ids[key] = subscribed_topic_ids(core, member, self.group.resolved_regexes)

@@ -31,6 +31,8 @@ def list_groups(
     Args:
         states, types: in lower case; empty for all.
     """
+    if "not_ready" in states:  # Apache Kafka's spelling in filters
+        states = {*states, "notready"}
     listed = []
     for group in shard.groups.values():
         state, kind = group.state_name, str(group.type.value).lower()

@@ -76,6 +76,9 @@ class GroupCoordinator:
             cold_reads=cold_reads,
         )
         self._assignor_runs: dict[str, Any] = {}
+        self._streams_report_bytes: dict[object, int] = {}
+        self.streams_topic_attempts: dict[str, tuple[int, str]] = {}
+        """Internal topic of a streams group -> (monotonic time of its next creation attempt, last error)."""
         self._members = MemberMemory(
             StateLimit("classic group members", config.state_bytes_max // 4, LogThrottle(clock.monotonic_ms)),
             lambda: (group for shard in self.active_shards() for group in shard.groups.values()),
@@ -94,6 +97,7 @@ class GroupCoordinator:
             admit_member=self._members.admit,
             state_refusal=self._runtime.state_limit.refusal,
             assignor_runs=self._assignor_runs,
+            streams_report_bytes=self._streams_report_bytes,
             metadata_offset=lambda: self._controller.metadata_offset,
         )
         return GroupShard(context, partition)

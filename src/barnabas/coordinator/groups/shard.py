@@ -21,24 +21,27 @@ from barnabas.metadata.image import MetadataDelta
 
 if TYPE_CHECKING:
     from barnabas.coordinator.share.membership import ShareMembership
+    from barnabas.coordinator.streams.groups import StreamsGroups
 
 _OFFSET_COMMITS = (1, 0)
 _GROUP_METADATA = 2
 _CONSUMER_GROUP_METADATA = 3
 _CONSUMER_GROUP_RECORDS = (3, 4, 5, 6, 7, 8, 16)
 _SHARE_GROUP_RECORDS = range(10, 16)
+_STREAMS_GROUP_RECORDS = (17, 19, 20, 21, 22, 23)
 
 
 class GroupShard:
     """The groups and offsets of one `__consumer_offsets` partition. Implements `shard.Shard`.
 
-    The operations of its components, `classic`, `consumers`, `shares` and `offsets`, return an Outcome.
+    The operations of `classic`, `consumers`, `shares`, `streams` and `offsets` return an Outcome.
     """
 
     __slots__ = (
         "_consumer_group_end",
         "_replays",
         "_shares",
+        "_streams",
         "classic",
         "consumers",
         "context",
@@ -58,7 +61,9 @@ class GroupShard:
         self._replays: Mapping[int, Callable[[Any, Any], None]] = {
             **dict.fromkeys(_CONSUMER_GROUP_RECORDS, self.consumers.replay),
             **dict.fromkeys(_SHARE_GROUP_RECORDS, lambda key, value: self.shares.replay(key, value)),  # noqa: PLW0108
+            **dict.fromkeys(_STREAMS_GROUP_RECORDS, lambda key, value: self.streams.replay(key, value)),  # noqa: PLW0108
         }
+        self._streams: StreamsGroups | None = None
         self._shares: ShareMembership | None = None
 
     @property
@@ -70,6 +75,19 @@ class GroupShard:
             self._shares = ShareMembership(self.context, self.groups)
         return self._shares
 
+    @property
+    def streams(self) -> StreamsGroups:
+        """The streams group component, imported on first use."""
+        if self._streams is None:
+            from barnabas.coordinator.streams.groups import StreamsGroups  # noqa: PLC0415
+
+            self._streams = StreamsGroups(self.context, self.groups)
+        return self._streams
+
+    @property
+    def streams_rebalances(self) -> int:
+        return 0 if self._streams is None else self._streams.rebalances
+
     def group(self, group_id: str) -> Group:
         """Return a group of any type, or raise GROUP_ID_NOT_FOUND."""
         found = self.groups.get(group_id)
@@ -80,10 +98,10 @@ class GroupShard:
     # Called by the runtime
 
     def replay(self, record: CoordinatorRecord, offset: int, producer_id: int) -> None:
-        """Apply an offset record, or that of a classic, consumer or share group.
+        """Apply an offset record, or that of a group of any type.
 
         Raises:
-            UnknownRecordError: the record belongs to a streams group.
+            UnknownRecordError: no group type has this record.
         """
         record_type = record.key.api_key
         if record_type in _OFFSET_COMMITS:
@@ -114,11 +132,15 @@ class GroupShard:
         self.consumers.loaded(now_ms)
         if self._shares is not None:
             self._shares.loaded()
+        if self._streams is not None:
+            self._streams.loaded()
         schedule_expiry(self.offsets, self.partition)
 
     def unloaded(self) -> None:
         """Fail pending JoinGroup and SyncGroup requests with NOT_COORDINATOR."""
         self.classic.unloaded()
+        if self._streams is not None:
+            self._streams.unloaded()
 
     # Called by the coordinator
 
@@ -127,6 +149,8 @@ class GroupShard:
         self.consumers.metadata_changed(delta, now_ms)
         if self._shares is not None:
             self._shares.metadata_changed(delta)
+        if self._streams is not None:
+            self._streams.metadata_changed(delta)
         if delta.topics_deleted:
             schedule_drop(
                 self.offsets, {topic.name: topic_id for topic_id, topic in delta.topics_deleted.items()}

@@ -28,6 +28,7 @@ class GroupType(Enum):
     CLASSIC = "Classic"
     CONSUMER = "Consumer"
     SHARE = "Share"
+    STREAMS = "Streams"
 
 
 @dataclass(slots=True, kw_only=True)  # one per request, so not frozen
@@ -54,6 +55,7 @@ class GroupContext:
         admit_member: `MemberMemory.admit`.
         state_refusal: `StateLimit.refusal`.
         assignor_runs: the assignors running on worker threads and their results, for all shards.
+        streams_report_bytes: each shard's part of `STREAMS_REPORTS_BYTES_MAX`.
         metadata_offset: of the last record in the image; stored with regex resolutions.
     """
 
@@ -67,6 +69,7 @@ class GroupContext:
     admit_member: Callable[..., None] = lambda *_: None
     state_refusal: Callable[..., ApiError | None] = lambda **_: None
     assignor_runs: dict[str, Any] = field(default_factory=dict)
+    streams_report_bytes: dict[object, int] = field(default_factory=dict)
 
     def check_memory(self, *, is_new_group: bool) -> None:
         """Raise POLICY_VIOLATION if there is no memory for a new member. Call it before any side effects."""

@@ -1,7 +1,7 @@
 """Replays a partition's log into a shard, in time slices so that other requests are served meanwhile.
 
 It reads up to the log end offset at the start of the load, since nothing is appended until the shard is
-active. Unknown record types (streams groups) and versions from newer brokers are skipped and stay in the log.
+active. Unknown record types and versions from newer brokers are skipped and stay in the log.
 Corrupt records, and records that the state machine rejects, are logged as errors and skipped. Failing the
 whole partition for them, as Apache Kafka does, would stop all its other groups. The load fails only if the
 start of the next batch cannot be found.

@@ -19,7 +19,7 @@ from barnabas.security.resources import Operation as Op
 
 _OPEN: Final = ()
 _IN_HANDLER: Final = ()
-"""The handler checks topics itself, because it caches, pages or keeps a session."""
+"""The handler checks topics itself, because it caches, pages, keeps a session or reads a topology."""
 
 
 def _topics(need: Need, returned: str = "topics") -> Guard:
@@ -73,6 +73,13 @@ RULES: Final[Mapping[int, tuple[Guard, ...]]] = {
     ApiKey.DELETE_GROUPS: (each("groups_names", "results", group(Op.DELETE).verdict),),
     ApiKey.CONSUMER_GROUP_HEARTBEAT: (group(Op.READ), groups.subscription),
     ApiKey.CONSUMER_GROUP_DESCRIBE: _DESCRIBE_MEMBERS,
+    ApiKey.STREAMS_GROUP_HEARTBEAT: (group(Op.READ), *_IN_HANDLER),
+    ApiKey.STREAMS_GROUP_DESCRIBE: (
+        each("group_ids", "groups", group(Op.DESCRIBE).verdict),
+        groups.operations,
+        *_IN_HANDLER,
+    ),
+    ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE: (group(Op.READ),),
     ApiKey.SHARE_GROUP_HEARTBEAT: (group(Op.READ), groups.subscription),
     ApiKey.SHARE_GROUP_DESCRIBE: _DESCRIBE_MEMBERS,
     ApiKey.SHARE_FETCH: (group(Op.READ), *_IN_HANDLER),

@@ -1,4 +1,4 @@
-"""Classic, consumer and share groups with their lag; offset resets; open transactions."""
+"""Groups of every type with their lag; offset resets; open transactions."""
 
 import time
 from collections import defaultdict
@@ -96,6 +96,7 @@ def group(visit: Visit) -> Row:
         "topics": visit.table("topics", topics, "-lag"),
         "partitions": visit.table("partitions", rows, "-lag"),
         "members": visit.table("members", members, "client"),
+        "tasks": visit.table("tasks", members, "client"),
     }
 
 

@@ -11,15 +11,17 @@ from barnabas.web.metrics.definition import Catalogue, MetricInfo, beans
 GROUP_ROWS: Final = (
     *beans(
         "kafka.server:type=group-coordinator-metrics,",
-        ("group-count", "gauge", "Groups by protocol: classic, consumer or share."),
+        ("group-count", "gauge", "Groups by protocol: classic, consumer, share or streams."),
         ("classic-group-count", "gauge", "Classic groups by state."),
         ("consumer-group-count", "gauge", "Consumer groups (KIP-848) by state."),
+        ("streams-group-count", "gauge", "Streams groups (KIP-1071) by state."),
         ("offset-count", "gauge", "Committed offsets kept."),
         ("offset-commit-count", "unknown", "Offsets committed since startup or the last load."),
         ("offset-expiration-count", "unknown", "Offsets that expired."),
         ("offset-deletion-count", "unknown", "Offsets that an administrator deleted."),
         ("group-completed-rebalance-count", "unknown", "Rebalances of classic groups that were completed."),
         ("consumer-group-rebalance-count", "unknown", "Rebalances (group epoch bumps) of consumer groups."),
+        ("streams-group-rebalance-count", "unknown", "Rebalances (group epoch bumps) of streams groups."),
         ("num-partitions", "gauge", "Partitions of __consumer_offsets by state: loading, active or failed."),
     ),
     *beans(
@@ -49,6 +51,7 @@ MANAGER_PREFIX: Final = "kafka_coordinator_group_groupmetadatamanager_"
 
 CLASSIC_STATES: Final = ("PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty")
 CONSUMER_STATES: Final = ("Empty", "Assigning", "Reconciling", "Stable", "Dead")
+STREAMS_STATES: Final = (*CONSUMER_STATES, "NotReady")
 _LOADING: Final = ("Initial", "Loading")
 
 Samples = Mapping[tuple[str, ...], float]
@@ -70,6 +73,10 @@ def _counts(groups: Mapping[str, Any]) -> Iterator[Metric]:
     consumer = {state: found["consumer", state] for state in CONSUMER_STATES}
     by_protocol: Samples = {("classic",): sum(classic.values()), ("consumer",): sum(consumer.values())}
     by_protocol = {**by_protocol, ("share",): found["share", "Empty"] + found["share", "Stable"]}
+    # Kafka's MBeans spell the states of streams groups as they are.
+    streams: Samples = {(state,): found["streams", state] for state in STREAMS_STATES}
+    by_protocol = {**by_protocol, ("streams",): sum(streams.values())}
+    yield _METRICS.labelled(f"{COORDINATOR_PREFIX}streams_group_count", streams, "state")
     yield _METRICS.labelled(f"{COORDINATOR_PREFIX}group_count", by_protocol, "protocol")
     for kind, states in (("classic", classic), ("consumer", consumer)):
         samples: Samples = {(_tag(state),): count for state, count in states.items()}
@@ -111,6 +118,8 @@ def _coordinator_families(groups: Mapping[str, Any]) -> Iterator[Metric]:
         ("barnabas_group_timers", "timers"),
     ):
         yield _METRICS.single(name, groups[field])
+    rebalances = groups.get("streams_rebalances", 0)  # a broker of an earlier release has none
+    yield _METRICS.single(f"{COORDINATOR_PREFIX}streams_group_rebalance_count", rebalances)
     yield _METRICS.single("barnabas_group_load_seconds", groups["load_us"] / 1e6)
 
 

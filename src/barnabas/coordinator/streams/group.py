@@ -1,0 +1,146 @@
+"""The state of one streams group. Only replay changes what is stored."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from barnabas.coordinator.consumer.commits import check_commit
+from barnabas.coordinator.consumer.epoch_group import EpochGroup
+from barnabas.coordinator.model.group import GroupType, OffsetCommitCheck
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord
+from barnabas.coordinator.streams.layout import Layout
+from barnabas.coordinator.streams.member import StreamsGroupMember, Task, Tasks
+from barnabas.coordinator.streams.topology import Topology
+from barnabas.protocol import messages
+
+NOT_READY: Final = "NotReady"
+
+Holders = Mapping[Task, list[tuple[int, str]]]
+"""Task -> (index of the role in `Tasks`, process id) of each member that has it or is closing it."""
+
+
+class GroupMetadata(NamedTuple):
+    """What record type 17 holds besides the group epoch and the metadata hash.
+
+    Attributes:
+        validated_topology_epoch: -1 while topics are missing or wrongly partitioned.
+        assignment_configs: those that the group epoch was last bumped with.
+        description_epochs: of Apache Kafka's topology description plugin (KIP-1331); only carried along.
+    """
+
+    validated_topology_epoch: int = -1
+    assignment_configs: tuple[tuple[str, str], ...] = ()
+    description_epochs: tuple[int, int] = (-1, -1)
+
+
+class TaskOffsets(NamedTuple):
+    """How far a member's local state is, and how far it could be: sums of changelog offsets by task."""
+
+    offsets: Mapping[Task, int]
+    end_offsets: Mapping[Task, int]
+
+
+NO_OFFSETS: Final = TaskOffsets({}, {})
+
+
+class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
+    """A group of the streams protocol (KIP-1071). Implements `Group`.
+
+    Attributes that are not stored:
+        layout: as of the last heartbeat; None before the first.
+        topics_changed: the next heartbeat must check whether `layout` still holds.
+        task_offsets: by member id.
+        shutdown_requester: the first member that asked the application to shut down, until all have left.
+        endpoints_epoch: bumped when the partitions behind an endpoint change.
+    """
+
+    __slots__ = (
+        "endpoints_epoch",
+        "holders",
+        "layout",
+        "metadata",
+        "shutdown_requester",
+        "task_offsets",
+        "topics_changed",
+        "topology",
+    )
+
+    protocol = "streams"
+    member_class = StreamsGroupMember
+    type = GroupType.STREAMS
+
+    def __init__(self, group_id: str) -> None:
+        super().__init__(group_id)
+        self.topology: Topology | None = None
+        self.metadata = GroupMetadata()
+        self.holders: dict[Task, list[tuple[int, str]]] = {}
+        self.layout: Layout | None = None
+        self.topics_changed = False
+        self.task_offsets: dict[str, TaskOffsets] = {}
+        self.shutdown_requester: str | None = None
+        self.endpoints_epoch = 0
+
+    @property
+    def state_name(self) -> str:
+        is_ready = self.topology is not None and self.topology.epoch == self.metadata.validated_topology_epoch
+        return str(self.state.value) if is_ready or not self.members else NOT_READY
+
+    def check_offset_commit(
+        self,
+        member_id: str,
+        group_instance_id: str | None,
+        generation_id_or_member_epoch: int,
+        *,
+        is_transactional: bool,
+        api_version: int,
+    ) -> OffsetCommitCheck | None:
+        return check_commit(
+            self.members,
+            self.group_id,
+            member_id,
+            group_instance_id,
+            generation_id_or_member_epoch,
+            is_transactional=is_transactional,
+            api_version=api_version,
+            assigned_since=self._assigned_since,
+        )
+
+    def _assigned_since(self, member: StreamsGroupMember, topic: str, _: bytes, number: int) -> int | None:
+        reader = None if self.topology is None else self.topology.readers.get(topic)
+        return None if reader is None else member.epochs.get((reader, number))
+
+    def is_subscribed_to(self, topic: str) -> bool:
+        return bool(self.members) and self.topology is not None and topic in self.topology.readers
+
+    def tombstones(self) -> list[CoordinatorRecord]:
+        """Return the tombstones that delete the group, which must be empty."""
+        keys = (
+            messages.StreamsGroupTargetAssignmentMetadataKey,
+            messages.StreamsGroupMetadataKey,
+            messages.StreamsGroupTopologyKey,
+        )
+        return [CoordinatorRecord(key(group_id=self.group_id), None) for key in keys]
+
+    def _update_counts(self, before: StreamsGroupMember | None, after: StreamsGroupMember | None) -> None:
+        # A list and not one owner: after compaction, a task's next owner can be replayed before its last.
+        for task, holder in _held(before):
+            self.holders[task].remove(holder)
+            if not self.holders[task]:
+                del self.holders[task]
+        for task, holder in _held(after):
+            self.holders.setdefault(task, []).append(holder)
+        if not self.members:
+            self.shutdown_requester = None
+
+
+def _held(member: StreamsGroupMember | None) -> list[tuple[Task, tuple[int, str]]]:
+    if member is None:
+        return []
+    return [
+        (task, holder)
+        for tasks in (member.assigned, member.pending_revocation)
+        for role, some in enumerate(tasks)
+        for holder in [(role, member.process_id)]
+        for task in some
+    ]
