@@ -161,3 +161,12 @@ def test_a_tls_test_brokers_console_still_works_after_a_kill_and_restart():
         assert visitor("/produce?topic=t", {"value": "over TLS"})[0] == 303
         assert "over TLS" in visitor("/records?topic=t")[1]
         wait_until(lambda: re.search(r"TLS </td>\s*<td[^>]*>76 B", visitor("/fetches")[1]), "a sample")
+
+
+@pytest.mark.parametrize("path", ["/", "/transactions"])
+def test_a_page_gives_no_clean_verdict_on_what_the_user_cannot_see(broker, path):
+    clean = "No problems found" if path == "/" else "No transaction is holding back"
+    for user, gap in ("reader", "Describe on the cluster"), ("operator", "ACLs hide"), ("admin", ""):
+        text = logged_in(broker.url, user)(path)[1]
+        assert (clean in text, "may be incomplete" in text) == (not gap, bool(gap))
+        assert gap in text

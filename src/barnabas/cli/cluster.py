@@ -14,13 +14,23 @@ import click
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.cli.options import Bootstrap, KeyValue, TopicName, bootstrap_option, connect, output_option
-from barnabas.cli.output import Cell, Column, counted, print_json, print_line, print_notice, print_table
+from barnabas.cli.output import (
+    Cell,
+    Column,
+    counted,
+    print_json,
+    print_line,
+    print_notice,
+    print_table,
+    print_warnings,
+)
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.address import address_text, parse_address
 from barnabas.client.errors import ClientError
 from barnabas.client.recovery import Recovery, StuckPartition
 from barnabas.client.replication import ClusterStatus, describe_cluster
+from barnabas.client.visibility import Visibility
 from barnabas.config.definitions import broker_definition
 from barnabas.config.policy import unknown_reason
 from barnabas.launcher.errors import LaunchError
@@ -167,6 +177,12 @@ def describe(
     """
     with connect(bootstrap_server, timeout) as cluster:
         status = describe_cluster(cluster, list(topics) or None)
+        print_warnings([] if topics else Visibility(cluster).topics())
+    print_warnings(
+        f"broker {one.id} does not respond, so its replicas may be offline or out of sync"
+        for one in status.brokers
+        if one.state == "unreachable"
+    )
     degraded = [one for one in status.partitions if len(one.isr) < len(one.replicas) or one.problems]
     shown = degraded if under_replicated else status.partitions
     if output == "json":
@@ -275,7 +291,7 @@ def recover(
     """List the partitions that are stuck after a loss of data, and continue with their most complete logs.
 
     A partition is stuck if it has no leader, or a follower has committed records that the leader lacks. If
-    the command is interrupted, run it again.
+    the command is interrupted, run it again. Without --topic, it exits with 1 if ACLs may hide a topic.
 
     \b
     Examples:
@@ -301,9 +317,25 @@ def recover(
                 cluster.begin_shutdown()
                 _withdraw(recovery)
                 raise
-            print_notice(f"all replicas are in sync{', apart from those of --without' * bool(without)}")
         elif stuck:
             print_notice("nothing was changed; --execute continues with the logs that are marked as kept")
+        if not execute:
+            silent = {
+                broker
+                for one in recovery.incomplete
+                for broker in set(one.replicas) - one.log_ends.keys() - set(without)
+            }
+            print_warnings(
+                f"the logs of broker {broker} could not all be examined" for broker in sorted(silent)
+            )
+        if gaps := [] if topics else Visibility(cluster).topics():
+            raise CommandFailed(
+                f"not every topic was examined: {'; '.join(gaps)}. Grant Read on all topics and Describe on "
+                "the cluster, or choose topics with --topic"
+            )
+        if execute:
+            scope = " in the chosen topics" * bool(topics) + ", apart from those of --without" * bool(without)
+            print_notice(f"all replicas are in sync{scope}")
 
 
 def _print_stuck(stuck: list[StuckPartition], kept: list[int | None]) -> None:

@@ -7,12 +7,13 @@ import click
 
 from barnabas.cli import group_offsets
 from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, filter_option, output_option
-from barnabas.cli.output import Column, counted, print_json, print_line, print_table
+from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import GroupMember, TopicPartition
+from barnabas.client.visibility import Visibility
 
 STATES = (
     "Empty",
@@ -60,6 +61,7 @@ def list_groups(
     """
     with connect(bootstrap_server, timeout) as cluster:
         found = groups.list_groups(cluster, states, kinds)
+        print_warnings(Visibility(cluster).groups())
     if output == "json":
         print_json(
             [
@@ -108,6 +110,9 @@ def describe(
     with connect(bootstrap_server, timeout) as cluster:
         wanted = names or [group.group_id for group in groups.list_groups(cluster)]
         described = [_describe(cluster, name) for name in wanted]
+        visibility = Visibility(cluster)
+        print_warnings([] if names else visibility.groups())
+        print_warnings(f"offsets and lag may be missing: {gap}" for gap in visibility.topics() if wanted)
     if output == "json":
         print_json(described)
         return

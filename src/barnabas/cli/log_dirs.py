@@ -7,10 +7,11 @@ import click
 
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.options import Bootstrap, bootstrap_option, connect, output_option
-from barnabas.cli.output import Cell, Column, print_json, print_line, print_table
+from barnabas.cli.output import Cell, Column, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import log_dirs
 from barnabas.client.log_dirs import LogDirInfo
+from barnabas.client.visibility import Visibility
 
 POLL_S = 0.5
 
@@ -38,6 +39,7 @@ def describe(
     """
     with connect(bootstrap_server, timeout) as cluster:
         found = log_dirs.describe_log_dirs(cluster, brokers)
+        print_warnings([] if brokers else Visibility(cluster).brokers())
     if output == "json":
         print_json([_document(one) for one in found])
     elif partitions:

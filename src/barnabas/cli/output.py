@@ -7,7 +7,7 @@ A terminal gets a table drawn by rich, which is imported only then. A pipe gets 
 import json
 import re
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -38,6 +38,11 @@ def print_line(text: str = "", *, bold: bool = False) -> None:
 def print_notice(text: str) -> None:
     """Write a warning or an error as one line on standard error."""
     click.echo(f"barnabas: {visible(text)}", err=True)
+
+
+def print_warnings(texts: Iterable[str]) -> None:
+    for text in dict.fromkeys(texts):
+        print_notice(f"warning: {text}")
 
 
 def warn_once() -> Callable[[str], None]:

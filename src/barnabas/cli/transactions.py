@@ -6,11 +6,12 @@ from typing import Any
 import click
 
 from barnabas.cli.options import Bootstrap, TopicName, bootstrap_option, connect, filter_option, output_option
-from barnabas.cli.output import Column, print_json, print_line, print_table
+from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import transactions
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.transactions import OpenTransaction, TransactionInfo
+from barnabas.client.visibility import Visibility
 
 STATES = ("Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort")
 
@@ -38,6 +39,7 @@ def list_transactions(
     """
     with connect(bootstrap_server, timeout) as cluster:
         found = transactions.list_transactions(cluster, states)
+        print_warnings(Visibility(cluster).transactions())
     if output == "json":
         print_json(
             [
@@ -120,7 +122,8 @@ def find_hanging(
     """Find transactions that are open in a partition and that no coordinator will ever end.
 
     They block read_committed consumers. Long-running transactions are not hanging: their
-    coordinator aborts them when they time out.
+    coordinator aborts them when they time out. Exits with 1 if ACLs or an unavailable coordinator
+    leave the result in doubt.
 
     \b
     Examples:
@@ -134,6 +137,19 @@ def find_hanging(
             for partition in topic.partitions
         ]
         found = transactions.hanging_transactions(cluster, partitions, minutes * MINUTE_MS)
+        visibility = Visibility(cluster)
+        if found and (doubts := visibility.transactions()):
+            # Not listed, since aborting a transaction that is only slow would tear it apart.
+            raise CommandFailed(
+                f"cannot tell whether {counted(len(found), 'idle transaction')} will end: {'; '.join(doubts)}"
+            )
+        gaps = [] if topics else visibility.topics()
+    _print_hanging(found, output)
+    if gaps:
+        raise CommandFailed(f"not every topic was examined: {'; '.join(gaps)}. Choose topics with --topic")
+
+
+def _print_hanging(found: list[OpenTransaction], output: str) -> None:
     if output == "json":
         print_json([_open(one) for one in found])
         return

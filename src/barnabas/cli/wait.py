@@ -5,11 +5,12 @@ import time
 import click
 
 from barnabas import __version__
+from barnabas.base.errors import ErrorCode
 from barnabas.cli.command_config import client_options
 from barnabas.cli.options import Bootstrap, TopicName, bootstrap_option
 from barnabas.cli.root import CommandFailed
 from barnabas.client.cluster import Cluster, Retry, is_retriable
-from barnabas.client.errors import ClientError
+from barnabas.client.errors import BrokerError, ClientError
 
 _PAUSE_S = 0.1
 
@@ -45,14 +46,18 @@ def _obstacle(cluster: Cluster, topics: tuple[str, ...], brokers: int) -> str | 
     try:
         if (count := len(cluster.broker_ids())) < brokers:
             return f"{count} of {brokers} brokers are up"
-        known = {topic.name: topic for topic in cluster.topics()} if topics else {}
+        return next(filter(None, (_topic_obstacle(cluster, name) for name in topics)), None)
     except ClientError as error:
         if not is_retriable(error):
             raise
         return str(error)
-    for name in topics:
-        if name not in known:
+
+
+def _topic_obstacle(cluster: Cluster, name: str) -> str | None:
+    try:
+        partitions = cluster.topic(name).partitions  # by name, since a listing omits a hidden topic
+    except BrokerError as error:
+        if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
             return f"there is no topic {name!r}"
-        if any(one.leader < 0 for one in known[name].partitions):
-            return f"a partition of {name!r} has no leader"
-    return None
+        return str(error)  # even an ACL may be about to be created
+    return f"a partition of {name!r} has no leader" if any(one.leader < 0 for one in partitions) else None

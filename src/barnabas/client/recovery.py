@@ -168,7 +168,8 @@ class Recovery:
         without: brokers that are not waited for. They later discard what a kept log lacks.
 
     Attributes:
-        incomplete: set by `survey`: partitions without a leader, or with an awaited replica outside the ISR.
+        incomplete: set by `survey`: partitions without a leader, or with an awaited replica that is outside
+            the ISR, has a problem or did not respond. The ISR learns of those only later.
     """
 
     def __init__(
@@ -201,10 +202,12 @@ class Recovery:
         ]
         if unknown := set(self._partitions).difference(one.partition for one in selected):
             raise ClientError(f"there is no partition {min(unknown)}")
-        self.incomplete = [
-            one for one in selected if one.leader < 0 or set(one.replicas) - set(one.isr) - self._without
-        ]
+        self.incomplete = [one for one in selected if not self._is_in_sync(one)]
         return list(filter(None, map(self._examine, self.incomplete)))
+
+    def _is_in_sync(self, status: PartitionStatus) -> bool:
+        healthy = (status.log_ends.keys() - status.problems.keys()) & set(status.isr)
+        return healthy >= {status.leader, *set(status.replicas) - self._without}
 
     def _examine(self, status: PartitionStatus) -> StuckPartition | None:
         leader = status.leader

@@ -10,6 +10,7 @@ from barnabas.client import groups, share_groups, transactions
 from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
+from barnabas.client.visibility import Visibility
 from barnabas.web.console.history import Points
 from barnabas.web.console.offsets import offsets_at, seek
 from barnabas.web.console.visit import InputError, Row, Visit, integer, url
@@ -47,8 +48,9 @@ def _progress(cluster: Cluster, name: str, kind: str, assigned: Iterable[TopicPa
 
 
 def _total(rows: Sequence[Row]) -> int | None:
-    known = [row["lag"] for row in rows if row["lag"] is not None]
-    return sum(known) if known else None
+    """Return the sum of the lags; None if a partition that has an offset did not respond."""
+    lags = [row["lag"] for row in rows if row["offset"] is not None and row["offset"] >= 0]
+    return sum(lags) if lags and None not in lags else None
 
 
 def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
@@ -69,7 +71,9 @@ def group_list(visit: Visit) -> Row:
         with suppress(BrokerError):  # Describe on the cluster lists groups that the user may not describe
             row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"]))
             _record_lag(visit, row["group_id"], row["lag"])
-    return {"groups": visit.table("groups", rows, "group_id")}
+    visibility = Visibility(visit.cluster)
+    gaps = visibility.groups() + (visibility.topics(with_names=False) if rows else [])
+    return {"groups": visit.table("groups", rows, "group_id"), "gaps": gaps}
 
 
 def group(visit: Visit) -> Row:
@@ -91,6 +95,7 @@ def group(visit: Visit) -> Row:
     ]
     return {
         "info": info,
+        "gaps": Visibility(visit.cluster).topics(with_names=False),
         "lag": _total(rows),
         "history": _record_lag(visit, info.group_id, _total(rows)),
         "topics": visit.table("topics", topics, "-lag"),
@@ -171,4 +176,7 @@ def open_transactions(visit: Visit) -> Row:
                 row["producer"] = oldest.producer_id
                 for one in transactions.list_transactions(cluster, producer_ids=[oldest.producer_id]):
                     row["info"] = transactions.describe_transaction(cluster, one.transactional_id)
-    return {"held": table, "now_ms": time.time() * 1000}
+    gaps = Visibility(cluster).topics(with_names=False)
+    if silent := len(partitions) - len(ends.keys() & stable.keys()):
+        gaps.append(f"{silent:,} of {len(partitions):,} partitions did not respond")
+    return {"held": table, "now_ms": time.time() * 1000, "gaps": gaps}

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from barnabas.client.cluster import PartitionInfo
+from barnabas.client.visibility import Visibility
 from barnabas.web.console.formats import duration, size
 from barnabas.web.console.offsets import log_dirs
 from barnabas.web.console.visit import Row, Visit
@@ -43,6 +44,9 @@ def overview(visit: Visit) -> Row:
         "brokers": brokers,
         "disks": disks,
         "problems": problems,
+        "gaps": Visibility(visit.cluster).topics(with_names=False)
+        if visit.may_inspect
+        else ["disks, broker health and hidden topics are not checked without Describe on the cluster"],
         "activity": visit.activity() if visit.may_inspect else None,
     }
 

@@ -27,8 +27,8 @@ def topics(visit: Visit) -> Row:
             "name": info.name,
             "partitions": len(info.partitions),
             "replicas": max((len(one.replicas) for one in info.partitions), default=0),
-            "size": sum(sizes.get((info.name, one.partition), 0) for one in info.partitions)
-            if sizes
+            "size": sum(sizes[info.name, one.partition] for one in info.partitions)
+            if all((info.name, one.partition) in sizes for one in info.partitions)
             else None,
             "offline": sum(one.leader < 0 for one in info.partitions),
             "lagging": sum(len(one.isr) < len(one.replicas) for one in info.partitions),
