@@ -23,7 +23,7 @@ from barnabas.server.broker import StartError
 from barnabas.system import reserve
 from barnabas.system.reserve import Room
 from harness.batches import build_batch
-from harness.cluster import BARNABAS, KAFKA, Cluster, topic_request
+from harness.cluster import BARNABAS, KAFKA, Cluster, start_together, topic_request
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import poll, wait_until
 from harness.wire import ClosedError, Wire
@@ -379,3 +379,67 @@ def test_a_follower_on_a_full_disk_stays_up_and_catches_up_once_there_is_room(tm
         leader.start()
         cluster.wait_in_sync("t")
         assert follower.log_bytes("t", 0).endswith(leader.log_bytes("t", 0))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("controller", [BARNABAS, KAFKA])
+def test_a_leader_on_a_full_disk_hands_over_and_returns_once_there_is_room(tmp_path, controller):
+    disk = tmp_path / "disk"
+    disk.mkdir()
+    cluster = Cluster(tmp_path, [BARNABAS] * 2, [controller])
+    full, other = cluster.brokers.values()
+    full.properties["log.dirs"] = str(disk / "data")
+    with small_file_system(disk, "size=32m"), cluster:
+        cluster.create_topic("t", [[1, 2]])
+        wait_for_reserve(disk / "data")
+        other.stop()
+        full.stop()
+        fill(disk / "other")
+        full.start()
+        with Wire(full.port) as wire:
+            poll(lambda: wire.produce("t", batch(10)).error_code, FULL.__eq__, "the only leader")
+        other.start()
+        with Wire(other.port) as wire:
+            wait_until_served(wire, "t")
+        full.stop()
+        full.start()
+        shutil.rmtree(disk / "other")
+        cluster.wait_in_sync("t")
+        other.stop()
+        with Wire(full.port) as wire:
+            wait_until_served(wire, "t")
+            assert wire.end_offset("t") == 2
+
+
+@pytest.mark.slow
+def test_a_lower_retention_rescues_a_cluster_whose_disks_are_all_full(tmp_path):
+    cluster = Cluster(tmp_path, overrides={"min.insync.replicas": "2"})
+    with ExitStack() as stack:
+        for node in cluster.brokers.values():
+            node.data_dir.mkdir()
+            stack.enter_context(small_file_system(node.data_dir, "size=32m"))
+        stack.enter_context(cluster)
+        cluster.create_topic("t", segment_bytes="1048576", retention_ms="-1")
+        for node in cluster.brokers.values():
+            wait_for_reserve(node.data_dir)
+        with Wire(cluster.leader("t").port) as wire:
+            for _ in range(40):
+                wire.append("t", batch(500_000))
+        for node in cluster.brokers.values():
+            checkpoint = node.data_dir / "replication-offset-checkpoint"
+            wait_until(lambda: checkpoint.exists() and "t 0 40" in checkpoint.read_text(), "a checkpoint")  # noqa: B023
+        for node in cluster.brokers.values():
+            node.kill()
+        for node in cluster.brokers.values():
+            with suppress(OSError):
+                (node.data_dir / "other").write_bytes(bytes(32 << 20))
+        start_together(cluster.brokers.values())
+        cluster.leader("t")
+        alter(cluster.brokers[1].port, "t", retention_bytes="2000000")
+
+        def produce():
+            with Wire(cluster.leader("t").port) as wire:
+                return wire.produce("t", batch(10))
+
+        assert poll(produce, lambda one: not one.error_code, "a record").base_offset >= 40
+        cluster.wait_in_sync("t")

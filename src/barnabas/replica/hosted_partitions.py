@@ -16,6 +16,7 @@ from typing import Protocol
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.metadata.image import (
+    DIRECTORY_LOST,
     DIRECTORY_MIGRATING,
     DIRECTORY_UNASSIGNED,
     ConfigResourceType,
@@ -129,6 +130,7 @@ class HostedPartitions:
         "_awaiting_space",
         "_blocked",
         "_call_soon",
+        "_handed_over",
         "_image",
         "_is_opening",
         "_local_id",
@@ -178,6 +180,7 @@ class HostedPartitions:
         self._blocked: dict[str, set[tuple[str, int]]] = {}  # of those: by the lower-case name that is taken
         self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
         self._awaiting_space: dict[bytes, dict[int, None]] = {}  # queued again once a disk has room
+        self._handed_over: set[Partition] = set()  # former leaders on a full disk
         self._is_opening = False  # whether `_open_batch` is scheduled
         self._to_delete: OrderedDict[tuple[str, int], bool] = OrderedDict()  # False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
@@ -215,9 +218,31 @@ class HostedPartitions:
             self._waiting.setdefault(topic_id, {}).update(numbers)
         self._continue_opening()
 
+    def hand_over_full_leaders(self) -> None:
+        """Report as offline the leaders on a full disk that another replica can replace, until it has room.
+
+        They go on as followers, so that retention still applies to them.
+        """
+        before = self._handed_over
+        self._handed_over = {
+            one
+            for one in self.by_name.values()
+            if one.log.directory.is_full and (one in before or (one.is_leader and self._has_successor(one)))
+        }
+        self._report_opened([(one.topic_id, one.partition) for one in before ^ self._handed_over])
+
+    def _has_successor(self, partition: Partition) -> bool:
+        known = self._image.partition(partition.topic, partition.partition)
+        return known is not None and any(
+            replica != self._local_id and replica in known.isr and directory != DIRECTORY_LOST
+            for replica, directory in zip(known.replicas, known.directories, strict=True)
+        )
+
     def is_offline(self, name: tuple[str, int]) -> bool:
         """Return whether this broker should host a partition, but cannot."""
         partition = self.by_name.get(name)
+        if partition in self._handed_over:
+            return True
         return name in self._unopened or (partition is not None and partition.state is PartitionState.OFFLINE)
 
     def missing_error(self, topic: str, partition: int) -> ErrorCode:

@@ -182,6 +182,8 @@ class DiskSpace:
         for volume in self._volumes:
             if not volume.is_resizing and volume.look():
                 self._check(volume)
+        if any(one.directory.is_full for one in self._volumes):
+            self._partitions.hand_over_full_leaders()
         wait_ms = _TIGHT_CHECK_MS if self._is_tight() else _CHECK_MS
         wait_ms = max(wait_ms, len(self._logs.registry.logs) // _LOGS_PER_MS)
         if self._until_retention_ms <= 0 and any(one.was_full for one in self._volumes):
@@ -274,6 +276,7 @@ class DiskSpace:
         directory.is_exhausted = False
         self._set_full(directory, is_full=False)
         self._partitions.open_awaiting_space()
+        self._partitions.hand_over_full_leaders()
 
     def _set_full(self, directory: LogDirectory, *, is_full: bool) -> None:
         directory.is_full = is_full
