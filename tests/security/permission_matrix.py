@@ -161,6 +161,16 @@ CASES = {
     "DescribeQuorum": [{"names": ["__cluster_metadata"]}],
     "UpdateFeatures": [{"feature": "absent", "max_version_level": 1}],
     "UnregisterBroker": [{"broker_id": 7}],
+    "UnregisterController": [{"controller_id": 7}, {"controller_id": 1}],
+    "AddRaftVoter": [{"cluster_id": "other"}, {"cluster_id": None}],
+    "RemoveRaftVoter": [
+        {"cluster_id": None},
+        {"cluster_id": None, "voter_id": 7, "voter_directory_id": b"7" * 16},
+    ],
+    "CreateDelegationToken": [
+        {"renewers": []},
+        {"owner_principal_type": "User", "owner_principal_name": "nothing"},
+    ],
     "ListTransactions": [{"state_filters": [], "producer_id_filters": []}],
     "ConsumerGroupHeartbeat": [MEMBER],
     "ConsumerGroupDescribe": [{"names": ["ok-members", "ok-absent", "no-a"]}],

@@ -93,13 +93,13 @@ def test_a_request_pipelined_after_a_failed_login_is_not_served(logins):
     assert wire.sock.recv(1) == b""
 
 
-def test_kerberos_and_delegation_token_logins_fail_with_a_suggested_alternative(logins):
+def test_kerberos_logins_and_token_logins_without_a_secret_key_fail_with_the_reason(logins):
     with pytest.raises(AuthenticationError, match="offers PLAIN, SCRAM-SHA-256"):
         logins.connect(Credentials("GSSAPI"))
     wire = logins.connect()
     wire.ask(m.SaslHandshakeRequest(mechanism="SCRAM-SHA-256"), 1)
     assert (
-        "use SCRAM users"
+        "delegation.token.secret.key is not set"
         in wire.ask(m.SaslAuthenticateRequest(auth_bytes=b"n,,n=id,r=a,tokenauth=true"), 1).error_message
     )
 
@@ -253,7 +253,6 @@ KEYS = "sasl.oauthbearer.jwks.endpoint.url=file:/absent"
     [
         ([], "Kerberos .* use one of SCRAM"),
         ([PLAIN], "PLAIN has no users"),
-        ([PLAIN, "delegation.token.secret.key=x"], "use SCRAM users"),
         ([PLAIN, f'sasl.jaas.config={MODULES["PLAIN"]} required user_a="{PASSWORD}"'], "expected ';'"),
         ([PLAIN, "sasl.jaas.config=x.LdapLoginModule required;"], "only Kafka's"),
         ([PLAIN, "java.security.auth.login.config=absent"], "cannot read absent"),

@@ -37,6 +37,8 @@ class _Selection:
     topic: tuple[str, ...]
     group: tuple[str, ...]
     transactional_id: tuple[str, ...]
+    delegation_token: tuple[str, ...] = ()
+    token_owner: tuple[str, ...] = ()
     cluster: bool
     prefixed: bool
     operation: tuple[str, ...]
@@ -50,6 +52,11 @@ class _Selection:
             Resource.TOPIC: self.topic,
             Resource.GROUP: self.group,
             Resource.TRANSACTIONAL_ID: self.transactional_id,
+            Resource.DELEGATION_TOKEN: self.delegation_token,
+            Resource.USER: [
+                name if name == WILDCARD else f"User:{name.removeprefix('User:')}"
+                for name in self.token_owner
+            ],
             Resource.CLUSTER: (CLUSTER_NAME,) * self.cluster,
         }
         return [(kind, name) for kind, own in names.items() for name in own]
@@ -91,6 +98,13 @@ def _selection_options(decorated: Command) -> Command:
         click.option("--topic", multiple=True, metavar="NAME", help="A topic, or * for all."),
         click.option("--group", multiple=True, metavar="NAME", help="A group, or * for all."),
         click.option("--transactional-id", multiple=True, metavar="ID", help="An id, or * for all."),
+        click.option("--delegation-token", multiple=True, metavar="ID", help="A token's id, or * for all."),
+        click.option(
+            "--token-owner",
+            multiple=True,
+            metavar="NAME",
+            help="A user whose tokens are created or described, or * for all.",
+        ),
         click.option("--cluster", is_flag=True, help="The cluster itself."),
         click.option("--prefixed", is_flag=True, help="The resource names are prefixes."),
         filter_option("--operation", "operation", list(_OPERATIONS), "One of"),

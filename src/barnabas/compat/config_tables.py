@@ -8,6 +8,7 @@ from barnabas.cli.serve_options import ServeOptions
 from barnabas.client.address import address_text
 from barnabas.config import broker_table, topic_table
 from barnabas.config.definitions import BROKER, CLIENT_METRICS, GROUP, TOPIC, documentation
+from barnabas.config.status import Effect, Status
 
 _TABLES = (BROKER, TOPIC, GROUP, CLIENT_METRICS)
 
@@ -39,3 +40,7 @@ def own_overrides(options: ServeOptions, scratch: str | None) -> list[str]:
     if options.metrics is not None:
         lines.append(f"metrics.listener={options.metrics}")
     return [*lines, *options.overrides]
+
+
+NO_TOKENS = Status(Effect.NONE, "delegation tokens are not supported; use SCRAM or OAUTHBEARER")
+NO_DELEGATION_TOKENS = "delegation tokens are not supported; use SCRAM users or OAUTHBEARER"

@@ -65,6 +65,7 @@ from barnabas.metadata.image import (
 )
 from barnabas.metadata.metadata_log import MetadataLog
 from barnabas.metadata.records import VersionedRecord
+from barnabas.metadata.security_records import has_expired
 from barnabas.metadata.snapshot_records import partition_record_version
 from barnabas.metadata.topic_names import collision_form, require_other_letters
 from barnabas.protocol import messages
@@ -77,6 +78,7 @@ if TYPE_CHECKING:  # imported with their first request
     from barnabas.controller.reassignments import Reassignment, ReassignmentResult
 
 _INLINE_SNAPSHOT_RECORDS_MAX: Final = 1000
+_REMOVALS_PER_BATCH: Final = 5000
 
 PRODUCER_ID_BLOCK: Final = 1000
 PRODUCER_ID_MAX: Final = 2**63 - 1
@@ -268,6 +270,7 @@ class Controller:
     def _snapshot_if_due(self) -> None:
         if self._log.snapshot_due() and not self.image.in_transaction and not self._is_snapshotting:
             records = sum(len(topic.partitions) for topic in self.image.topics.values())
+            records += len(self.image.security.delegation_tokens)
             if records + sum(map(len, self.image.configs.values())) <= _INLINE_SNAPSHOT_RECORDS_MAX:
                 self._log.write_snapshot(self.image)
             else:
@@ -500,6 +503,20 @@ class Controller:
             self.commit(records)
 
     # Other operations ----------------------------------------------------------------------------
+
+    def random_id(self) -> bytes:
+        return random_uuid(self._entropy)
+
+    def remove_expired_tokens(self) -> None:
+        """Remove the delegation tokens that can no longer be used or renewed."""
+        now_ms = self._clock.wall_ms()
+        removals = [
+            VersionedRecord(messages.RemoveDelegationTokenRecord(token_id=token_id))
+            for token_id, token in self.image.security.delegation_tokens.items()
+            if has_expired(token, now_ms)
+        ]
+        for start in range(0, len(removals), _REMOVALS_PER_BATCH):
+            self.commit(removals[start : start + _REMOVALS_PER_BATCH])
 
     def allocate_producer_ids(self, broker: BrokerRegistration | None = None) -> range:
         """Reserve a block of producer ids for a broker, by default this node; durable when this returns.

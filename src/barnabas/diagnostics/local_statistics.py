@@ -100,6 +100,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "logs": _plain(services.logs.statistics()),
         "log_cleaner": None if cleaner is None else cleaner.statistics().figures(),
         "denials": services.authorizer.denials if services.authorizer else 0,
+        "delegation_tokens": len(services.image.security.delegation_tokens),
         "throttled": services.metering.throttled if services.metering else {},
         "throttled_ms": services.metering.throttled_ms if services.metering else {},
         "tiered": services.tiered_statistics() if services.tiered_statistics else None,

@@ -125,6 +125,7 @@ class SaslSession:
         "_exchange",
         "_expires_ms",
         "_gate",
+        "_holds_token",
         "_is_raw",
         "_mechanism",
         "_requests_left",
@@ -140,6 +141,7 @@ class SaslSession:
         self._connection = connection
         self._exchange: ServerExchange | None = None
         self._cancel_wait: Cancel | None = None
+        self._holds_token: Callable[[], object] | None = None
         self._mechanism = ""
         self._user: str | None = None
         self._expires_ms = 0
@@ -173,6 +175,8 @@ class SaslSession:
         Raises:
             ProtocolError: the session has expired, or the frame is not allowed before login.
         """
+        if self._holds_token is not None and not self._holds_token():  # it was expired ahead of time
+            self._expires_ms = 0
         if self.is_authenticated and (
             self.is_redelivering or self._gate.clock.monotonic_ms() < self._expires_ms
         ):
@@ -240,6 +244,8 @@ class SaslSession:
             response.auth_bytes = exchange.evaluate(message).encode()
             if exchange.user is not None:
                 response.session_lifetime_ms = self._succeed(exchange.user, exchange.expires_ms)
+                self._holds_token = exchange.holds_token
+                self._connection.is_token_authenticated = exchange.holds_token is not None
         except AuthenticationError as error:
             if exchange.failure is None:
                 self._log_failure(str(error))

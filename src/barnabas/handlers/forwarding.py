@@ -37,6 +37,12 @@ FORWARDED: Final = (
     ApiKey.DESCRIBE_QUORUM,
     ApiKey.UPDATE_FEATURES,
     ApiKey.UNREGISTER_BROKER,
+    ApiKey.ADD_RAFT_VOTER,
+    ApiKey.REMOVE_RAFT_VOTER,
+    ApiKey.UNREGISTER_CONTROLLER,
+    ApiKey.CREATE_DELEGATION_TOKEN,
+    ApiKey.RENEW_DELEGATION_TOKEN,
+    ApiKey.EXPIRE_DELEGATION_TOKEN,
 )
 _CONFIGS: Final = (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS)
 
@@ -67,8 +73,14 @@ class ForwardedRoute(Route):
 
 
 def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
+    special: dict[int, Serve] = {
+        **dict.fromkeys(_CONFIGS, _alter_configs),
+        ApiKey.CREATE_DELEGATION_TOKEN: _create_token,
+        ApiKey.RENEW_DELEGATION_TOKEN: _change_token,
+        ApiKey.EXPIRE_DELEGATION_TOKEN: _change_token,
+    }
     return {
-        key: ForwardedRoute(route, controller, _alter_configs if key in _CONFIGS else _relay)
+        key: ForwardedRoute(route, controller, special.get(key, _relay))
         for key, route in ROUTES.items()
         if key in FORWARDED + _CONFIGS
     }
@@ -76,6 +88,22 @@ def forwarded_routes(controller: RemoteController) -> dict[int, Route]:
 
 def _relay(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
     context.respond_encoded((yield from forward(controller, context, request, context.api_version)))
+
+
+def _create_token(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
+    from barnabas.handlers.api.api_38_create_delegation_token import refusal  # noqa: PLC0415
+
+    if (refused := refusal(context, request)) is not None:
+        context.respond(refused)
+    else:
+        yield from _relay(controller, context, request)
+
+
+def _change_token(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
+    from barnabas.handlers.api.token_requests import check_login  # noqa: PLC0415 - hmac loads OpenSSL
+
+    check_login(context)  # Kafka's controllers leave it to the broker
+    yield from _relay(controller, context, request)
 
 
 def _alter_configs(controller: RemoteController, context: RequestContext, request: Any) -> Steps[None]:
@@ -108,9 +136,12 @@ def forward(
     assert key is not None
     header = frames.encode_request_header(key, version, context.correlation_id, context.client_id)
     kind, _, name = context.principal.partition(":")
+    principal = messages.DefaultPrincipalData(
+        type=kind, name=name, token_authenticated=context.connection.is_token_authenticated
+    )
     envelope = messages.EnvelopeRequest(
         request_data=header + (yield from in_thread(partial(request.encode, version))),
-        request_principal=bytes(2) + messages.DefaultPrincipalData(type=kind, name=name).encode(0),
+        request_principal=bytes(2) + principal.encode(0),
         client_host_address=ip_address(context.connection.peer_host).packed,
     )
     response = yield from wait_for(partial(controller.quorum.send, "forwarding", envelope))

@@ -35,7 +35,9 @@ PENDING_BYTES_MAX: Final = 4 * 1024 * 1024
 
 _MODE: Final = 0o640
 _HIDDEN: Final = "[hidden]"
-_SECRET_FIELDS: Final = frozenset(("authBytes", "salt", "saltedPassword", "requestData"))
+_SECRET_FIELDS: Final = frozenset(
+    ("authBytes", "salt", "saltedPassword", "requestData", "responseData", "hmac", "tokenId")
+)
 _PROTOCOLS: Final = {0: "PLAINTEXT", 1: "SSL", 2: "SASL_PLAINTEXT", 3: "SASL_SSL"}
 _RECHECK_WRITES: Final = 16
 """Writes between checks for a moved file."""
@@ -297,7 +299,7 @@ class RequestLogEntry:
 
 def _hide_secrets(request: dict[str, Any], api_key: int | None) -> dict[str, Any]:
     """Mask a logged message's credentials and any config values that may be secret, in place; return it."""
-    for fields in (request, *request.get("upsertions", ())):
+    for fields in (request, *request.get("upsertions", ()), *request.get("tokens", ())):
         if isinstance(fields, dict):
             fields.update(dict.fromkeys(_SECRET_FIELDS & fields.keys(), _HIDDEN))
     if api_key in (ApiKey.ALTER_CONFIGS, ApiKey.INCREMENTAL_ALTER_CONFIGS):

@@ -203,6 +203,10 @@ _TABLE = (
     _route(ApiKey.DESCRIBE_LOG_DIRS, _LARGE),
     _route(ApiKey.SASL_AUTHENTICATE, _SMALL),
     _route(ApiKey.CREATE_PARTITIONS, _chunked(64, "topics", "results", key=attrgetter("name"))),
+    _route(ApiKey.CREATE_DELEGATION_TOKEN, _SMALL),
+    _route(ApiKey.RENEW_DELEGATION_TOKEN, _SMALL),
+    _route(ApiKey.EXPIRE_DELEGATION_TOKEN, _SMALL),
+    _route(ApiKey.DESCRIBE_DELEGATION_TOKEN, _SMALL),
     _route(ApiKey.DELETE_GROUPS, _chunked(64, "groups_names", "results", key=str)),
     _route(
         ApiKey.ELECT_LEADERS,
@@ -234,6 +238,8 @@ _TABLE = (
     _route(ApiKey.SHARE_GROUP_DESCRIBE, _chunked(1, "group_ids", "groups")),
     _route(ApiKey.SHARE_FETCH, _ATOMIC),
     _route(ApiKey.SHARE_ACKNOWLEDGE, _ATOMIC),
+    _route(ApiKey.ADD_RAFT_VOTER, _SMALL, file="raft_voters"),
+    _route(ApiKey.REMOVE_RAFT_VOTER, _SMALL, file="raft_voters"),
     _route(ApiKey.INITIALIZE_SHARE_GROUP_STATE, _ATOMIC, file="share_state"),
     _route(
         ApiKey.READ_SHARE_GROUP_STATE,
@@ -252,6 +258,7 @@ _TABLE = (
     _route(ApiKey.ALTER_SHARE_GROUP_OFFSETS, _ATOMIC),
     _route(ApiKey.DELETE_SHARE_GROUP_OFFSETS, _ATOMIC),
     _route(ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, _ATOMIC),
+    _route(ApiKey.UNREGISTER_CONTROLLER, _SMALL),
 )
 
 ROUTES: Mapping[int, Route] = MappingProxyType(dict(_TABLE))

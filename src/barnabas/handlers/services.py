@@ -45,6 +45,9 @@ class HandlerSettings:
     transaction_partition_verification_enable: bool = True
     transaction_max_timeout_ms: int = 900_000
     compatibility_strict: bool = False
+    delegation_token_secret_key: str = field(default="", repr=False)
+    delegation_token_expiry_time_ms: int = 86_400_000
+    delegation_token_max_lifetime_ms: int = 604_800_000
 
 
 @dataclass(slots=True, kw_only=True)

@@ -23,6 +23,11 @@ def quota_entity(components: list[Any]) -> QuotaEntity:
     return tuple(sorted(((one.entity_type, one.entity_name) for one in components), key=str))
 
 
+def has_expired(token: Any, now_ms: int) -> bool:
+    """Return whether a DelegationTokenRecord is past its expiry or its maximum lifetime."""
+    return bool(min(token.expiration_timestamp, token.max_timestamp) < now_ms)
+
+
 def _host_key(host: str) -> HostKey:
     if "/" not in host and ":" not in host:
         return host

@@ -109,11 +109,40 @@ class Connection:
     """
 
     __slots__ = (
-        "_budget", "_frames", "_handler", "_interest", "_is_announced", "_is_paused", "_is_processing",
-        "_is_scheduled", "_loop", "_output", "_peer_events", "_reader", "_state", "active_ms",
-        "bytes_received", "bytes_sent", "context", "fd", "frame_bytes_max", "id", "idle_bucket", "local",
-        "memory", "number", "outlives_peer", "peer", "pipeline", "principal", "requests_in_flight",
-        "requests_received", "sasl", "traffic", "transport",
+        "_budget",
+        "_frames",
+        "_handler",
+        "_interest",
+        "_is_announced",
+        "_is_paused",
+        "_is_processing",
+        "_is_scheduled",
+        "_loop",
+        "_output",
+        "_peer_events",
+        "_reader",
+        "_state",
+        "active_ms",
+        "bytes_received",
+        "bytes_sent",
+        "context",
+        "fd",
+        "frame_bytes_max",
+        "id",
+        "idle_bucket",
+        "is_token_authenticated",
+        "local",
+        "memory",
+        "number",
+        "outlives_peer",
+        "peer",
+        "pipeline",
+        "principal",
+        "requests_in_flight",
+        "requests_received",
+        "sasl",
+        "traffic",
+        "transport",
     )  # fmt: skip
 
     def __init__(
@@ -136,6 +165,7 @@ class Connection:
         self.number = number
         self.id = f"{local[0]}:{local[1]}-{peer[0]}:{peer[1]}-{number}"
         self.principal = "User:ANONYMOUS"
+        self.is_token_authenticated = False
         self.context: ClientInformation | None = None
         self.sasl: SaslState | None = None
         self.pipeline: Pipeline | None = None

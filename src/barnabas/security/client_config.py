@@ -11,7 +11,7 @@ from barnabas.config.listeners import SecurityProtocol
 from barnabas.net.tls_config import StoreConfig, TlsConfig, TlsConfigError
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
 from barnabas.security.jaas import parse_jaas, unused_options
-from barnabas.security.sasl.exchange import NO_DELEGATION_TOKENS, OAUTHBEARER, check_mechanism
+from barnabas.security.sasl.exchange import OAUTHBEARER, check_mechanism
 
 if TYPE_CHECKING:
     import ssl
@@ -117,8 +117,9 @@ def _client_context(get: Lookup) -> "ssl.SSLContext":
 def _credentials(mechanism: str, get: Lookup, options: Mapping[str, str]) -> "Credentials":
     from barnabas.security.sasl.client import Credentials  # noqa: PLC0415 - hashlib loads OpenSSL
 
-    if options.get("tokenauth", "").lower() == "true":
-        raise SecurityConfigError(NO_DELEGATION_TOKENS)
+    is_token = options.get("tokenauth", "").lower() == "true"
+    if is_token and not mechanism.startswith("SCRAM"):
+        raise SecurityConfigError("tokenauth=true needs sasl.mechanism SCRAM-SHA-256 or SCRAM-SHA-512")
     if mechanism == OAUTHBEARER:
         extensions = {
             key.partition("_")[2]: text for key, text in options.items() if key.startswith("extension_")
@@ -127,7 +128,7 @@ def _credentials(mechanism: str, get: Lookup, options: Mapping[str, str]) -> "Cr
     user, password = (options.get(key) or get(f"sasl.{key}") for key in ("username", "password"))
     if not user or not password:
         raise SecurityConfigError(f"{mechanism} needs a username and a password in sasl.jaas.config")
-    return Credentials(mechanism, user, password)
+    return Credentials(mechanism, user, password, is_delegation_token=is_token)
 
 
 def _token_source(get: Lookup, options: Mapping[str, str]) -> Callable[[], str]:

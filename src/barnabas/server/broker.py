@@ -305,6 +305,8 @@ class Broker:
             directories.prepare(plan)
             deleted_topic_ids = controller.start().topic_ids_deleted
             self._every(METADATA_TICK_MS, controller.tick)
+            check_ms = self._settings.integer("delegation.token.expiry.check.interval.ms")
+            self._every(check_ms, controller.remove_expired_tokens)
         else:
             self._controller = self._cluster.controller
             plan = self._cluster.join(plan, node, directories, self._logs)

@@ -144,6 +144,9 @@ def handler_settings(settings: Settings) -> HandlerSettings:
         ),
         transaction_max_timeout_ms=settings.integer("transaction.max.timeout.ms"),
         compatibility_strict=settings.is_strict,
+        delegation_token_secret_key=settings.text("delegation.token.secret.key") or "",
+        delegation_token_expiry_time_ms=settings.integer("delegation.token.expiry.time.ms"),
+        delegation_token_max_lifetime_ms=settings.integer("delegation.token.max.lifetime.ms"),
     )
 
 

@@ -139,6 +139,9 @@ class ControllerNode:
         restrict(self.services, settings)
         self._is_running = True
         self._every(METADATA_TICK_MS, controller.tick)
+        self._every(
+            settings.integer("delegation.token.expiry.check.interval.ms"), controller.remove_expired_tokens
+        )
         self._every(max(1, session_ms // _CHECKS_PER_SESSION), self.services.members.expire_sessions)
         self._every(
             settings.integer("unclean.leader.election.interval.ms"),

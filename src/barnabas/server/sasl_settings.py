@@ -18,10 +18,10 @@ from barnabas.metadata.image import MetadataImage
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.reactor import Reactor
 from barnabas.security.client_config import provider_tls
+from barnabas.security.delegation import TokenLogins
 from barnabas.security.errors import SecurityConfigError
 from barnabas.security.jaas import LoginModule, parse_jaas, parse_jaas_file, unused_options
 from barnabas.security.sasl.exchange import (
-    NO_DELEGATION_TOKENS,
     OAUTHBEARER,
     PLAIN,
     ServerExchange,
@@ -141,8 +141,6 @@ class SaslListeners:
     def gate(self, listener: str, inner: ConnectionHandler) -> SaslGate:
         """Return the handler that enforces SASL logins on a listener, or raise SecurityConfigError."""
         setting: Callable[[str], Any] = partial(own_or_shared, self.settings, listener)
-        if self.settings.static_values.get("delegation.token.secret.key"):
-            raise SecurityConfigError(f"delegation.token.secret.key: {NO_DELEGATION_TOKENS}")
         mechanisms = {}
         for name in setting("sasl.enabled.mechanisms") or [""]:
             check_mechanism("sasl.enabled.mechanisms", name)
@@ -183,7 +181,10 @@ class SaslListeners:
         def find(user: str) -> Any:
             return self.image().security.scram_credentials.get((scram.number, user))
 
-        return lambda: ScramServer(scram, find, secrets.token_hex(16), secret)
+        tokens = None
+        if key := self.settings.text("delegation.token.secret.key") or "":
+            tokens = TokenLogins(scram, key, lambda: self.image().security.delegation_tokens, self.clock)
+        return lambda: ScramServer(scram, find, secrets.token_hex(16), secret, tokens)
 
     def _validator(self, own: MechanismSettings, options: dict[str, str]) -> TokenValidator:
         try:

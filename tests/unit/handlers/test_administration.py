@@ -332,11 +332,11 @@ def test_kip966_eligible_leader_replicas_are_reported(peer, services):
     assert (told.eligible_leader_replicas, told.last_known_elr) == ([1], [2])
 
 
-def test_describe_producers_on_a_follower_gets_not_leader_or_follower(peer, services):
+def test_describe_producers_on_a_follower_succeeds(peer, services):
     services.replicas.partitions.get("alpha", 0).leader_id = 2
     topic = m.DescribeProducersRequestTopicRequest(name="alpha", partition_indexes=[0, 1])
     parts = peer.send(m.DescribeProducersRequest(topics=[topic]), 0).topics[0].partitions
-    assert [p.error_code for p in parts] == [ErrorCode.NOT_LEADER_OR_FOLLOWER, 0]
+    assert [p.error_code for p in parts] == [0, 0]
 
 
 @pytest.mark.parametrize("version", _versions(ApiKey.DESCRIBE_QUORUM))

@@ -3,7 +3,7 @@
 Returns the producer state of partitions, for finding hanging transactions (KIP-664).
 
 Behaviour
-- A broker that is not the partition's leader returns NOT_LEADER_OR_FOLLOWER.
+- A follower describes its own replica. A broker without one returns NOT_LEADER_OR_FOLLOWER.
 - A producer's sequence is -1 after a transaction marker; its transaction start offset is -1 if none is open.
 """
 
@@ -56,8 +56,6 @@ def _describe(context: RequestContext, topic: str, number: int) -> _Partition:
             why = "This server does not host this topic-partition."
             raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, why)
         partition = context.services.replicas.partitions.get(topic, number)
-        if not partition.is_leader:
-            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
     except ApiError as error:
         return _failed(number, error)
     return _Partition(partition_index=number, active_producers=_producers(partition))

@@ -48,6 +48,7 @@ MODULES: Final = (
     "barnabas.coordinator.runtime.state_size",
     "barnabas.coordinator.share.lifecycle",
     "barnabas.coordinator.share.membership",
+    "barnabas.fetch.share.dead_letters",
     "barnabas.fetch.share.delivery",
     "barnabas.server.shares",
     "barnabas.coordinator.streams.groups",

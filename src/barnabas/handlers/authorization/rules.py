@@ -19,7 +19,7 @@ from barnabas.security.resources import Operation as Op
 
 _OPEN: Final = ()
 _IN_HANDLER: Final = ()
-"""The handler checks topics itself, because it caches, pages, keeps a session or reads a topology."""
+"""The handler checks the ACLs itself: it caches, pages, keeps a session, or reads a topology or a token."""
 
 
 def _topics(need: Need, returned: str = "topics") -> Guard:
@@ -99,6 +99,11 @@ RULES: Final[Mapping[int, tuple[Guard, ...]]] = {
         each("transactional_ids", "transaction_states", transactional_id(Op.DESCRIBE).verdict),
         transactions.described_topics,
     ),
+    # Delegation tokens, whose checks depend on the token's owner
+    ApiKey.CREATE_DELEGATION_TOKEN: _IN_HANDLER,
+    ApiKey.RENEW_DELEGATION_TOKEN: _IN_HANDLER,
+    ApiKey.EXPIRE_DELEGATION_TOKEN: _IN_HANDLER,
+    ApiKey.DESCRIBE_DELEGATION_TOKEN: _IN_HANDLER,
     # The cluster
     **_all(
         cluster(Op.DESCRIBE),
@@ -117,6 +122,9 @@ RULES: Final[Mapping[int, tuple[Guard, ...]]] = {
         ApiKey.ALTER_USER_SCRAM_CREDENTIALS,
         ApiKey.ELECT_LEADERS,
         ApiKey.UNREGISTER_BROKER,
+        ApiKey.UNREGISTER_CONTROLLER,
+        ApiKey.ADD_RAFT_VOTER,
+        ApiKey.REMOVE_RAFT_VOTER,
         ApiKey.UPDATE_FEATURES,
     ),
     **_all(cluster(Op.DESCRIBE_CONFIGS), ApiKey.DESCRIBE_CLIENT_QUOTAS, ApiKey.LIST_CONFIG_RESOURCES),

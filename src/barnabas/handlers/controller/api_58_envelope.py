@@ -19,7 +19,9 @@ def handle(context: RequestContext, request: messages.EnvelopeRequest) -> None:
         context.respond(messages.EnvelopeResponse(response_data=frame, error_code=code))
 
     inner = MemoryConnection(context.connection.id, respond)
-    inner.principal = _principal(bytes(request.request_principal or b""))
+    principal = _principal(bytes(request.request_principal or b""))
+    inner.principal = f"{principal.type}:{principal.name}"
+    inner.is_token_authenticated = principal.token_authenticated
     try:
         inner.peer_host = str(ip_address(bytes(request.client_host_address)))
         inner.deliver(services_of(context).forwarded, bytes(request.request_data))
@@ -27,14 +29,13 @@ def handle(context: RequestContext, request: messages.EnvelopeRequest) -> None:
         raise ApiError(ErrorCode.INVALID_REQUEST) from error
 
 
-def _principal(serialized: bytes) -> str:
+def _principal(serialized: bytes) -> messages.DefaultPrincipalData:
     if serialized[:2] != bytes(2):  # the version
         raise ApiError(ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE)
     try:
-        principal = messages.DefaultPrincipalData.decode(serialized[2:], 0)
+        return messages.DefaultPrincipalData.decode(serialized[2:], 0)
     except DecodeError as error:
         raise ApiError(ErrorCode.PRINCIPAL_DESERIALIZATION_FAILURE) from error
-    return f"{principal.type}:{principal.name}"
 
 
 def error_response(

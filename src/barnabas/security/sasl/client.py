@@ -28,6 +28,8 @@ class Credentials:
     password: str = field(default="", repr=False)
     token: Callable[[], str] = field(default=str, repr=False)
     extensions: Mapping[str, str] = field(default_factory=dict)
+    is_delegation_token: bool = False
+    """Whether the SCRAM user and password are a delegation token's id and HMAC."""
 
     def exchange(self) -> ClientExchange:
         """Return the generator of the client's SASL messages for this mechanism."""
@@ -35,7 +37,8 @@ class Credentials:
             return plain_client(self.user, self.password)
         if self.mechanism == OAUTHBEARER:
             return oauthbearer_client(self.token, self.extensions)
-        return scram_client(SCRAM[self.mechanism], self.user, self.password, secrets.token_hex(16))
+        scram, nonce = SCRAM[self.mechanism], secrets.token_hex(16)
+        return scram_client(scram, self.user, self.password, nonce, is_token=self.is_delegation_token)
 
     def login(self) -> Login:
         """Yield a SASL login's requests and blocking calls; return the ms until re-authentication (KIP-368).

@@ -9,7 +9,6 @@ from barnabas.security.errors import AuthenticationError, SecurityConfigError
 PLAIN: Final = "PLAIN"
 OAUTHBEARER: Final = "OAUTHBEARER"
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", OAUTHBEARER, PLAIN)
-NO_DELEGATION_TOKENS: Final = "delegation tokens are not supported; use SCRAM users or OAUTHBEARER"
 GS2_HEADER: Final = r"(?P<header>[ny],(?:a=(?P<authzid>[^,]*))?,)"
 
 Cancel = Callable[[], object]
@@ -25,11 +24,13 @@ class ServerExchange(ABC):
         user: set when the login has succeeded.
         expires_ms: the wall time at which the credential expires, if it does.
         failure: why the login will fail, for the log only.
+        holds_token: set by a login with a delegation token; returns whether that is still valid.
     """
 
     user: str | None = None
     expires_ms: int | None = None
     failure: str | None = None
+    holds_token: Callable[[], object] | None = None
 
     def prepare(self, message: str, done: Callable[[], None]) -> Cancel | None:  # noqa: ARG002
         """Call `done` once `evaluate` can run without waiting. If that is later, return a cancel function."""

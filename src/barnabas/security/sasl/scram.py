@@ -1,6 +1,6 @@
 """SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, KIP-84). As in Kafka, passwords are not normalized.
 
-Only the client derives a key; the server computes a few HMACs.
+Only the client derives a key; the server computes a few HMACs, except for a delegation token (KIP-48).
 """
 
 import hashlib
@@ -9,18 +9,20 @@ import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from barnabas.protocol import messages
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.exchange import (
     GS2_HEADER,
-    NO_DELEGATION_TOKENS,
     ClientExchange,
     ServerExchange,
     check_authorization_id,
     unescape_name,
 )
+
+if TYPE_CHECKING:
+    from barnabas.security.delegation import TokenLogins
 
 ITERATIONS_MIN: Final = 4096
 ITERATIONS_MAX: Final = 16384
@@ -76,9 +78,19 @@ class ScramServer(ServerExchange):
     Args:
         find: returns a user's UserScramCredentialRecord, or None.
         secret: the seed of fake credentials for unknown users, who then fail like a wrong password.
+        tokens: None if delegation tokens are disabled.
     """
 
-    def __init__(self, scram: Scram, find: Callable[[str], Any], nonce: str, secret: bytes) -> None:
+    def __init__(
+        self,
+        scram: Scram,
+        find: Callable[[str], Any],
+        nonce: str,
+        secret: bytes,
+        tokens: "TokenLogins | None" = None,
+    ) -> None:
+        self._tokens = tokens
+        self._is_token = False
         self._scram = scram
         self._find = find
         self._nonce = nonce
@@ -92,12 +104,15 @@ class ScramServer(ServerExchange):
     def _credential(self, user: str) -> Any:
         salt = self._scram.sign(self._secret, f"salt {user}")[:SALT_BYTES]
         invented = self._scram.record(user, self._secret, salt, ITERATIONS_MIN)
+        if self._is_token:
+            return (self._tokens and self._tokens.credential(user, salt)) or invented
         return self._find(user) or invented
 
     def _begin(self, message: str) -> str:
         first = self._first = _parse(_CLIENT_FIRST, message)
-        if ",tokenauth=true" in (first["extensions"] or "").lower():
-            raise AuthenticationError(f"Authentication failed: {NO_DELEGATION_TOKENS}")
+        self._is_token = "tokenauth=true" in (first["extensions"] or "").lower().split(",")
+        if self._is_token and self._tokens is None:
+            raise AuthenticationError("Authentication failed: delegation.token.secret.key is not set")
         user = unescape_name(first["user"])
         check_authorization_id(unescape_name(first["authzid"]), user)
         credential = self._credential(user)
@@ -116,14 +131,24 @@ class ScramServer(ServerExchange):
             and len(proof) == len(signature)
             and hmac.compare_digest(scram.hash(_xor(proof, signature)), credential.stored_key)
         ):
-            raise AuthenticationError(f"Authentication failed: wrong user name or password for {scram.name}")
+            wrong = (
+                "unknown or expired token, or wrong HMAC" if self._is_token else "wrong user name or password"
+            )
+            raise AuthenticationError(f"Authentication failed: {wrong} for {scram.name}")
+        if self._is_token and self._tokens is not None:
+            self.holds_token = partial(self._tokens.valid, user)
+            if (token := self._tokens.valid(user)) is None:
+                raise AuthenticationError("Authentication failed: the token has expired")
+            user, self.expires_ms = token.owner.removeprefix("User:"), token.expiration_timestamp
         self.user = user
         return f"v={_encode(scram.sign(credential.server_key, signed))}"
 
 
-def scram_client(scram: Scram, user: str, password: str, nonce: str) -> ClientExchange:
+def scram_client(
+    scram: Scram, user: str, password: str, nonce: str, *, is_token: bool = False
+) -> ClientExchange:
     """Yield the client's steps of a SCRAM login, and verify the server's signature."""
-    bare = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={nonce}"
+    bare = f"n={user.replace('=', '=3D').replace(',', '=2C')},r={nonce}" + ",tokenauth=true" * is_token
     challenge = _parse(_SERVER_FIRST, (yield f"n,,{bare}".encode()).decode(errors="replace"))
     iterations = int(challenge["iterations"])
     if not challenge["nonce"].startswith(nonce) or not ITERATIONS_MIN <= iterations <= _CLIENT_ITERATIONS_MAX:

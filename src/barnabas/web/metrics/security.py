@@ -11,12 +11,16 @@ SECURITY_ROWS: Final = (
     MetricInfo("barnabas_authorization_denials", "counter", "Operations that the ACLs denied."),
     MetricInfo("barnabas_throttled_requests", "counter", "Requests that exceeded a quota, by quota."),
     MetricInfo("barnabas_throttle_seconds", "counter", "Throttle time given to clients, by quota."),
+    MetricInfo(
+        "barnabas_delegation_tokens", "gauge", "Delegation tokens, including expired ones not yet removed."
+    ),
 )
 _METRICS: Final = Catalogue.of(SECURITY_ROWS)
 
 
 def security_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     yield _METRICS.single("barnabas_authorization_denials", statistics.get("denials", 0))
+    yield _METRICS.single("barnabas_delegation_tokens", statistics.get("delegation_tokens", 0))
     for name, key, unit in (
         ("barnabas_throttled_requests", "throttled", 1),
         ("barnabas_throttle_seconds", "throttled_ms", 1000),
