@@ -33,6 +33,8 @@ pytestmark = pytest.mark.timeout(300)
 
 FRAME_BYTES_MAX = 104_857_600
 RSS_GROWTH_MAX = 48 << 20
+FEW_PARTITIONS = {"partition.max.count": "3000"}
+"""A mutated request may be a valid one for 10,000 partitions, which need more than RSS_GROWTH_MAX."""
 CALM_MAX_S = 3.0
 CONNECTIONS, CONNECTIONS_SLOW = 2_000, 10_000
 DESCRIPTORS_NEEDED = CONNECTIONS_SLOW + 500
@@ -53,7 +55,9 @@ def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BarnabasBroker]
     wanted = DESCRIPTORS_NEEDED if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS_NEEDED)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))
     try:
-        with BarnabasBroker(tmp_path_factory.mktemp("hostile"), overrides=LONG_RUNNING) as running:
+        with BarnabasBroker(
+            tmp_path_factory.mktemp("hostile"), overrides=LONG_RUNNING | FEW_PARTITIONS
+        ) as running:
             yield running
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))

@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import socket
 import threading
 import time
 from contextlib import ExitStack, contextmanager, suppress
@@ -10,6 +11,7 @@ from itertools import count
 
 import pytest
 from click.testing import CliRunner
+from confluent_kafka import Producer
 
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.root import root
@@ -443,3 +445,28 @@ def test_a_lower_retention_rescues_a_cluster_whose_disks_are_all_full(tmp_path):
 
         assert poll(produce, lambda one: not one.error_code, "a record").base_offset >= 40
         cluster.wait_in_sync("t")
+
+
+@pytest.mark.slow
+def test_an_idempotent_producer_loses_and_repeats_nothing_while_the_broker_is_rescued(tmp_path):
+    with small_file_system(tmp_path, "size=32m"), socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        address = f"127.0.0.1:{holder.getsockname()[1]}"
+        settings, reports = (tmp_path / "data", f"listeners=PLAINTEXT://{address}"), []
+        with ThreadedBroker(*settings) as broker, Wire(broker.port) as wire:
+            wire.make_topic("t")
+            wire.make_topic("large", cleanup_policy="compact")
+            wait_for_reserve(tmp_path / "data")
+            for _ in range(40):
+                wire.append("large", batch(500_000))
+            producer = Producer({"bootstrap.servers": address, "enable.idempotence": True, "log_level": 0})
+            for _ in range(2000):
+                producer.produce("t", bytes(10_000), on_delivery=lambda *report: reports.append(report))
+            assert broker.wait() is False
+        with ThreadedBroker(*settings) as broker, Wire(broker.port) as wire:
+            assert producer.flush(3)
+            wire.delete_topic("large")
+            assert not producer.flush(60)
+            assert [error for error, _ in reports] == [None] * 2000
+            assert wire.end_offset("t") == 2000
