@@ -74,6 +74,20 @@ def test_failed_creations_are_remembered_within_a_limit(broker, monkeypatch):
     assert len(broker.running.broker._dispatcher.services.groups.streams_topic_attempts) == 5
 
 
+def test_a_large_assignment_is_computed_on_a_thread_although_offsets_keep_changing(broker):
+    broker.admin.make_topic("wide", 20)
+    member = StreamsMember("app", "a", topology(*(subtopology(str(n), ["wide"]) for n in range(300))))
+    assert "being computed" in wait_until(lambda: status(member, broker.admin.ask), "a status")
+    offset = m.StreamsGroupHeartbeatRequestTaskOffset(subtopology_id="0")
+
+    def has_tasks():
+        offset.offset += 1
+        return member.beat(broker.admin.ask, task_offsets=[offset]).active_tasks
+
+    wait_until(has_tasks, "an assignment")
+    assert len(member.active) == 6000
+
+
 def test_the_commands_and_metrics_show_a_streams_group(broker, tmp_path):
     ask = broker.admin.ask
     broker.cli("configs alter groups app --set streams.num.standby.replicas=1")

@@ -114,8 +114,14 @@ INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 PENDING_ASSIGNMENTS_SIZE_MAX = 1_000_000
 """The total size of assignments on worker threads, and of their results that wait for a heartbeat."""
 
-STREAMS_TASKS_MAX = 100_000
-"""The tasks of one streams group. A short topology could otherwise ask for millions."""
+STREAMS_TASKS_MAX = 25_000
+"""The tasks of one streams group. One member may get them all, and reports each with two offsets."""
+
+STREAMS_INPUTS_MAX = 100_000
+"""Those tasks, each counted once for each of its input topics: what a list of endpoints goes through."""
+
+TOPOLOGY_ENTRIES_MAX = 10_000
+"""The subtopologies, topics, topic configs and copartition entries of one topology."""
 
 STREAMS_REPORTS_BYTES_MAX = 64 * 1024 * 1024
 """The task offsets and topology descriptions of all streams groups, which are in no record."""

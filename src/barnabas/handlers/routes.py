@@ -249,7 +249,7 @@ _TABLE = (
     _route(ApiKey.WRITE_SHARE_GROUP_STATE, _ATOMIC, file="share_state"),
     _route(ApiKey.DELETE_SHARE_GROUP_STATE, _ATOMIC, file="share_state"),
     _route(ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, _ATOMIC, file="share_state"),
-    _route(ApiKey.STREAMS_GROUP_HEARTBEAT, _ATOMIC),
+    _route(ApiKey.STREAMS_GROUP_HEARTBEAT, Bound(100_000)),
     _route(ApiKey.STREAMS_GROUP_DESCRIBE, _chunked(1, "group_ids", "groups")),
     _route(
         ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS,

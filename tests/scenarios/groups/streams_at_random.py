@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from barnabas.protocol import messages as m
-from harness.streams import VERSION, StreamsMember, subtopology, task_ids, topology
+from harness.streams import ROLES, VERSION, StreamsMember, subtopology, task_ids, task_set, topology
 from tests.scenarios.groups.at_random import TOPICS, ComparedBroker, Difference
 
 PROCESSES = {"a": "B", "b": "B", "c": "C", "d": "C", "e": "C"}
@@ -80,6 +80,13 @@ class StreamsConversation:
                     status.status_detail = ""
                 # Which of several wrong topics is named first depends on hash order.
                 status.status_detail = re.sub(r"^(Existing topic) \S+", r"\1", status.status_detail)
+        if getattr(request, "active_tasks", None) is not None and answers[0].active_tasks is None:
+            # A documented difference: we repeat an assignment that differs from the reported tasks.
+            reported, repeated = (
+                [task_set(getattr(one, role) or ()) for role in ROLES] for one in (request, answers[1])
+            )
+            if reported != repeated:
+                answers[1].active_tasks = answers[1].standby_tasks = answers[1].warmup_tasks = None
         theirs, ours = (broker.plain(answer) for broker, answer in zip(self._brokers, answers, strict=True))
         if theirs != ours and self._difference is None:
             self._difference = Difference(f"v{version} {self._brokers[0].plain(request)}", theirs, ours)

@@ -12,7 +12,7 @@ from barnabas.coordinator.streams.sticky import TaskMemberSpec, assign_sticky
 from barnabas.coordinator.streams.topology import Topology
 from harness.streams import subtopology, topology
 
-SOURCES = {"two": 2, "five": 5, "wide": 60_000}
+SOURCES = {"two": 2, "five": 5, "wide": 13_000}
 
 
 def layout_of(*parts, **existing):
@@ -53,6 +53,7 @@ def test_copartitioned_repartition_topics_follow_a_source_a_fixed_topic_or_the_w
         [subtopology("0", reads={"a": 3, "b": 4}, copartitioned=True)],
         [subtopology("0", ["two"], changelogs=["five"])],
         [subtopology("0", ["wide"]), subtopology("1", ["wide"])],
+        [subtopology("0", ["wide", *["two"] * 7])],
         [subtopology("0", reads={"a": 2**31 - 1})],
     ],
 )

@@ -74,6 +74,17 @@ def test_a_task_moves_only_after_its_owner_has_closed_it():
     assert (b.active, a.epoch, app.described().group_state) == (ALL - a.active, 3, "Stable")
 
 
+def test_tasks_in_a_lost_response_are_sent_again():
+    app = Application()
+    a, b = app.join("a"), app.join("b")
+    for member in a, b:  # one is to close tasks, the other to open them
+        assert app.ask(member.request(), 1).active_tasks is not None
+        member.must_report = True
+        member.beat(app.ask)
+        assert len(member.active) == 2
+        assert member.beat(app.ask).active_tasks is None
+
+
 def test_a_standby_becomes_active_without_being_closed_and_an_active_task_a_standby():
     app = Application(num_standby_replicas=1)
     a, b = app.join("a"), app.join("b")
@@ -218,6 +229,7 @@ def changed(part, **fields):
         topology(subtopology("0", ["__consumer_offsets"])),
         topology(subtopology("0", ["in"], changelogs=["a b"])),
         topology(subtopology("0")),
+        topology(subtopology("0", ["in"] * 10_000)),
         topology(subtopology("0", ["in"]), subtopology("0", ["log"])),
         topology(subtopology("0", ["in"]), epoch=-1),
         topology(subtopology("0", reads={"unwritten": 0})),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -113,7 +114,7 @@ def partitions_by_endpoint(
             m.StreamsGroupHeartbeatResponseTopicPartition(topic=topic, partitions=existing)
             for name, numbers in by_subtopology(tasks).items()
             for topic, count in inputs.get(name, {}).items()
-            if (existing := numbers if numbers[-1] < count else [one for one in numbers if one < count])
+            if (existing := numbers[: bisect_left(numbers, count)])
         ]
 
     return [

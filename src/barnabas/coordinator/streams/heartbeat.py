@@ -298,7 +298,9 @@ class _Heartbeat:
             keys = ", ".join(f"client.tag.{tag}" for tag in lacks)
             status.append((Status.MISSING_CLIENT_TAGS, f"The group expects these to be set: {keys}."))
         tasks_changed = member.assigned != self._before.assigned
-        sends_tasks = self._is_joining or tasks_changed
+        # A client reports its tasks again after a lost response. Apache Kafka does not repeat that response's
+        # tasks, so there they stay idle, or the member is fenced for not closing them.
+        sends_tasks = self._is_joining or tasks_changed or self._owned not in (None, member.assigned)
         response = Response(
             member_id=member.member_id,
             member_epoch=member.member_epoch,

@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from barnabas.base.limits import STREAMS_TASKS_MAX
+from barnabas.base.limits import STREAMS_INPUTS_MAX, STREAMS_TASKS_MAX
 from barnabas.coordinator.streams.topology import InternalTopic, Subtopology, Topology, invalid_topology
 from barnabas.metadata.image_types import TopicImage
 
@@ -108,6 +108,9 @@ def _sizes(
             )
     if (total := sum(task_counts.values())) > STREAMS_TASKS_MAX:
         raise _PartitionCountError(f"The topology has {total} tasks; the limit is {STREAMS_TASKS_MAX}.")
+    total = sum(task_counts[part.subtopology_id] * len(part.inputs) for part in parts)
+    if total > STREAMS_INPUTS_MAX:
+        raise _PartitionCountError(f"The tasks have {total} inputs; the limit is {STREAMS_INPUTS_MAX}.")
     return task_counts, internal
 
 

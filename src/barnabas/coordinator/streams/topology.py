@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import TOPOLOGY_ENTRIES_MAX
 from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.replica.produce import INTERNAL_TOPICS
 
@@ -126,6 +127,8 @@ def check_topic_name(name: str) -> None:
 
 def check_topology(message: Any) -> None:
     """Raise STREAMS_INVALID_TOPOLOGY if a heartbeat's topology is malformed, whatever topics exist."""
+    if sum(map(_entries, message.subtopologies)) > TOPOLOGY_ENTRIES_MAX:
+        raise invalid_topology(f"The topology has more than {TOPOLOGY_ENTRIES_MAX} entries.")
     if message.epoch < 0:
         raise invalid_topology("The topology epoch is negative.")
     if len({part.subtopology_id for part in message.subtopologies}) < len(message.subtopologies):
@@ -144,3 +147,12 @@ def check_topology(message: Any) -> None:
             ):
                 if not all(0 <= index < len(topics) for index in indexes):
                     raise invalid_topology("A copartition group refers to a topic that is not listed.")
+
+
+def _entries(part: Any) -> int:
+    count = 1 + len(part.source_topics) + len(part.repartition_sink_topics)
+    for topic in (*part.repartition_source_topics, *part.state_changelog_topics):
+        count += 1 + len(topic.topic_configs)
+    for one in part.copartition_groups:
+        count += 1 + len(one.source_topics) + len(one.source_topic_regex) + len(one.repartition_source_topics)
+    return count
