@@ -464,8 +464,13 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
         with pytest.raises(InvalidSchemaError, match="not found"):
             parse("PROTOBUF", f'syntax = "proto3"; import "{name}"; message M {{ Own own = 1; }}')
     for name in (f"{tmp_path}/new.proto", "../new.proto", f"x={tmp_path}", f"x:{tmp_path}"):
-        with pytest.raises(InvalidSchemaError, match="plain relative path"):
-            parse("PROTOBUF", proto(""), {name: proto("")})
+        parse("PROTOBUF", proto(""), {name: proto("")})
+    assert not (tmp_path / "new.proto").exists()
+    with pytest.raises(InvalidSchemaError, match='"Own" is not defined'):
+        name = f"{tmp_path}/own.proto"
+        parse(
+            "PROTOBUF", f'syntax = "proto3"; import "{name}"; message M {{ Own own = 1; }}', {name: proto("")}
+        )
 
 
 def test_schemas_and_records_that_need_excessive_steps_or_recursion_are_refused(monkeypatch):
@@ -609,3 +614,50 @@ def test_protobuf_comment_and_regex_preprocessors_do_not_raise_on_random_text(ro
         pattern = "".join(generator.choices(pieces, k=generator.randrange(7)))
         verdicts.add((json_patterns.defect(pattern) is None, json_patterns.searcher(pattern) is not None))
     assert verdicts >= {(True, True), (False, False)}
+
+
+@pytest.mark.parametrize(
+    "name", ["./common.proto", "../a//b.proto", "/abs/my types.proto", "dir\\é:x=y.proto"]
+)
+def test_a_protobuf_reference_can_have_any_name(name):
+    written = name.replace("\\", "\\\\")
+    imports = {name: 'syntax = "proto3"; message Common { int32 n = 1; }'}
+    text = f'syntax = "proto3"; import /* it */ public "{written}"; message M {{ Common c = 1; }}'
+    parsed = parse("PROTOBUF", text, imports)
+    assert parsed.file.dependency == [name]
+    assert json.loads(parsed.decode(parsed.encode('{"c": {"n": 1}}'))) == {"c": {"n": 1}}
+    for again in parsed.canonical, parsed.formatted():
+        assert parse("PROTOBUF", again, imports).canonical == parsed.canonical
+    with pytest.raises(InvalidSchemaError) as raised:
+        parse("PROTOBUF", text, {name: "message {"})
+    assert name in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text", "matches"),
+    [
+        ("^a.b$", "a\rb", False),
+        ("^a$", "a\r\n", True),
+        (r"^\v$", "\n", True),
+        (r"^\0101$", "A", True),
+        ("^[a-c&&[^b]]", "b", False),
+    ],
+)
+def test_patterns_have_their_java_meaning_in_records_and_in_comparisons(pattern, text, matches):
+    with contextlib.nullcontext() if matches else pytest.raises(DataError):
+        parse("JSON", {"pattern": pattern}).encode(json.dumps(text))
+    reader = parse("JSON", closed() | {"patternProperties": {pattern: INT}})
+    assert bool(reader.problems(parse("JSON", closed(**{text: INT})))) != matches
+
+
+@pytest.mark.parametrize(
+    "pattern", ["^(?!x-)y", "(?<!x+)y$", "^y++", r"^(y)\1?$", r"^y|\p{IsGreek}", "^(?:a*)*y", "(?x) y"]
+)
+def test_a_property_can_be_added_beside_any_java_pattern_unless_it_narrows_it(pattern):
+    def schema(**properties):
+        return parse("JSON", closed(a=STRING, **properties) | {"patternProperties": {pattern: STRING}})
+
+    assert not schema(**{"a" * 50: STRING}).problems(schema())
+    assert schema(y=INT).problems(schema())
+    is_decided = not any(part in pattern for part in (r"\1", "Greek", "(?x)"))
+    assert not (is_decided and schema(b=INT).problems(schema()))

@@ -5,12 +5,15 @@ import subprocess
 
 import pytest
 
-from barnabas.config.java_regex import compile_java
+from barnabas.config.java_regex import compile_java, syntax_error
+from barnabas.registry.formats.json_patterns import Search
+from barnabas.registry.limits import Budget
 from harness import toolchain
 
 PIECES = r"""
 a b A é É - & ^ $ . | * + ? ( ) [ ] [^ && (?i) (?-i) (?iu) (?s) (?m) (?i: (?: (?= (?<!a) (?> {1,2} a-c
 \w \W \s \d \h \v \Q \E \z \Z \A \1 \n \x41 \u00e9 \0141 \- \] \p{Lower} \P{Alpha} \p{Lu} \pL
+(?<n> \k<n> {2,1} { \R (?d) (?z) \y
 """.split()  # noqa: SIM905
 TEXTS = ["", *"abAéÉ-&^]1 \n\r\x85", "aa", "ab", "Ab", "a\n", "a\r\n", "a\nb", "a-c"]
 ORACLE = """
@@ -33,11 +36,16 @@ class Oracle {
 """
 
 
-def translated_at_random(count):
-    rng, found = random.Random(1), {}
+def at_random(count):
+    rng = random.Random(1)
     for _ in range(count):
         parts = ["".join(rng.choices(PIECES, k=rng.randint(0, 3))) for _ in range(3)]
-        pattern = rng.choice(["{}{}{}", "{}[{}]{}", "{}({}){}", "[{}[{}]{}]"]).format(*parts)
+        yield rng.choice(["{}{}{}", "{}[{}]{}", "{}({}){}", "[{}[{}]{}]"]).format(*parts)
+
+
+def translated_at_random(count):
+    found = {}
+    for pattern in at_random(count):
         try:
             found[pattern] = compile_java(pattern)
         except ValueError:
@@ -81,11 +89,30 @@ def test_random_patterns_compile_or_raise_value_error():
     assert 200 < len(translated_at_random(1000)) < 900
 
 
+def test_the_registrys_search_agrees_with_re():
+    rng, search = random.Random(2), Search(Budget("it", 10**9))
+    pieces = "a b . ^ $ | ( ( ) ) (?= (?! (?> (?<=a) * + ? *? ++ {2} {0,2}".split()  # noqa: SIM905
+    patterns = translated_at_random(300)
+    for pattern in ("".join(rng.choices(pieces, k=rng.randint(2, 8))) for _ in range(3000)):
+        if syntax_error(pattern) is None:
+            patterns[pattern] = compile_java(pattern)
+    for pattern, compiled in patterns.items():
+        for text in (*TEXTS, "aab", "abab"):
+            found = search.finds(pattern, text)
+            assert found == bool(compiled.search(text)) or (found is None and "\\" in pattern), (
+                pattern,
+                text,
+            )
+
+
 @pytest.mark.slow
 @pytest.mark.java
 @pytest.mark.timeout(600)
 def test_random_patterns_match_as_in_java(tmp_path):
-    source, patterns = tmp_path / "Oracle.java", translated_at_random(20_000)
+    source, patterns = (
+        tmp_path / "Oracle.java",
+        dict.fromkeys(at_random(20_000)) | translated_at_random(20_000),
+    )
     source.write_text(ORACLE)
     lines = subprocess.run(
         [toolchain.java_command(), source, *(text.encode().hex() for text in TEXTS)],
@@ -94,6 +121,10 @@ def test_random_patterns_match_as_in_java(tmp_path):
     ).stdout.splitlines()  # fmt: skip
     different = []
     for (pattern, compiled), line in zip(patterns.items(), lines, strict=True):
+        if (line == "invalid") != bool(syntax_error(pattern)) and (line != "invalid" or "&&" not in pattern):
+            different.append(pattern)
+        if compiled is None:
+            continue
         spans = ["{}-{}".format(*found.span()) if found else "no" for found in map(compiled.search, TEXTS)]
         if spans != line.split():
             different.append(pattern)

@@ -8,10 +8,11 @@ ignored, apart from the `default` of a newly required property.
 import math
 from collections.abc import Iterator
 from fractions import Fraction
+from itertools import product
 from typing import Any, Final
 
-from barnabas.base.regex import full_matcher
 from barnabas.registry.formats.json_keywords import ASSERTIONS, BY_NAME, MANY, ONE, TYPES, Node
+from barnabas.registry.formats.json_patterns import Search
 from barnabas.registry.json_text import dump
 from barnabas.registry.limits import Budget
 
@@ -61,6 +62,7 @@ def _bound(schema: dict[str, Any], name: str, sign: int) -> tuple[float, bool]:
 class _Comparison:
     def __init__(self) -> None:
         self._budget = Budget("comparing it")
+        self._search = Search(self._budget)
         self._passed: dict[tuple[int, int, Names], tuple[Node, Node]] = {}
         self._sameness: dict[tuple[int, int], tuple[bool, Node, Node]] = {}
 
@@ -338,16 +340,11 @@ class _Comparison:
                 reader.child(mine[name]), writer.child(theirs[name]), f"{path}.{name}"
             ):
                 continue
-            sources = self._governing(writer, name)
-            for one in self._governing(reader, name):
-                failures = [self.compare(one, source, f"{path}.{name}") for source in sources]
-                if all(failures) and name not in theirs and sources[0].schema is True:
-                    yield (
-                        f"{path}.{name}: the writer allows any value there, "
-                        'because it does not set "additionalProperties": false'
-                    )
-                elif all(failures):
-                    yield from failures[0]
+            outcomes = (
+                list(self._property(reader, writer, f"{path}.{name}", name, matching))
+                for matching in self._matching(my_patterns | their_patterns, name)
+            )
+            yield from next(filter(None, outcomes), ())
         for pattern in my_patterns | their_patterns:
             one = reader.child(my_patterns[pattern]) if pattern in my_patterns else _others(reader)
             sources = [writer.child(their_patterns[pattern])] if pattern in their_patterns else []
@@ -357,17 +354,30 @@ class _Comparison:
         allowed = writer.get("propertyNames")
         yield from self.compare(reader.get("propertyNames"), allowed, f"{path}.(propertyNames)")
 
-    def _governing(self, node: Node, name: str) -> list[Node]:
-        """Return the subschemas of `node` that the value of the property `name` must satisfy."""
-        properties = node.schema.get("properties", {})
-        found = [properties[name]] if name in properties else []
-        for pattern, one in node.schema.get("patternProperties", {}).items():
-            self._budget.spend(200 + (len(name) + 100) * len(pattern) // 100)
-            try:
-                found += [one] if full_matcher(f"(?s:.*)(?:{pattern})(?s:.*)")(name) else []
-            except ValueError as error:
-                raise ValueError(f"patternProperties {pattern[:80]!r}: {error}") from None
-        return [node.child(one) for one in found] or [_others(node)]
+    def _matching(self, patterns: dict[str, Any], name: str) -> Iterator[set[str]]:
+        """Yield each set of patterns that may be the one that matches a name: several if that is unknown."""
+        verdicts = (self._search.finds(one, name) for one in patterns)
+        for case in product(*[(False, True) if one is None else (one,) for one in verdicts]):
+            self._budget.spend(len(patterns))
+            yield {one for one, matches in zip(patterns, case, strict=True) if matches}
+
+    def _property(
+        self, reader: Node, writer: Node, path: str, name: str, matching: set[str]
+    ) -> Iterator[str]:
+        sources = _governing(writer, name, matching)
+        for one in _governing(reader, name, matching):
+            failures = [self.compare(one, source, path) for source in sources]
+            if (
+                all(failures)
+                and name not in writer.schema.get("properties", ())
+                and sources[0].schema is True
+            ):
+                yield (
+                    f"{path}: the writer allows any value there, "
+                    'because it does not set "additionalProperties": false'
+                )
+            elif all(failures):
+                yield from failures[0]
 
     def _dependencies(self, reader: Node, writer: Node, path: str, names: Names) -> Iterator[str]:
         for keyword in ("dependencies", "dependentRequired", "dependentSchemas"):
@@ -377,6 +387,14 @@ class _Comparison:
                     reader.child(_as_schema(mine)), writer.child(_as_schema(theirs)), path, names
                 ):
                     yield f"{path}.{name}: the reader's {keyword} are stricter"
+
+
+def _governing(node: Node, name: str, matching: set[str]) -> list[Node]:
+    """Return the subschemas of `node` that the value of the property `name` must satisfy."""
+    properties = node.schema.get("properties", {})
+    found = [properties[name]] if name in properties else []
+    found += [one for pattern, one in node.schema.get("patternProperties", {}).items() if pattern in matching]
+    return [node.child(one) for one in found] or [_others(node)]
 
 
 def _without(schema: dict[str, Any], *keywords: str) -> dict[str, Any]:

@@ -1,141 +1,107 @@
-r"""The regular expressions of JSON Schemas, which Confluent's serializers compile with Java's `Pattern`.
+"""The regular expressions of JSON Schemas, which Confluent's serializers compile with Java's `Pattern`.
 
-They are translated for Python's `re`, which lacks `\p{L}` and `(?<name>...)` among others.
+Records are checked with `re`. The registry itself must not let a client's pattern backtrack, and RE2 has no
+lookarounds, so `Search` matches property names by computing where each part of a pattern can end.
 """
 
 import functools
 import re
-import sys
-import unicodedata
-from collections import defaultdict
-from collections.abc import Callable
-from itertools import groupby
-from typing import Final
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 
-_ESCAPE: Final = r"\\(?:Q.*?(?:\\E|\Z)|[pPx]\{[^{}]*\}|u[0-9a-fA-F]{4}|[pPc].|k<\w+>|.?)"
-_TOKEN: Final = re.compile(
-    rf"{_ESCAPE}|\[\^?\]?|\(\?<(?=[A-Za-z])|\(\?[a-zA-Z-]+[):]|\(\?<[=!]|\{{\d+(?:,\d*)?\}}|&&|.", re.DOTALL
-)
-_WIDE: Final = re.compile(r"[^\0-\xff]|\\[^\0-\xff]|\\u(?!00)\w{4}|\\x\{\w{3,}\}|\\c[^\0-\xff]")
-_CLASSES: Final = {
-    "Alpha": "a-zA-Z", "Digit": "0-9", "Alnum": "a-zA-Z0-9", "Lower": "a-z", "Upper": "A-Z", "Space": r"\s",
-    "XDigit": "0-9a-fA-F", "ASCII": r"\x00-\x7f", "Print": " -~", "Graph": "!-~", "Punct": r"!-/:-@\[-`{-~",
-}  # fmt: skip
-_ESCAPES: Final = {r"\e": r"\x1b", r"\z": r"\Z", r"\Z": "$"}
-_CACHED_CHARS_MAX: Final = 2000
-"""A longer pattern purges the cache of `re`, which keeps 512 patterns whatever their size."""
-
-_UNTRANSLATED: Final = (r"\h", r"\H", r"\R", r"\X", r"\V", r"\G")
-
-
-class _UntranslatableError(Exception):
-    """The pattern is valid, but `re` cannot express it."""
+from barnabas.config.java_regex import Part, compile_java, syntax_error, translate
+from barnabas.registry.limits import Budget
 
 
 def defect(pattern: str) -> str | None:
     """Return a pattern's syntax error, if any. It is never run, so untrusted patterns are safe."""
-    try:
-        re.compile(_translated(pattern, None), re.ASCII)
-        if len(pattern) > _CACHED_CHARS_MAX:
-            re.purge()
-    except (re.error, OverflowError, RecursionError) as error:
-        return f"the pattern {pattern[:80]!r} is no regular expression: {getattr(error, 'msg', error)}"
-    return None
+    error = syntax_error(pattern)
+    return error and f"the pattern {pattern[:80]!r} is no regular expression: {error[:200]}"
 
 
 @functools.lru_cache(maxsize=1000)
 def searcher(pattern: str) -> Callable[[str], object] | None:
     """Return the pattern's `search` function, or None if `re` cannot express the pattern."""
     try:
-        return re.compile(_translated(pattern, _members), re.ASCII).search
-    except (re.error, OverflowError, _UntranslatableError):
+        return compile_java(pattern).search
+    except ValueError:
         return None
 
 
-def _translated(pattern: str, members: Callable[[str, bool], str] | None) -> str:
-    """Return a JSON Schema pattern in the syntax of `re`.
+class Search:
+    """Searches for untrusted patterns in polynomial time, and charges every step to a budget."""
 
-    `members` expands Unicode and POSIX classes. Without it, unsupported parts get placeholders, and the
-    result serves only to check the syntax.
-    """
+    def __init__(self, budget: Budget) -> None:
+        self._budget = budget
+        self._patterns: dict[str, Part | None] = {}
+        self._leaves: dict[str, re.Pattern[str]] = {}
+        self._known: dict[tuple[int, int], list[int]] = {}
+        self._text = ""
 
-    def stand_in(text: str) -> str:
-        if members is not None:
-            raise _UntranslatableError
-        return text
+    def finds(self, pattern: str, text: str) -> bool | None:
+        """Return whether Java finds the pattern in the text; None with a backreference or no translation."""
+        if pattern not in self._patterns:
+            self._budget.spend(2 * len(pattern) + 100 * pattern.lower().count("\\p"))
+            self._patterns[pattern] = None
+            with suppress(ValueError):
+                self._patterns[pattern] = translate(pattern)
+        self._text, self._known = text, {}
+        if (whole := self._patterns[pattern]) is not None:
+            with suppress(NotImplementedError):
+                return any(self._ends(whole, at) for at in range(len(text) + 1))
+        return None
 
-    parts: list[str] = []
-    depth, previous = 0, ""
-    for text in _TOKEN.findall(pattern):
-        part = text
-        if text[:2] in (r"\p", r"\P") and len(text) > 2:
-            part = members(text[2:].strip("{}"), text[1] == "P") if members else r"\w"
-            part = part if depth else f"[{part}]"
-        elif depth and members is None and _WIDE.fullmatch(text):
-            part = "\xff"  # `re` takes milliseconds to compile each range beyond Latin-1
-        elif text[0] == "\\":
-            part = stand_in(r"\w") if text in _UNTRANSLATED else _escape(text)
-        elif text[0] == "[":
-            part = stand_in("a") if depth else text
-            depth += 1
-        elif depth:
-            depth -= text == "]"
-            is_nested = text == "&&" or (text == "]" and depth)
-            follows_class = previous[:2].lower() in (r"\w", r"\d", r"\s", r"\p")
-            is_literal = text in "&|~" or (text == "-" and (follows_class or previous == "-"))
-            part = stand_in("a") if is_nested else f"\\{text}" if is_literal else text
-        elif text == "P" and parts[-2:] == ["(", "?"]:
-            raise re.error("a named group is written (?<name>...)")
-        elif text == "{":
-            raise re.error("a { that starts no repetition needs a backslash")
-        elif text == "(?<":
-            part = "(?P<"
-        elif members is None:
-            part = _plain_syntax(text)
-        parts.append(part)
-        previous = text
-    if depth:
-        raise re.error("a [ is not closed")
-    return "".join(parts)
+    def _ends(self, part: Part, at: int) -> list[int]:
+        """Return where a part that begins at `at` can end, in the order in which Java tries them."""
+        if (ends := self._known.get((id(part), at))) is None:
+            ends = self._known[id(part), at] = list(dict.fromkeys(self._compute(part, at)))
+        self._budget.spend(1 + len(ends) // 10)
+        return ends
 
+    def _compute(self, part: Part, at: int) -> Iterable[int]:
+        operator, ends = part.operator, [at]
+        if not operator:
+            if part.text not in self._leaves:
+                self._budget.spend(100 + len(part.text) + 2000 * part.text.count("(?iu:["))
+                self._leaves[part.text] = re.compile(part.text, re.ASCII)
+            self._budget.spend(len(part.text) // 1000)
+            found = self._leaves[part.text].match(self._text, at)
+            return [found.end()] if found else []
+        if operator == "sequence":
+            for one in part.parts:
+                if not (
+                    ends := list(dict.fromkeys([end for start in ends for end in self._ends(one, start)]))
+                ):
+                    break
+            return ends
+        if operator == "|":
+            return [end for one in part.parts for end in self._ends(one, at)]
+        if operator in ("greedy", "lazy"):
+            return self._repeat(part, at)
+        if operator == "reference":
+            raise NotImplementedError
+        if operator.startswith("(?<"):
+            holds = any(at in self._ends(part.parts[0], start) for start in range(at + 1))
+        elif operator == "(?>":
+            return self._ends(part.parts[0], at)[:1]
+        else:
+            holds = bool(self._ends(part.parts[0], at))
+        return ends if holds == operator.endswith("=") else []
 
-def _plain_syntax(text: str) -> str:
-    """Simplify what only Java allows: variable-length lookbehind, flags anywhere, repeated anchors."""
-    if text in ("(?<=", "(?<!"):
-        return "(?:"
-    if text[:2] == "(?":
-        return "(?:" if text[-1] == ":" else ""
-    return "a" if text in "^$" else text
-
-
-def _escape(text: str) -> str:
-    if text in (r"\U", r"\N"):
-        raise re.error(f"bad escape {text}")
-    if text[:2] == r"\Q":
-        return re.escape(text[2:].removesuffix(r"\E"))
-    if text[:3] == r"\k<":
-        return f"(?P={text[3:-1]})"
-    if text[:3] == r"\x{":
-        return rf"\U{text[3:-1]:0>8}"
-    if text[:2] == r"\c" and len(text) == 3:
-        return rf"\U{ord(text[2]) ^ 64:08x}"
-    return _ESCAPES.get(text, text)
-
-
-def _members(name: str, is_negated: bool) -> str:
-    """Return the inside of a character class for a POSIX class or a Unicode category."""
-    if name in _CLASSES and not is_negated:
-        return _CLASSES[name]
-    name = name.removeprefix("Is").replace("Letter", "L").replace("Number", "N")
-    if not any(one.startswith(name) for one in _categories()):
-        raise _UntranslatableError
-    return "".join(ranges for one, ranges in _categories().items() if one.startswith(name) != is_negated)
-
-
-@functools.cache
-def _categories() -> dict[str, str]:
-    found: dict[str, str] = defaultdict(str)
-    for name, run in groupby(range(sys.maxunicode + 1), lambda code: unicodedata.category(chr(code))):
-        codes = list(run)
-        found[name] += rf"\U{codes[0]:08x}-\U{codes[-1]:08x}"
-    return found
+    def _repeat(self, part: Part, start: int) -> Iterable[int]:
+        """Yield a repetition's ends, depth first. A count of None on the stack stands for stopping there."""
+        stack: list[tuple[int, int | None]] = [(start, 0)]
+        seen = set()
+        while stack:
+            at, count = state = stack.pop()
+            self._budget.spend()
+            if count is None:
+                yield at
+            elif state not in seen:
+                seen.add(state)
+                after = min(count + 1, part.least) if part.most is None else count + 1
+                ends = self._ends(part.parts[0], at) if count != part.most else []
+                # An empty match ends the repetition.
+                more = [(end, None if end == at else after) for end in ends]
+                stop = [(at, None)] if count >= part.least else []
+                stack += reversed([*stop, *more] if part.operator == "lazy" else [*more, *stop])

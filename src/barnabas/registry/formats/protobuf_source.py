@@ -7,8 +7,11 @@ registry needs no definition for an option and no import for a type that it know
 import re
 from array import array
 from collections.abc import Container, Iterator, Mapping
+from contextlib import suppress
 from enum import IntEnum
 from typing import Final
+
+from google.protobuf.text_encoding import CUnescape
 
 from barnabas.registry.limits import NESTING_MAX
 
@@ -49,6 +52,23 @@ def outline(text: str) -> str:
             if name not in ("key", "value", ")") and name[0] != "." and words[at - 2] != "option":
                 found.add(name)
     return " ".join(sorted(found))
+
+
+def with_imports_renamed(text: str, names: Mapping[str, str]) -> str:
+    """Return a file's text with the imports that are keys of `names` replaced by their values."""
+    before = ["", ""]
+
+    def renamed(token: re.Match[str]) -> str:
+        word = token[0]
+        if token[1]:
+            is_import = before[1] == "import" or (before[0] == "import" and before[1] in ("public", "weak"))
+            before[:] = before[1], word
+            if is_import and word[0] in "\"'":
+                with suppress(KeyError, ValueError):
+                    return f'"{names[CUnescape(word[1:-1]).decode()]}"'
+        return word
+
+    return _TOKEN.sub(renamed, text) if names else text
 
 
 class Source:

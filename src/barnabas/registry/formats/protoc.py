@@ -1,7 +1,8 @@
 """Compiles .proto text with protoc, in a child process that has limits and may crash.
 
 protoc gets no include directory. Each file is mapped by its import name to a numbered file that is written
-here, so an import can reach nothing else on the disk.
+here, so an import can reach nothing else on the disk. A name that is not a plain relative path, such as
+`./common.proto`, is replaced while protoc runs.
 """
 
 import functools
@@ -19,10 +20,11 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.descriptor_pb2 import FileDescriptorSet
 
 from barnabas.registry.errors import Code, RegistryError
-from barnabas.registry.formats.protobuf_source import Leniency, Source
+from barnabas.registry.formats.protobuf_source import Leniency, Source, with_imports_renamed
 from barnabas.system.interpreter import python_command
 
 MAIN: Final = "barnabas_schema.proto"
+_ALIAS: Final = r"barnabas_import_\d+\.proto"
 _TIMEOUT_S: Final = 10
 _BUILT_IN: Final = {
     "google.protobuf": "any source_context type api descriptor "
@@ -89,8 +91,28 @@ class Compiled(NamedTuple):
 def compile_text(text: str, imports: Mapping[str, str]) -> Compiled:
     """Compile .proto text, retrying at each higher `Leniency`. Raises ValueError if all attempts fail."""
     for name in imports:
-        if len(name) > 255 or name == MAIN or not _IMPORT_NAME.fullmatch(name):
-            raise ValueError(f"the reference name {name[:255]!r} is not a plain relative path")
+        if len(name) > 255 or name == MAIN or re.fullmatch(_ALIAS, name):
+            raise ValueError(f"the reference name {name[:255]!r} is too long or reserved")
+    aliases = {
+        name: f"barnabas_import_{at}.proto"
+        for at, name in enumerate(imports)
+        if not _IMPORT_NAME.fullmatch(name)
+    }
+    names = {alias: name for name, alias in aliases.items()}
+    try:
+        compiled = _compile(
+            with_imports_renamed(text, aliases),
+            {aliases.get(name, name): with_imports_renamed(one, aliases) for name, one in imports.items()},
+        )
+    except ValueError as error:
+        raise ValueError(re.sub(_ALIAS, lambda found: names.get(found[0], found[0]), str(error))) from None
+    for file in compiled.files if names else ():
+        file.name = names.get(file.name, file.name)
+        file.dependency[:] = [names.get(one, one) for one in file.dependency]
+    return compiled
+
+
+def _compile(text: str, imports: Mapping[str, str]) -> Compiled:
     tried: dict[str, str] = {}
     reason = ""
     for leniency in Leniency:
