@@ -1,8 +1,8 @@
 """The config tables, and the resolution of effective values from overrides, broker configs and defaults.
 
 The precedence is Kafka's: the topic override; then the corresponding broker config, as set for this broker,
-for the cluster or in the properties file; then the default. The same lookup gives DescribeConfigs its source
-and synonyms and the log its effective value, so the two cannot disagree.
+for the cluster or in the properties file; then the default. The same lookup gives DescribeConfigs and the log
+their effective value, so the two cannot disagree.
 """
 
 from __future__ import annotations
@@ -93,21 +93,25 @@ class BrokerConfigs:
         )
 
     def synonyms(self, name: str) -> list[ConfigSynonym]:
-        """Return a broker config's value at each source, in order of precedence."""
+        """Return a broker config's value at each source, in order of precedence.
+
+        As in Kafka, the list begins with the config itself: `log.roll.ms` has none if only the hours are set.
+        """
         found: list[ConfigSynonym] = []
         synonyms = BROKER_SYNONYMS.get(name, ((name, 1),))
         of_listener = broker_definition(name) if name.startswith(LISTENER_PREFIX) else None
         if of_listener is not None:
             synonyms = ((name, 1), (of_listener.name, 1))
-        for synonym, _ in synonyms:
-            definition = broker_definition(synonym)
-            for source, values in self.layers():
+        for source, values in self.layers():
+            for synonym, _ in synonyms:
                 if synonym in values:
-                    found.append(ConfigSynonym(synonym, _shown(definition, values[synonym]), source))
-            if synonym in BROKER and definition is not None and definition.default is not None:
+                    shown = _shown(broker_definition(synonym), values[synonym])
+                    found.append(ConfigSynonym(synonym, shown, source))
+        for synonym, _ in synonyms:
+            if synonym in BROKER and (definition := BROKER.definition(synonym)).default is not None:
                 text = value_text(definition.default, definition.type)
                 found.append(ConfigSynonym(synonym, text, ConfigSource.DEFAULT_CONFIG))
-        while found and found[0].name != name and found[0].source is ConfigSource.DEFAULT_CONFIG:
+        while found and found[0].name != name:
             found.pop(0)
         return found
 
@@ -166,6 +170,14 @@ def _shown(definition: ConfigDefinition | None, text: str) -> str | None:
     return text.encode(errors="replace").decode()  # a path need not be UTF-8
 
 
+def _normalized(definition: ConfigDefinition, text: str) -> str | None:
+    """Return a stored value as DescribeConfigs reports it, `true` for ` TRUE`, unless it is internal."""
+    try:
+        return text if definition.internal else value_text(definition.parse(text), definition.type)
+    except ConfigError:
+        return text
+
+
 def _scaled(value: ConfigValue, factor: int) -> ConfigValue:
     if factor == 1 or not isinstance(value, int):
         return value
@@ -190,26 +202,32 @@ def topic_value(
     return brokers.value(synonyms[0][0])
 
 
-def describe_topic(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list[ConfigEntry]:
-    """Return a topic's effective configs for DescribeConfigs; internal ones only if they are set."""
+def describe_topic(
+    overrides: Mapping[str, str], brokers: BrokerConfigs, *, is_new: bool = False
+) -> list[ConfigEntry]:
+    """Return a topic's effective configs for DescribeConfigs; internal ones only if they are set.
+
+    Args:
+        is_new: for CreateTopics, which also reports the source of a value that is set in another unit.
+    """
     entries = []
     for name in TOPIC.names():
         definition = TOPIC.definition(name)
         if definition.internal and name not in overrides:
             continue
         value, source = topic_value(name, overrides, brokers)
+        shown = value_text(value, definition.type)
         synonyms: list[ConfigSynonym] = []
         if name in overrides:
-            synonyms.append(
-                ConfigSynonym(name, value_text(value, definition.type), ConfigSource.TOPIC_CONFIG)
-            )
+            shown = _normalized(definition, overrides[name])
+            synonyms.append(ConfigSynonym(name, shown, ConfigSource.TOPIC_CONFIG))
         if name in TOPIC_SYNONYMS:
             synonyms += brokers.synonyms(TOPIC_SYNONYMS[name][0][0])
         entries.append(
             ConfigEntry(
                 name=name,
-                value=value_text(value, definition.type),
-                source=source,
+                value=shown,
+                source=source if synonyms or is_new else ConfigSource.DEFAULT_CONFIG,
                 type=definition.type,
                 synonyms=tuple(synonyms),
             )
@@ -288,11 +306,15 @@ def describe_group(overrides: Mapping[str, str], brokers: BrokerConfigs) -> list
         if definition.internal and name not in overrides:
             continue
         fallback, fallback_text = group_fallback(name, brokers)
-        synonyms = [ConfigSynonym(fallback, fallback_text, ConfigSource.DEFAULT_CONFIG)]
-        value, source = fallback_text, ConfigSource.DEFAULT_CONFIG
+        value = fallback_text
+        if fallback == name:
+            synonyms = [ConfigSynonym(name, value, ConfigSource.DEFAULT_CONFIG)]
+        else:
+            synonyms = brokers.synonyms(fallback)
         if name in overrides:
-            value, source = overrides[name], ConfigSource.GROUP_CONFIG
-            synonyms.insert(0, ConfigSynonym(name, value, source))
+            value = _normalized(definition, overrides[name])
+            synonyms.insert(0, ConfigSynonym(name, value, ConfigSource.GROUP_CONFIG))
+        source = synonyms[0].source if synonyms else ConfigSource.DEFAULT_CONFIG
         entries.append(
             ConfigEntry(name=name, value=value, source=source, type=definition.type, synonyms=tuple(synonyms))
         )
@@ -317,8 +339,10 @@ def describe_client_metrics(overrides: Mapping[str, str]) -> list[ConfigEntry]:
         definition = CLIENT_METRICS.definition(name)
         text = overrides.get(name)
         source = ConfigSource.DEFAULT_CONFIG if text is None else ConfigSource.CLIENT_METRICS_CONFIG
-        shown = value_text(definition.default, definition.type) if text is None else text
-        synonyms = () if text is None else (ConfigSynonym(name, text, source),)
+        shown = (
+            value_text(definition.default, definition.type) if text is None else _normalized(definition, text)
+        )
+        synonyms = () if text is None else (ConfigSynonym(name, shown, source),)
         entries.append(
             ConfigEntry(name=name, value=shown, source=source, type=definition.type, synonyms=synonyms)
         )

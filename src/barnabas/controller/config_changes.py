@@ -7,7 +7,6 @@ Each resource succeeds or fails independently and atomically.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
@@ -276,8 +275,9 @@ CONFIG_TABLES: Final[Mapping[int, ConfigTable]] = {
 
 
 def _type_of(kind: ConfigResourceType, name: str) -> str | None:
+    """Return a config's type. Kafka's controller knows only those of topics and brokers."""
     table = CONFIG_TABLES[kind]
-    return table.definition(name).type if name in table else None
+    return table.definition(name).type if table in (TOPIC, BROKER) and name in table else None
 
 
 def _fallback(resource: ConfigResource, name: str, context: ConfigContext) -> str | None:
@@ -286,10 +286,8 @@ def _fallback(resource: ConfigResource, name: str, context: ConfigContext) -> st
     definition = CONFIG_TABLES[kind].definition(name)
     if kind is ConfigResourceType.TOPIC:
         return value_text(topic_value(name, {}, context.brokers)[0], definition.type)
-    if kind is ConfigResourceType.BROKER:
-        static = context.brokers.static
-        return static[name] if name in static else value_text(definition.default, definition.type)
-    return value_text(definition.default, definition.type)
+    static = context.brokers.static
+    return static[name] if name in static else value_text(definition.default, definition.type)
 
 
 def _check_resource(
@@ -421,15 +419,17 @@ def validate_client_metrics(values: Mapping[str, str]) -> None:
     """Check a client metrics subscription (KIP-714).
 
     Raises:
-        ApiError: INVALID_REQUEST; INVALID_CONFIG for a malformed match.
+        ApiError: INVALID_CONFIG for a malformed value, else INVALID_REQUEST.
     """
+    from barnabas.config.java_regex import syntax_error  # noqa: PLC0415 - not needed at startup
+
     for name in values:
         if name not in CLIENT_METRICS:
             raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown client metrics configuration: {name}")
     try:
         parsed = {name: CLIENT_METRICS.parse(name, text) for name, text in values.items()}
     except ConfigError as error:
-        raise ApiError(ErrorCode.INVALID_REQUEST, str(error)) from error
+        raise ApiError(ErrorCode.INVALID_CONFIG, str(error)) from error
     interval = parsed.get("interval.ms")
     if isinstance(interval, int) and not INTERVAL_MS_MIN <= interval <= INTERVAL_MS_MAX:
         raise ApiError(
@@ -439,10 +439,6 @@ def validate_client_metrics(values: Mapping[str, str]) -> None:
         )
     match = parsed.get("match")
     for pattern in match if isinstance(match, tuple) else ():
-        key, equals, expression = pattern.partition("=")
-        try:
-            re.compile(expression)
-        except (re.error, OverflowError, RecursionError):
-            equals = ""
-        if not equals or key.strip() not in _MATCH_KEYS:
+        key, *expressions = pattern.rstrip("=").split("=")
+        if len(expressions) != 1 or key.strip() not in _MATCH_KEYS or syntax_error(expressions[0].strip()):
             raise ApiError(ErrorCode.INVALID_CONFIG, f"Illegal client matching pattern: {pattern}")

@@ -114,7 +114,7 @@ class NewTopicConfigs:
         same = frozenset(overrides.items())
         known = self._described.get(same)
         if known is None:
-            known = self._described[same] = tuple(describe_topic(overrides, self.brokers))
+            known = self._described[same] = tuple(describe_topic(overrides, self.brokers, is_new=True))
         return known
 
 
