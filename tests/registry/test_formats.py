@@ -466,8 +466,8 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
     for name in (f"{tmp_path}/new.proto", "../new.proto", f"x={tmp_path}", f"x:{tmp_path}"):
         parse("PROTOBUF", proto(""), {name: proto("")})
     assert not (tmp_path / "new.proto").exists()
+    name = f"{tmp_path}/own.proto"
     with pytest.raises(InvalidSchemaError, match='"Own" is not defined'):
-        name = f"{tmp_path}/own.proto"
         parse(
             "PROTOBUF", f'syntax = "proto3"; import "{name}"; message M {{ Own own = 1; }}', {name: proto("")}
         )

@@ -228,6 +228,7 @@ def test_random_json_records_round_trip_with_the_same_bytes(rounds):
         assert parsed.encode(parsed.decode(data)) == data
 
 
+UNEVALUATED = {"$schema": "https://json-schema.org/draft/2020-12/schema", "unevaluatedProperties": False}
 OLD_DRAFT = {"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0, "exclusiveMinimum": True}
 
 
@@ -240,6 +241,18 @@ OLD_DRAFT = {"$schema": "http://json-schema.org/draft-04/schema#", "minimum": 0,
         ({"pattern": r"^[\w-.]\W$"}, '"-é"', '"+é"'),
         ({"patternProperties": {r"^\p{L}$": {}}, "additionalProperties": False}, '{"é":1}', '{"1":1}'),
         ({"$ref": "old.json"}, "0.5", "0"),
+        (UNEVALUATED | {"patternProperties": {r"^\p{L}$": {}}}, '{"é":1}', '{"1":1}'),
+        (
+            UNEVALUATED | {"$ref": "#/$defs/a", "$defs": {"a": {"properties": {"a": {}}}}},
+            '{"a":1}',
+            '{"b":1}',
+        ),
+        (UNEVALUATED | {"anyOf": [{"properties": {"a": {"const": 1}}}, {}]}, '{"a":1}', '{"a":2}'),
+        (
+            UNEVALUATED | {"if": {"properties": {"a": {"const": 1}}}, "then": {"properties": {"b": {}}}},
+            '{"a":1,"b":1}',
+            '{"a":2,"b":1}',
+        ),
     ],
 )
 def test_json_is_encoded_only_if_it_fits_its_schema(schema, fits, does_not):

@@ -97,7 +97,7 @@ def _syntax(text: str) -> re.Pattern[str]:
 
 
 class _Translator:
-    """Raises ValueError for what Java rejects. What only Java accepts is skipped and noted in `unsupported`."""
+    """Raises ValueError for what Java rejects. What has no translation is noted in `unsupported`."""
 
     def __init__(self, pattern: str, categories_max: int) -> None:
         # Java, too, replaces quotations first, so they also work inside classes.

@@ -10,6 +10,7 @@ from typing import Any, Final
 import attrs
 from jsonschema import ValidationError, exceptions, validators
 from referencing.exceptions import Unresolvable
+from referencing.jsonschema import lookup_recursive_ref
 
 from barnabas.registry import json_text
 from barnabas.registry.errors import DataError, RegistryError
@@ -35,7 +36,9 @@ def validate(draft: Any, schema: Any, registry: Any, text: str) -> None:
 
     def corrected(base: Any) -> Any:
         if base not in classes:
-            classes[base] = validators.extend(base, _KEYWORDS)
+            classes[base] = validators.extend(
+                base, {key: one for key, one in _KEYWORDS.items() if key in base.VALIDATORS}
+            )
             classes[base].evolve = evolve
         return classes[base]
 
@@ -92,7 +95,46 @@ def _additional_properties(validator: Any, others: Any, value: Any, schema: Any)
         )
 
 
+def _unevaluated_properties(validator: Any, others: Any, value: Any, schema: Any) -> Iterator[Any]:
+    """Check `unevaluatedProperties`; the library would read the patterns as Python's."""
+    if validator.is_type(value, "object"):
+        rest = {key: one for key, one in schema.items() if key != "unevaluatedProperties"}
+        for name in sorted(value.keys() - _evaluated(validator, rest, value)):
+            for error in validator.descend(value[name], others, path=name):
+                yield (
+                    ValidationError(f"the unevaluated property {name!r} is not allowed")
+                    if others is False
+                    else error
+                )
+
+
+def _evaluated(validator: Any, schema: Any, value: dict[str, Any]) -> set[str]:
+    """Return the properties of `value` that a schema evaluates, itself or by subschemas that hold."""
+    if not isinstance(schema, dict):
+        return set()
+    if "additionalProperties" in schema or "unevaluatedProperties" in schema:
+        return set(value)
+    found: set[str] = value.keys() & schema.get("properties", {}).keys()
+    for pattern in schema.get("patternProperties", ()):
+        found.update(filter(json_patterns.searcher(pattern) or (lambda _: True), value))
+    for key in {"$ref", "$dynamicRef", "$recursiveRef"} & schema.keys() & validator.VALIDATORS.keys():
+        resolver = validator._resolver  # the library has no public way to follow a reference
+        target = lookup_recursive_ref(resolver) if key == "$recursiveRef" else resolver.lookup(schema[key])
+        inner = validator.evolve(schema=target.contents, _resolver=target.resolver)
+        found |= _evaluated(inner, target.contents, value)
+
+    def holds(one: Any) -> bool:
+        return next(validator.descend(value, one), None) is None
+
+    parts = [*schema.get("allOf", ()), *filter(holds, (*schema.get("anyOf", ()), *schema.get("oneOf", ())))]
+    parts += [one for name, one in schema.get("dependentSchemas", {}).items() if name in value]
+    if "if" in schema:
+        parts += [schema["if"], schema.get("then")] if holds(schema["if"]) else [schema.get("else")]
+    return found.union(*(_evaluated(validator, one, value) for one in parts))
+
+
 _KEYWORDS: Final = {
+    "unevaluatedProperties": _unevaluated_properties,
     "multipleOf": _multiple_of,
     "uniqueItems": _unique_items,
     "pattern": _pattern,
