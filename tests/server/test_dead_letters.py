@@ -1,10 +1,12 @@
 """Dead letter queues of share groups. With --slow, the tests that take `either` also run on Apache Kafka."""
 
 import json
+import random
 from contextlib import closing
 
 import pytest
 from click.testing import CliRunner
+from confluent_kafka import AcknowledgeType, ShareConsumer
 
 from barnabas.cli.root import root
 from barnabas.net.local_client import ask, socket_path
@@ -27,6 +29,7 @@ from harness.share import (
     dead_letter_request,
     offsets_request,
     reset_request,
+    state_request,
 )
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
@@ -284,3 +287,100 @@ def test_a_new_leader_writes_to_a_queue_on_another_broker_that_was_down(tmp_path
             with connect(three) as queue:
                 assert [record.value for record in letters(queue, "dlq.moved", 2)] == [b"a", b"b"]
             eventually(lambda: lag(coordinator, "moved") == 0, "no lag")
+
+
+def test_many_partitions_take_turns_and_map_onto_the_queues_partitions(broker):
+    with connect(broker) as wire:
+        wire.make_topic("dlq.many", 2, **ENABLED)
+        member = ShareRequests("many", "worker", wire.make_topic("many", 20))
+        wire.ask(dead_letter_request("many", "dlq.many", copies=True), 1)
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=["many"]), 4)
+        wire.ask(reset_request("many", {"many": dict.fromkeys(range(20), 0)}), 0)
+        for number in range(20):
+            wire.produce("many", batch([b"%d" % number]), number)
+        held = []
+        while len(held) < 20:
+            held += acquired(wire.ask(member.fetch(partitions=range(20), max_wait_ms=500), 2))
+        wire.ask(member.acknowledge((0, 0, REJECT), partitions=range(20)), 2)
+        assert sorted(int(one.value) for one in letters(wire, "dlq.many", 10)) == list(range(0, 20, 2))
+        wait_until(lambda: wire.end_offset("dlq.many", 1) == 10, "the other partition")
+
+
+@pytest.mark.slow
+def test_every_confirmed_rejection_arrives_although_the_broker_is_killed_right_after_it(tmp_path):
+    rng, rejected = random.Random(1), set()
+    with BarnabasBroker(tmp_path, overrides=CREATING) as broker:
+        with connect(broker) as wire:
+            member = jobs(wire, "killed", [b"v"] * 3000)
+        for _ in range(15):
+            with connect(broker) as wire:
+                member.epoch = 0
+                for _ in range(rng.randint(1, 5)):
+                    found = acquired(
+                        wire.ask(member.fetch(max_wait_ms=30_000, max_records=30, share_acquire_mode=1), 2)
+                    )
+                    acks = [
+                        (offset, offset, rng.choice((ACCEPT, REJECT)))
+                        for first, last, _ in found
+                        for offset in range(first, last + 1)
+                    ]
+                    settle(wire, member, *acks)
+                    rejected.update(offset for offset, _, kind in acks if kind == REJECT)
+                broker.kill()
+            broker.start()
+        assert len(rejected) > 200
+        with connect(broker) as wire:
+            wait_until(lambda: set(offsets(letters(wire, "dlq.killed", 1))) == rejected, "all dead letters")
+
+
+@pytest.mark.slow
+@pytest.mark.interop
+def test_a_record_that_librdkafka_keeps_releasing_and_one_whose_locks_expire_arrive(tmp_path):
+    overrides = CREATING | {"group.share.min.record.lock.duration.ms": "1000"}
+    with BarnabasBroker(tmp_path, overrides=overrides) as broker, connect(broker) as wire:
+        wire.ask(configure_request("held", delivery_count_limit=2, record_lock_duration_ms=1000), 1)
+        holder = jobs(wire, "held", [b"slow"])
+        assert [take(wire, holder), take(wire, holder)] == [[(0, 0, 1)], [(0, 0, 2)]]
+        jobs(wire, "python", [b"ACCEPT", b"REJECT", b"RELEASE"])
+        settings = {"bootstrap.servers": broker.bootstrap, "group.id": "python", "fetch.wait.max.ms": 50}
+        with ShareConsumer(settings | {"share.acknowledgement.mode": "explicit"}) as consumer:
+            consumer.subscribe(["python"])
+
+            def work():
+                for message in consumer.poll(0.1):
+                    consumer.acknowledge(message, AcknowledgeType[message.value().decode()])
+                return lag(wire, "python") == 0
+
+            wait_until(work, "the last delivery")
+        found = letters(wire, "dlq.python", 2) + letters(wire, "dlq.held", 1)
+    assert [(one.value, one.headers[-2][1], one.headers[-1][1].decode()) for one in found] == [
+        (b"REJECT", b"1", REJECTED),
+        (b"RELEASE", b"5", EXHAUSTED),
+        (b"slow", b"2", EXHAUSTED),
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.java
+def test_waiting_records_arrive_after_moving_the_directory_to_apache_kafka_and_back(tmp_path):
+    options = {"data_dir": tmp_path / "data", "overrides": SMALL | {"log.retention.ms": "-1"}}
+    with BarnabasBroker(tmp_path / "ours", **options) as ours, connect(ours) as wire:
+        wire.make_topic("dlq.moving", cleanup_policy="compact", **ENABLED)
+        member = jobs(wire, "moving", [b"0", b"1", b"2"], copies=False)
+        take(wire, member)
+        settle(wire, member, (0, 2, ACCEPT, REJECT, ACCEPT))
+        wire.append("moving", batch([b"3"]))
+    with ApacheKafka(tmp_path / "kafka", **options) as theirs, connect(theirs) as wire:
+        wire.ask(dead_letter_request("moving", "dlq.moving", copies=True), 1)
+        member.epoch = 0
+        assert take(wire, member) == [(3, 3, 1)]
+        assert offsets(letters(wire, "dlq.moving", 1)) == [1]
+        wait_until(lambda: lag(wire, "moving") == 1, "the archiving")
+        # Kafka keeps a record archiving for too short a time, so its coordinator is given that state.
+        stored = wire.ask(state_request("Summary", "moving", member.topic_id), 1).results[0].partitions[0]
+        epochs = {"state_epoch": stored.state_epoch, "leader_epoch": stored.leader_epoch}
+        write = state_request("Write", "moving", member.topic_id, (3, 3, 3, 5), start_offset=3, **epochs)
+        assert wire.ask(write, 1).results[0].partitions[0].error_code == 0
+    with BarnabasBroker(tmp_path / "back", **options) as ours, connect(ours) as wire:
+        last = letters(wire, "dlq.moving", 2)[1]
+        assert (last.value, last.headers[-1][1].decode()) == (b"3", EXHAUSTED)

@@ -7,7 +7,9 @@ archived.
 """
 
 import logging
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -42,6 +44,14 @@ _LOG_INTERVAL_MS: Final = 60_000
 _TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 
 
+@dataclass(slots=True)
+class _Turns:
+    """The tasks that write to one queue. `count` includes those that are `waiting` for another to finish."""
+
+    count: int = 0
+    waiting: deque[Callable[[None], None]] = field(default_factory=deque)
+
+
 class DeadLetterQueues:
     """A broker's writer to dead letter queues."""
 
@@ -52,7 +62,7 @@ class DeadLetterQueues:
         self._node_id = node_id
         self._send = send
         self._running: set[SharePartition] = set()
-        self._writes: Counter[str] = Counter()
+        self._turns: defaultdict[str, _Turns] = defaultdict(_Turns)
         self._logged_ms: dict[str, int] = {}
         self._counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.configs_changed()
@@ -83,24 +93,15 @@ class DeadLetterQueues:
 
     def _drain(self, share: SharePartition) -> Steps[None]:
         backoff_ms, halvings = _POLL_MS, 0
-        while letters := _next_letters(share):
-            config = share.context.config_of(share.group_id)
-            topic = config.dead_letter_topic
-            if refusal := self._refusal(topic):
-                self._report(share, f"{refusal}, so records are archived without a dead letter")
-                self._counts[share.group_id]["dropped"] += len(letters)
-                share.archive([letter.offset for letter in letters])
-                yield None
-                continue
-            if self._writes[topic] >= _WRITES_PER_QUEUE_MAX:
-                yield from _sleep(share, _POLL_MS)
-                continue
-            self._writes[topic] += 1
+        while _next_letters(share, 1):
+            topic = share.context.config_of(share.group_id).dead_letter_topic
+            turns = self._turns[topic]
+            turns.count += 1
+            if turns.count > _WRITES_PER_QUEUE_MAX:
+                yield from wait_for(turns.waiting.append)
             try:
-                bytes_max = self._bytes_max(topic) >> halvings
-                yield from self._write(share, topic, letters, bytes_max, config.dead_letter_copies)
+                yield from self._advance(share, topic, halvings)
                 share.queue_error, backoff_ms = None, _POLL_MS
-                continue
             except ApiError as error:
                 # The queue's leader may have a lower limit than this broker.
                 halvings = halvings + 1 if error.code in _TOO_LARGE and halvings < 31 else 0
@@ -110,14 +111,33 @@ class DeadLetterQueues:
             except Exception:
                 _log.exception("internal error while writing to a dead letter queue")
                 share.queue_error = "internal error"
-            finally:
-                self._writes -= Counter([topic])
-            if backoff_ms == _BACKOFF_MS_MAX:
-                self._report(share, f"records wait for {topic}: {share.queue_error}")
-            yield from _sleep(share, backoff_ms)
-            backoff_ms = min(2 * backoff_ms, _BACKOFF_MS_MAX)
+            turns.count -= 1
+            if turns.waiting:
+                turns.waiting.popleft()(None)
+            elif not turns.count:
+                del self._turns[topic]
+            yield None
+            if share.queue_error:
+                if backoff_ms == _BACKOFF_MS_MAX:
+                    self._report(share, f"records wait for {topic}: {share.queue_error}")
+                yield from _sleep(share, backoff_ms)
+                backoff_ms = min(2 * backoff_ms, _BACKOFF_MS_MAX)
         share.queue_error = None
         self._running.remove(share)
+
+    def _advance(self, share: SharePartition, topic: str, halvings: int) -> Steps[None]:
+        """Archive the next records. After a failure that is only one, so that retries cost little."""
+        config = share.context.config_of(share.group_id)
+        letters = _next_letters(share, 1 if share.queue_error else _RECORDS_MAX)
+        if not letters or topic != config.dead_letter_topic:
+            return
+        if refusal := self._refusal(topic):
+            self._report(share, f"{refusal}, so records are archived without a dead letter")
+            self._counts[share.group_id]["dropped"] += len(letters)
+            share.archive([letter.offset for letter in letters])
+        else:
+            bytes_max = self._bytes_max(topic) >> halvings
+            yield from self._write(share, topic, letters, bytes_max, config.dead_letter_copies)
 
     def _refusal(self, topic: str) -> str | None:
         """Return why a topic may not be a dead letter queue, or None if it may."""
@@ -234,7 +254,7 @@ class DeadLetterQueues:
             _log.error("dead letter queue of share group %r: %s", share.group_id, problem)
 
 
-def _next_letters(share: SharePartition) -> list[Letter]:
+def _next_letters(share: SharePartition, count: int) -> list[Letter]:
     if share.check() or share.state is None:
         return []
     letters = (
@@ -243,7 +263,7 @@ def _next_letters(share: SharePartition) -> list[Letter]:
         if not one.origin.is_pending
         for offset in range(one.first, one.last + 1)
     )
-    return list(islice(letters, _RECORDS_MAX))
+    return list(islice(letters, count))
 
 
 def _sleep(share: SharePartition, delay_ms: int) -> Steps[None]:
