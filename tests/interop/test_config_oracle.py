@@ -49,15 +49,24 @@ VALUES = [
     "a,",
 ]
 SPECIAL = {
-    "share.auto.offset.reset": ["EARLIEST", "none", "by_duration", "by_duration:", "by_duration:-PT1H", "by_duration:p1d", "by_duration:P1M"],
+    "share.auto.offset.reset": [
+        "EARLIEST",
+        "none",
+        "by_duration",
+        "by_duration:",
+        "by_duration:-PT1H",
+        "by_duration:p1d",
+        "by_duration:P1M",
+    ],
     "share.isolation.level": ["READ_COMMITTED", "read_committed"],
     "cleanup.policy": ["compact, delete", "compact,compact"],
     "match": [
-        *(f"client_id={one}" for one in ("", "a=", "a=b", "=a", r"\p{L}+", "(?<n>a)", "(?P<n>a)", "a{", "[", r"\h")),
+        *(f"client_id={one}" for one in ("", "a=", "a=b", "=a", "a{", "[")),
+        *(f"client_id={one}" for one in (r"\p{L}+", "(?<n>a)", "(?P<n>a)", r"\h")),
         " client_id = a ",
         "other=a",
     ],
-}  # fmt: skip
+}
 DIFFERENT = {
     # Kafka reports the default, not the file's value, once log.retention.ms is set dynamically.
     ("BROKER", "log.retention.hours"),
@@ -118,7 +127,7 @@ def outcomes(broker):
         for one in wire.ask(m.CreateTopicsRequest(topics=[topic], timeout_ms=60_000), 7).topics[0].configs:
             found["created", one.name] = one.value, one.config_source
         settle()
-        for kind, table in TABLES.items():
+        for kind in TABLES:
             found |= {(kind.name, name): one for name, one in describe(wire, kind, "r").items()}
         inherited = [
             name for name in BROKER.names() if name.startswith(("group.", "log.retention", "log.roll"))

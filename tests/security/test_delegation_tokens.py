@@ -1,5 +1,6 @@
 """Delegation tokens. With --slow, the tests that take `either` also run on Apache Kafka."""
 
+import json
 import re
 import time
 from base64 import b64encode
@@ -256,6 +257,7 @@ def test_no_log_shows_a_secret_and_tokens_survive_a_restart_but_not_a_new_key(tm
         root, ["dump-log", "--print-data", *map(str, tmp_path.glob("data/__cl*/*.log"))]
     )
     assert token.token_id in dumped.output
+    assert dumped.output.count("type=DelegationTokenRecord") == 3
     stored = b"".join(path.read_bytes() for path in tmp_path.glob("data/__cl*/*"))
     for secret in b64encode(token.hmac).decode(), token.hmac.hex(), *KEY.values():
         assert secret[:12] not in request_log.text + dumped.output
@@ -321,6 +323,17 @@ def test_tokens_survive_snapshots_and_moving_the_directory_to_apache_kafka_and_b
     snapshot = max(tmp_path.glob("data/__cluster_metadata-0/*.checkpoint"))
     dumped = dump_log(snapshot, extra=("--cluster-metadata-decoder",))
     assert [one.token_id in dumped for one in (kept, removed, gone)] == [True, True, False]
+    log = min(tmp_path.glob("data/__cluster_metadata-0/*.log"))
+    payloads = re.findall(
+        r"payload: (.*DELEGATION_TOKEN.*)", dump_log(log, extra=("--cluster-metadata-decoder",))
+    )
+    rows = (
+        CliRunner().invoke(root, ["dump-log", str(log), "--deep-iteration", "-o", "json"]).output.splitlines()
+    )
+    assert len(payloads) == 4
+    assert [json.loads(one)["data"] for one in payloads] == [
+        json.loads(one)["data"] for one in rows if "TokenRecord" in one
+    ]
     kafka = secured_kafka(tmp_path / "kafka", AUTHORIZER | settings, data_dir=tmp_path / "data")
     with kafka as ports, Broker(*ports) as theirs:
         theirs.holder(kept)

@@ -150,7 +150,10 @@ NAMES: dict[str, dict[str, str]] = {
     "config.definitions": {".compat.config_tables": "OWN_ROWS"},
     "config.settings": {".config.environment": "variable_to_key"},
     "cli.serve": {".compat.config_tables": "own_overrides", ".system.file_calls": "shutil"},
-    "controller.config_changes": {".compat.config_tables": "LOCAL_RETENTION_UNSET"},
+    "controller.config_changes": {
+        ".compat.config_tables": "LOCAL_RETENTION_UNSET",
+        ".config.java_regex": "re",
+    },
     "config.topic_table": {
         ".compat.config_tables": "CLIENT_METRICS_ROWS GROUP_ROWS TOPIC_ROWS",
         ".config.status": "NO_GROUP_TYPE",
