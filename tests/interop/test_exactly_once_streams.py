@@ -1,5 +1,6 @@
 """Kafka Streams with exactly_once_v2 counts each word once, although it and its broker are killed."""
 
+import os
 import shutil
 from collections import Counter
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ from barnabas.protocol import messages
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.kafka import ApacheKafka
+from harness.namespaces import Namespaces
 from tests.cluster.faults import Faults
 from tests.cluster.requests import reassign
 from tests.interop.streams.word_count import (
@@ -138,7 +140,15 @@ def test_a_streams_group_counts_exactly_once_through_faults(tmp_path: Path, thir
     overrides = STREAMS_TIMEOUTS | {"default.replication.factor": "3", "min.insync.replicas": "2"}
     overrides |= {"group.streams.num.standby.replicas": "1", "offsets.topic.num.partitions": "1"}
     kinds = BARNABAS, BARNABAS, third
-    with Cluster(tmp_path, kinds, [third], overrides=overrides) as cluster, ExitStack() as cleanup:
+    fault_kinds = ["kill", "pause", "wipe", "kill_controller", "frozen_leader", "kill_all", "old_backup"]
+    with ExitStack() as cleanup:
+        namespaces = None
+        if not os.geteuid() and shutil.which("ip"):
+            namespaces = cleanup.enter_context(Namespaces())
+            fault_kinds += "cut_all", "cut_brokers", "cut_controllers"
+        cluster = cleanup.enter_context(
+            Cluster(tmp_path, kinds, [third], overrides=overrides, namespaces=namespaces)
+        )
         for name in ("lines", "counts"):
             cluster.create_topic(name, [[(n + i) % 3 + 1 for i in range(3)] for n in range(PARTITIONS)])
         counts, lines = Counts(cluster.bootstrap, "counts"), []
@@ -161,7 +171,7 @@ def test_a_streams_group_counts_exactly_once_through_faults(tmp_path: Path, thir
         faults = Faults(cluster, SimpleNamespace(wait_for_progress=lambda: wait_for_counts("a backup")))
         feed()
         wait_for_counts("startup")
-        for kind in ("kill", "pause", "wipe", "kill_controller", "frozen_leader", "kill_all", "old_backup"):
+        for kind in fault_kinds:
             coordinator = cluster.leader("__consumer_offsets").node_id
             feed()
             faults.inject(kind, 1 if kind == "old_backup" else coordinator, 7)

@@ -82,5 +82,7 @@ WORKLOAD = Workload(
         "Restart one member, all with endpoints": partial(rebalances, replaced=1, has_endpoints=True),
         "Restart all members": partial(rebalances, replaced=MEMBERS),
     },
-    warm_up_s=90,
+    warm_up_s=120,
+    # One broker's members are silent while the other broker warms up.
+    settings={f"group.streams.{bound}session.timeout.ms": "900000" for bound in ("", "max.")},
 )

@@ -12,7 +12,13 @@ from barnabas.coordinator.streams.member import NO_TASKS, StreamsGroupMember, Ta
 from barnabas.coordinator.streams.topology import InternalTopic, Topology
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages as m
+from barnabas.protocol.varint import encode_uvarint
 from barnabas.timing.steps import Steps
+
+_CACHED_BYTES_MAX = 256
+"""Per task. It keeps the cached endpoints in proportion to the records, by which memory is limited."""
+
+_FIRST_ENDPOINT_AT = len(m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[]).encode(0)) - 1
 
 
 def describe_in_steps(
@@ -101,28 +107,45 @@ def _member(
 
 
 def partitions_by_endpoint(
-    members: Iterable[StreamsGroupMember], topology: Topology, image: MetadataImage
-) -> list[m.StreamsGroupHeartbeatResponseEndpointToPartitions]:
-    """Return the input partitions of each member that has an endpoint. Deleted topics are left out."""
-    inputs = {
-        name: {topic: len(image.topics[topic].partitions) for topic in part.inputs if topic in image.topics}
-        for name, part in topology.subtopologies.items()
-    }
+    group: StreamsGroup, updated: StreamsGroupMember, topology: Topology, image: MetadataImage
+) -> list[bytes]:
+    """Return the input partitions of each member that has an endpoint, once `updated` is written.
+
+    Deleted topics are left out. The entries are encoded, for `with_endpoints`: in a rebalance nearly every
+    heartbeat gets all of them, while only one has changed.
+    """
 
     def partitions(tasks: Iterable[Task]) -> list[m.StreamsGroupHeartbeatResponseTopicPartition]:
         return [
-            m.StreamsGroupHeartbeatResponseTopicPartition(topic=topic, partitions=existing)
-            for name, numbers in by_subtopology(tasks).items()
-            for topic, count in inputs.get(name, {}).items()
-            if (existing := numbers[: bisect_left(numbers, count)])
+            m.StreamsGroupHeartbeatResponseTopicPartition(topic=name, partitions=existing)
+            for part, numbers in by_subtopology(tasks).items()
+            if part in topology.subtopologies
+            for name in dict.fromkeys(topology.subtopologies[part].inputs)
+            if (topic := image.topics.get(name)) is not None
+            and (existing := numbers[: bisect_left(numbers, len(topic.partitions))])
         ]
 
-    return [
-        m.StreamsGroupHeartbeatResponseEndpointToPartitions(
-            user_endpoint=m.StreamsGroupHeartbeatResponseEndpoint(host=endpoint[0], port=endpoint[1]),
-            active_partitions=partitions(member.assigned.active),
-            standby_partitions=partitions(member.assigned.standby | member.assigned.warmup),
-        )
-        for member in members
-        if (endpoint := member.endpoint) is not None
-    ]
+    listed = []
+    for member_id, member in group.members_with(updated).items():
+        if member.endpoint is None:
+            continue
+        entry = None if member is updated else group.endpoints.get(member_id)
+        if entry is None:
+            (host, port), tasks = member.endpoint, member.assigned
+            found = m.StreamsGroupHeartbeatResponseEndpointToPartitions(
+                user_endpoint=m.StreamsGroupHeartbeatResponseEndpoint(host=host, port=port),
+                active_partitions=partitions(tasks.active),
+                standby_partitions=partitions(tasks.standby | tasks.warmup),
+            )
+            alone = m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[found]).encode(0)
+            entry = alone[_FIRST_ENDPOINT_AT:-1]
+            if member is not updated and len(entry) <= _CACHED_BYTES_MAX * (4 + sum(map(len, tasks))):
+                group.endpoints[member_id] = entry
+        listed.append(entry)
+    return listed
+
+
+def with_endpoints(response: m.StreamsGroupHeartbeatResponse, entries: list[bytes], version: int) -> bytes:
+    """Encode a response with encoded endpoints. They are its last field, before an empty list of tags."""
+    head = response.encode(version)[:-2]
+    return b"".join((head, encode_uvarint(len(entries) + 1), *entries, b"\0"))

@@ -52,10 +52,12 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         topics_changed: the next heartbeat must check whether `layout` still holds.
         task_offsets: by member id.
         shutdown_requester: the first member that asked the application to shut down, until all have left.
+        endpoints: by member id, its cached entry in the list of endpoints.
         endpoints_epoch: bumped when the partitions behind an endpoint change.
     """
 
     __slots__ = (
+        "endpoints",
         "endpoints_epoch",
         "holders",
         "layout",
@@ -79,6 +81,7 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         self.topics_changed = False
         self.task_offsets: dict[str, TaskOffsets] = {}
         self.shutdown_requester: str | None = None
+        self.endpoints: dict[str, bytes] = {}
         self.endpoints_epoch = 0
 
     @property
@@ -123,6 +126,10 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         return [CoordinatorRecord(key(group_id=self.group_id), None) for key in keys]
 
     def _update_counts(self, before: StreamsGroupMember | None, after: StreamsGroupMember | None) -> None:
+        if before is not None and after is not None and _holding(before) == _holding(after):
+            return  # most members of a rebalance only move to the next epoch
+        if before is not None:
+            self.endpoints.pop(before.member_id, None)
         # A list and not one owner: after compaction, a task's next owner can be replayed before its last.
         for task, holder in _held(before):
             self.holders[task].remove(holder)
@@ -132,6 +139,10 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
             self.holders.setdefault(task, []).append(holder)
         if not self.members:
             self.shutdown_requester = None
+
+
+def _holding(member: StreamsGroupMember) -> tuple[object, ...]:
+    return member.assigned, member.pending_revocation, member.process_id, member.endpoint
 
 
 def _held(member: StreamsGroupMember | None) -> list[tuple[Task, tuple[int, str]]]:

@@ -152,6 +152,7 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
             metadata_hash = self._topics.metadata_hash(topology.required_topics)
             if group.layout is None or group.layout.metadata_hash != metadata_hash:
                 group.layout = lay_out(topology, self.context.image.topics, metadata_hash)
+                group.endpoints.clear()
             group.topics_changed = False
         return group.layout
 

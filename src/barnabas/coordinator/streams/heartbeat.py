@@ -20,7 +20,7 @@ from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.streams import records
 from barnabas.coordinator.streams.description import partitions_by_endpoint
-from barnabas.coordinator.streams.group import NO_OFFSETS, StreamsGroup, TaskOffsets
+from barnabas.coordinator.streams.group import NO_OFFSETS, GroupMetadata, StreamsGroup, TaskOffsets
 from barnabas.coordinator.streams.groups import StreamsGroups, changed_target_records
 from barnabas.coordinator.streams.layout import Layout, Status
 from barnabas.coordinator.streams.member import (
@@ -43,10 +43,11 @@ _QUOTED_CHARS_MAX = 255
 
 
 class HeartbeatResult(NamedTuple):
-    """The response, and the internal topics that the handler should create for the client."""
+    """The response, the internal topics to create for the client, and the endpoints to add, if any."""
 
     response: Response
     missing_topics: tuple[InternalTopic, ...] = ()
+    endpoints: list[bytes] | None = None
 
 
 def check_request(request: Request) -> None:
@@ -139,7 +140,10 @@ class _Heartbeat:
         self._move_member(*self._target(topology, epoch, offsets))
         groups.start_session(group.group_id, request.member_id, self._config.session_timeout_ms)
         _note_shutdown(group, request)
-        result = HeartbeatResult(self._response(topology, layout, api_version), layout.missing)
+        response, endpoints = self._response(topology, layout, api_version), None
+        if group.endpoints_epoch != request.endpoint_information_epoch:
+            endpoints = partitions_by_endpoint(group, self._member, topology, groups.context.image)
+        result = HeartbeatResult(response, layout.missing, endpoints)
 
         def keep_offsets() -> None:
             if offsets is not None and request.member_id in group.members:
@@ -239,9 +243,8 @@ class _Heartbeat:
         configs: tuple[tuple[str, str], ...] = (("num.standby.replicas", str(config.num_standby_replicas)),)
         if config.rack_aware_assignment_tags:
             configs += (("rack.aware.assignment.tags", ",".join(config.rack_aware_assignment_tags)),)
-        metadata = group.metadata._replace(
-            validated_topology_epoch=-1 if layout.problem else topology.epoch, assignment_configs=configs
-        )
+        validated_epoch = -1 if layout.problem else topology.epoch
+        metadata = GroupMetadata(validated_epoch, configs, group.metadata.description_epochs)
         if not bump and metadata == group.metadata and layout.metadata_hash == group.metadata_hash:
             return group.group_epoch
         epoch = group.group_epoch + 1
@@ -295,7 +298,7 @@ class _Heartbeat:
             status.append((Status.SHUTDOWN_APPLICATION, detail))
         tags = dict(member.client_tags)
         if api_version and (lacks := [tag for tag in config.rack_aware_assignment_tags if tag not in tags]):
-            keys = ", ".join(f"client.tag.{tag}" for tag in lacks)
+            keys = ", ".join(f"client.tag.{tag}" for tag in lacks)[:_QUOTED_CHARS_MAX]
             status.append((Status.MISSING_CLIENT_TAGS, f"The group expects these to be set: {keys}."))
         tasks_changed = member.assigned != self._before.assigned
         # A client reports its tasks again after a lost response. Apache Kafka does not repeat that response's
@@ -317,10 +320,6 @@ class _Heartbeat:
             response.topology_description_required = self._groups.asks_for_description(group.group_id)
         if member.endpoint != self._before.endpoint or (tasks_changed and member.endpoint is not None):
             group.endpoints_epoch += 1
-        if group.endpoints_epoch != self._request.endpoint_information_epoch:
-            response.partitions_by_user_endpoint = partitions_by_endpoint(
-                group.members_with(member).values(), topology, self._groups.context.image
-            )
         # Replay builds a new group afresh, at epoch 0.
         if self._groups.groups.get(group.group_id) is group:
             response.endpoint_information_epoch = group.endpoints_epoch
@@ -329,6 +328,20 @@ class _Heartbeat:
 
 def _updated_member(before: StreamsGroupMember, client: GroupClient, request: Request) -> StreamsGroupMember:
     """Return the member updated from the request, or the same object if nothing changed."""
+    optional = (
+        request.topology,
+        request.rack_id,
+        request.process_id,
+        request.user_endpoint,
+        request.client_tags,
+    )
+    if (
+        optional.count(None) == len(optional)
+        and request.rebalance_timeout_ms == -1
+        and request.instance_id in (None, before.instance_id)
+        and (client.client_id, client.host) == (before.client_id, before.client_host)
+    ):
+        return before  # nearly every heartbeat
     sent: dict[str, Any] = {
         "client_id": client.client_id,
         "client_host": client.host,

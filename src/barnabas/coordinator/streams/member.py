@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple, TypeVar
@@ -39,8 +40,11 @@ class Tasks(NamedTuple):
 
     def fields(self, task_ids: Callable[..., Any]) -> dict[str, Any]:
         """Return those three fields for a response or record, whose entries have the class `task_ids`."""
-        active, standby, warmup = (task_list(task_ids, tasks) for tasks in self)
-        return {"active_tasks": active, "standby_tasks": standby, "warmup_tasks": warmup}
+        return {
+            "active_tasks": task_list(task_ids, self.active),
+            "standby_tasks": task_list(task_ids, self.standby),
+            "warmup_tasks": task_list(task_ids, self.warmup),
+        }
 
     def overlaps(self, other: Tasks) -> bool:
         return not all(map(frozenset.isdisjoint, self, other))
@@ -53,18 +57,22 @@ NO_TASKS: Final = Tasks()
 
 
 def _task_set(entries: Iterable[Any]) -> frozenset[Task]:
+    if not entries:
+        return NO_TASKS.active
     return frozenset([(entry.subtopology_id, number) for entry in entries for number in entry.partitions])
 
 
 def by_subtopology(tasks: Iterable[Task]) -> dict[str, list[int]]:
     """Return subtopology id -> partitions, both sorted."""
-    grouped: dict[str, list[int]] = {}
-    for subtopology_id, number in sorted(tasks):
-        grouped.setdefault(subtopology_id, []).append(number)
-    return grouped
+    grouped: defaultdict[str, list[int]] = defaultdict(list)
+    for subtopology_id, number in tasks:
+        grouped[subtopology_id].append(number)
+    return {name: sorted(grouped[name]) for name in sorted(grouped)}
 
 
-def task_list(task_ids: Callable[..., T], tasks: Iterable[Task]) -> list[T]:
+def task_list(task_ids: Callable[..., T], tasks: frozenset[Task]) -> list[T]:
+    if not tasks:
+        return []
     return [task_ids(subtopology_id=name, partitions=some) for name, some in by_subtopology(tasks).items()]
 
 

@@ -42,6 +42,8 @@ def reconcile(
         epoch_while_revoking = target_epoch
 
     has = member.assigned
+    if has == target and member.state is MemberState.STABLE:
+        return replace(member, member_epoch=target_epoch, previous_member_epoch=member.member_epoch)
     wanted = Tasks(*map(frozenset.difference, target, has))
     free = Tasks(
         *(

@@ -79,7 +79,7 @@ def target_record(group_id: str, member_id: str, target: Tasks) -> CoordinatorRe
 def current_assignment_record(group_id: str, member: StreamsGroupMember) -> CoordinatorRecord:
     task_ids = m.StreamsGroupCurrentMemberAssignmentValueTaskIds
 
-    def with_epochs(tasks: Iterable[Task]) -> list[Any]:
+    def with_epochs(tasks: frozenset[Task]) -> list[Any]:
         entries = task_list(task_ids, tasks)
         for one in entries:
             one.assignment_epochs = [member.epochs[one.subtopology_id, number] for number in one.partitions]

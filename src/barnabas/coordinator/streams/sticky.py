@@ -7,10 +7,13 @@ member. No process gets a task twice. Apart from ties, the result is that of Apa
 
 from __future__ import annotations
 
-import heapq
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
+from heapq import heappop, heappush, heapreplace
 from itertools import count
+from operator import itemgetter
 from typing import NamedTuple
 
 from barnabas.coordinator.streams.member import Task, Tasks
@@ -30,14 +33,13 @@ class _Process:
     tasks: set[Task] = field(default_factory=set)
     queue: list[tuple[int, int, _Member]] = field(default_factory=list)
     """Its members by load; empty when that has to be worked out again."""
-
-    @property
-    def load(self) -> float:
-        return len(self.tasks) / len(self.members)
+    load: float = 0
+    """Tasks per member."""
 
 
 @dataclass(slots=True, eq=False)
 class _Member:
+    spec: TaskMemberSpec
     process: _Process
     active: list[Task] = field(default_factory=list)
     standby: list[Task] = field(default_factory=list)
@@ -51,11 +53,11 @@ class _Share:
         self._tasks, self._members = tasks, members
         self.size = -(-tasks // members)
 
-    def note(self, load: int) -> None:
-        if load == self.size:
-            self._tasks -= load
-            self._members -= 1
-            self.size = -(-self._tasks // self._members) if self._members else 0
+    def fill(self) -> None:
+        """Note that a member has reached `size`."""
+        self._tasks -= self.size
+        self._members -= 1
+        self.size = -(-self._tasks // self._members) if self._members else 0
 
 
 def assign_sticky(
@@ -71,11 +73,15 @@ def assign_sticky(
         stateful: the ids of the subtopologies that have changelogs.
         standby_replicas: per stateful task; fewer are assigned if there are too few processes.
     """
-    tasks = [(name, number) for name, size in task_counts.items() for number in range(size)]
+    # By partition, so that a member that must give up tasks keeps some of each subtopology.
+    tasks = [(name, number) for name, size in sorted(task_counts.items()) for number in range(size)]
+    tasks.sort(key=itemgetter(1))
     replicated = [task for task in tasks if task[0] in stateful] if standby_replicas else []
     placement = _Placement(members, len(tasks), len(replicated) * standby_replicas)
     placement.place_active(tasks)
     placement.place_standby(replicated, standby_replicas)
+    for member in placement.members.values():  # no reference cycles are left for the garbage collector
+        member.process.members, member.process.queue = [], []
     return {
         member_id: Tasks(frozenset(member.active), frozenset(member.standby))
         for member_id, member in placement.members.items()
@@ -90,82 +96,97 @@ class _Placement:
         self._total_share = _Share(active + standby, len(specs))
         self._ticks = count()  # among equal loads, whoever has waited longest comes first
         self._ran: dict[Task, _Member] = {}
-        copies: list[tuple[bool, int, Task, _Member]] = []
-        for member_id, spec in sorted(specs.items()):
-            process = self._processes.setdefault(spec.process_id, _Process())
-            member = self.members[member_id] = _Member(process)
-            process.members.append(member)
-            self._ran |= dict.fromkeys(spec.assigned.active, member)
-            standbys = spec.assigned.standby
-            for task in standbys.union(spec.offsets):
-                copies.append((task not in standbys, -spec.offsets.get(task, 0), task, member))
-        self._copies: dict[Task, list[_Member]] = {}
+        self._copies: defaultdict[Task, list[_Member]] = defaultdict(list)
         """Members with a task's state: running standbys first, then the most recent state."""
-        for _, _, task, member in sorted(copies, key=lambda copy: copy[:2]):
-            self._copies.setdefault(task, []).append(member)
+        for member_id, spec in sorted(specs.items()):
+            process = self._processes.get(spec.process_id) or _Process()
+            self._processes[spec.process_id] = process
+            member = self.members[member_id] = _Member(spec, process)
+            process.members.append(member)
+            self._ran.update(dict.fromkeys(spec.assigned.active, member))
+            for task in spec.assigned.standby.union(spec.offsets):
+                self._copies[task].append(member)
+        for task in set().union(*(spec.offsets for spec in specs.values())):
+            self._copies[task].sort(key=partial(_staleness, task))
 
     def place_active(self, tasks: list[Task]) -> None:
         share = self._active_share
-        # By partition, so that a member that must give up tasks keeps some of each subtopology.
-        left = sorted(tasks, key=_by_partition)
-        left = [task for task in left if not self._keep(self._ran.get(task), task, share)]
-        left = [task for task in left if not self._keep(self._best_copy(task), task, share)]
-        self._spread(sorted(left), share)
+        left = []
+        for task in tasks:
+            if (member := self._ran.get(task)) and member.load < share.size:
+                self._give(member, task, share)
+            else:
+                left.append(task)
+        tasks, left = left, []
+        for task in tasks:
+            if (member := _least_loaded(self._copies.get(task, ()), task)) and member.load < share.size:
+                self._give(member, task, share)
+            else:
+                left.append(task)
+        self._spread(_in_order(left), share)
 
     def place_standby(self, tasks: list[Task], replicas: int) -> None:
         share, left = self._total_share, []
-        for task in sorted(tasks, key=_by_partition, reverse=True):
-            needed = min(replicas, len(self._processes) - 1)
-            while needed and (
-                self._keep(self._ran.get(task), task, share) or self._keep(self._best_copy(task), task, share)
-            ):
-                needed -= 1
-            left += [task] * needed
-        self._spread(sorted(left, reverse=True), share)
-
-    def _best_copy(self, task: Task) -> _Member | None:
-        best = None
-        for member in self._copies.get(task, ()):
-            if task not in member.process.tasks and (
-                best is None or (member.process.load < best.process.load and member.load < best.load)
-            ):
-                best = member
-        return best
-
-    def _keep(self, member: _Member | None, task: Task, share: _Share) -> bool:
-        """Give a task to a member that has its state, if it has room; return whether it had."""
-        if member is None or member.load >= share.size or task in member.process.tasks:
-            return False
-        self._give(member, task, share)
-        member.process.queue.clear()
-        return True
+        turns = range(min(replicas, len(self._processes) - 1))
+        for task in reversed(tasks):
+            for _ in turns:
+                member = self._ran.get(task)
+                if not member or member.load >= share.size or task in member.process.tasks:
+                    member = _least_loaded(self._copies.get(task, ()), task)
+                if member and member.load < share.size:
+                    self._give(member, task, share)
+                    member.process.queue.clear()
+                else:
+                    left.append(task)
+        self._spread(reversed(_in_order(left)), share)
 
     def _spread(self, tasks: Iterable[Task], share: _Share) -> None:
         """Give each task to the least loaded member of the least loaded process that lacks it."""
-        queue = sorted((process.load, next(self._ticks), process) for process in self._processes.values())
+        ticks, skipped = self._ticks, []
+        queue = sorted((process.load, next(ticks), process) for process in self._processes.values())
         for task in tasks:
-            taken = [heapq.heappop(queue)[2]]
-            while task in taken[-1].tasks:
-                taken.append(heapq.heappop(queue)[2])
-            process = taken[-1]
+            while task in (process := queue[0][2]).tasks:
+                skipped.append(heappop(queue)[2])
             if not process.queue:
-                process.queue = sorted((one.load, next(self._ticks), one) for one in process.members)
+                process.queue = sorted([(one.load, next(ticks), one) for one in process.members])
             member = process.queue[0][2]
             self._give(member, task, share)
-            heapq.heapreplace(process.queue, (member.load, next(self._ticks), member))
-            for process in reversed(taken):
-                heapq.heappush(queue, (process.load, next(self._ticks), process))
+            heapreplace(process.queue, (member.load, next(ticks), member))
+            heapreplace(queue, (process.load, next(ticks), process))
+            while skipped:
+                process = skipped.pop()
+                heappush(queue, (process.load, next(ticks), process))
 
     def _give(self, member: _Member, task: Task, share: _Share) -> None:
-        member.process.tasks.add(task)
-        member.load += 1
-        if share is self._active_share:
-            member.active.append(task)
-            share.note(member.load)
-        else:
+        process = member.process
+        process.tasks.add(task)
+        process.load = len(process.tasks) / len(process.members)
+        load = member.load = member.load + 1
+        if share is self._total_share:
             member.standby.append(task)
-        self._total_share.note(member.load)
+        else:
+            member.active.append(task)
+            if load == share.size:
+                share.fill()
+        if load == self._total_share.size:
+            self._total_share.fill()
 
 
-def _by_partition(task: Task) -> tuple[int, str]:
-    return task[1], task[0]
+def _least_loaded(members: Iterable[_Member], task: Task) -> _Member | None:
+    """Return the first member whose process lacks the task, or a later one that is less loaded throughout."""
+    best = None
+    for member in members:
+        if (
+            best is None or (member.load < best.load and member.process.load < best.process.load)
+        ) and task not in member.process.tasks:
+            best = member
+    return best
+
+
+def _staleness(task: Task, member: _Member) -> tuple[bool, int]:
+    return task not in member.spec.assigned.standby, -member.spec.offsets.get(task, 0)
+
+
+def _in_order(tasks: list[Task]) -> list[Task]:
+    """Sort by subtopology, then partition. Two passes are much quicker than comparing tuples."""
+    return sorted(sorted(tasks, key=itemgetter(1)), key=itemgetter(0))

@@ -17,6 +17,7 @@ from __future__ import annotations
 from functools import partial
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.streams.description import with_endpoints
 from barnabas.coordinator.streams.heartbeat import HeartbeatResult, check_request, heartbeat
 from barnabas.coordinator.streams.layout import Status
 from barnabas.coordinator.streams.topology import check_topic_name, topic_names
@@ -27,42 +28,57 @@ from barnabas.handlers.request import RequestContext
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation
-from barnabas.timing.steps import Steps, map_in_steps, wait_for
+from barnabas.timing.steps import Steps, map_in_steps
+
+Request = messages.StreamsGroupHeartbeatRequest
 
 
-def handle(context: RequestContext, request: messages.StreamsGroupHeartbeatRequest) -> None:
+def handle(context: RequestContext, request: Request) -> None:
     check_enabled(context.services)
-    context.run(request, _serve(context, request))
+    if request.topology is None:
+        _write(context, request)
+    else:
+        context.run(request, _join(context, request, topic_names(request.topology)))
 
 
-def _serve(context: RequestContext, request: messages.StreamsGroupHeartbeatRequest) -> Steps[None]:
-    if request.topology is not None:
-        names = topic_names(request.topology)
-        yield from map_in_steps(check_topic_name, names)
-        yield from map_in_steps(partial(topic(Operation.DESCRIBE), context), names)
+def _join(context: RequestContext, request: Request, names: list[str]) -> Steps[None]:
+    yield from map_in_steps(check_topic_name, names)
+    yield from map_in_steps(partial(topic(Operation.DESCRIBE), context), names)
+    _write(context, request)
+
+
+def _write(context: RequestContext, request: Request) -> None:
     check_request(request)
     client, version = group_client(context), context.api_version
-    result: HeartbeatResult | ApiError = yield from wait_for(
-        lambda done: context.services.groups.write(
-            request.group_id,
-            lambda shard, now_ms: heartbeat(shard.streams, client, request, version, now_ms),
-            done,
-            done,
-        )
+
+    def written(result: HeartbeatResult) -> None:
+        if result.missing_topics:
+            context.run(request, _create_and_respond(context, result))
+        else:
+            _respond(context, result)
+
+    context.services.groups.write(
+        request.group_id,
+        lambda shard, now_ms: heartbeat(shard.streams, client, request, version, now_ms),
+        written,
+        lambda error: context.respond(error_response(request, error, version)),
     )
-    if isinstance(result, ApiError):
-        context.respond(error_response(request, result, version))
-        return
-    response = result.response
-    if result.missing_topics:
-        retry_ms = 2 * response.heartbeat_interval_ms
-        failure = yield from create_internal_topics(context, result.missing_topics, retry_ms)
-        for status in response.status or ():
-            if failure and status.status_code == Status.MISSING_INTERNAL_TOPICS:
-                status.status_detail += f"; {failure}"
-    endpoints = response.partitions_by_user_endpoint or ()
-    entries = sum(1 + len(one.active_partitions) + len(one.standby_partitions) for one in endpoints)
-    yield from context.respond_large(response, entries)
+
+
+def _create_and_respond(context: RequestContext, result: HeartbeatResult) -> Steps[None]:
+    retry_ms = 2 * result.response.heartbeat_interval_ms
+    failure = yield from create_internal_topics(context, result.missing_topics, retry_ms)
+    for status in result.response.status or ():
+        if failure and status.status_code == Status.MISSING_INTERNAL_TOPICS:
+            status.status_detail += f"; {failure}"
+    _respond(context, result)
+
+
+def _respond(context: RequestContext, result: HeartbeatResult) -> None:
+    if result.endpoints is None:
+        context.respond(result.response)
+    else:
+        context.respond_encoded(with_endpoints(result.response, result.endpoints, context.api_version))
 
 
 def check_enabled(services: Services) -> None:
@@ -71,7 +87,5 @@ def check_enabled(services: Services) -> None:
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
 
 
-def error_response(
-    request: messages.StreamsGroupHeartbeatRequest, error: ApiError, version: int
-) -> messages.StreamsGroupHeartbeatResponse:
+def error_response(request: Request, error: ApiError, version: int) -> messages.StreamsGroupHeartbeatResponse:
     return messages.StreamsGroupHeartbeatResponse(error_code=error.code, error_message=error.message)
