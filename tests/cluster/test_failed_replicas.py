@@ -45,7 +45,7 @@ def corrupt(stage, node_id, topic=TOPIC):
 
 def test_r23_a_log_that_cannot_be_opened_leaves_the_isr_until_it_is_repaired(stage, caplog):
     stage.stop(1)
-    write_file_durably(stage.disks[1], f"/data/{TOPIC}-0/partition.metadata", b"corrupt")
+    write_file_durably(stage.disks[1], f"/data/{TOPIC}-0/partition.metadata", b"version: 1")
     stage.start(1)
     stage.ask(2, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
     stage.create()
@@ -72,8 +72,7 @@ def test_a_replica_that_is_corrupt_before_its_recovery_point_is_kept_and_copied_
     stage.start(1)
     stage.wait_for_isr(1, 2, 3)
     assert stage.values(1) == [b"a", b"b"]
-    (stray,) = (name for name in disk.list_dir("/data") if name.endswith("-stray"))
-    assert disk.size(f"/data/{stray}/{0:020d}.log") == size
+    assert disk.size(f"{path}/{0:020d}.log.1.quarantine") == size
     stage.stop(1)
     assert disk.exists("/data/.kafka_cleanshutdown")
 
@@ -114,9 +113,10 @@ def test_r23_a_leader_with_a_corrupt_segment_resigns_if_another_replica_can_lead
     corrupt(stage, 1)
     stage.replica(1).log.segments.first.remember_from(1)
     assert stage.fetch(1).error_code == E.CORRUPT_MESSAGE
-    stage.run_for(200)
+    stage.run_for(1000)
     assert stage.state.leader == leader
-    assert state_for_tools(stage, 1) == (E.NONE if stopped else E.KAFKA_STORAGE_ERROR)
+    assert state_for_tools(stage, 1) == E.NONE
+    assert stopped or stage.values(1) == [b"a"]
 
 
 def test_r23_a_coordinator_that_cannot_load_resigns(stage):
@@ -250,7 +250,7 @@ def test_r23_describe_and_the_metrics_show_an_offline_replica(tmp_path, controll
         )
         eventually(lambda: not requests.result(victim.ask(request)).error_code, "an append")
         victim.stop()
-        (victim.data_dir / "t-0/partition.metadata").write_text("corrupt")
+        (victim.data_dir / "t-0/partition.metadata").write_text("version: 1")
         victim.properties["metrics.listener"] = f"127.0.0.1:{cluster.reserve_port()}"
         victim.start()
         eventually(lambda: cluster.partitions("t", other)[0].offline_replicas == [1], "an offline replica")

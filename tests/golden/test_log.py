@@ -50,6 +50,7 @@ def harness(tmp_path: Path) -> LogHarness:
 def assert_like_kafka(directory: Path) -> None:
     ours, theirs = files(directory), files(GOLDEN)
     additions = {name.replace(".snapshot", ".batches") for name in theirs} - set(theirs)  # Kafka ignores them
+    additions.add(".barnabas-segments")
     assert [name for name in ours if name not in additions] == list(theirs)
     different = [name for name in theirs if ours[name] != theirs[name]]
     assert not different

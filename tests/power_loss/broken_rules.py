@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from typing import Any
 from unittest import mock
 
@@ -23,7 +24,8 @@ from barnabas.storage.compaction import cleaned_segment
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.durability import Durability
 from barnabas.storage.flush.work import FlushWork
-from barnabas.storage.loading import directory_loading, recovery
+from barnabas.storage.loading import recovery, verdict
+from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state import replay
 from barnabas.system import disk as base_disk
@@ -144,7 +146,7 @@ def batches_are_not_checked_after_a_crash() -> Patches:
 
 
 def holes_are_served() -> Patches:
-    yield recovery.OpeningLog, "_has_gap_after", lambda *_: False
+    yield verdict, "has_gap", lambda *_: False
 
 
 def producers_are_not_told_of_batches_after_a_crash() -> Patches:
@@ -187,7 +189,13 @@ def stops_forget_that_lost_transactions_were_not_looked_for() -> Patches:
 
 
 def gaps_of_compacted_logs_are_served() -> Patches:
-    yield directory_loading.LogOpening, "gapless_from", lambda *_: None
+    of = DirectoryEvidence.of
+
+    def trusting(self: Any, key: Any, config: Any) -> Any:
+        found = of(self, key, config)
+        return replace(found, gapless_from=None) if found.compacted else found
+
+    yield DirectoryEvidence, "of", trusting
 
 
 RULES: dict[str, Callable[[], Patches]] = {

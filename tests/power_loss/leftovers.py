@@ -17,7 +17,7 @@ _ROOT_FILES = {
     "replication-offset-checkpoint",
     "cleaner-offset-checkpoint",
 }
-_PARTITION_FILES = {"partition.metadata", "leader-epoch-checkpoint"}
+_PARTITION_FILES = {"partition.metadata", "leader-epoch-checkpoint", ".barnabas-segments", ".barnabas-synced"}
 _SEGMENT_SUFFIXES = (".log", ".index", ".timeindex", ".txnindex")
 _SNAPSHOT_SUFFIX = ".snapshot"
 
@@ -40,7 +40,7 @@ def _check_partition(disk: MemoryDisk, path: str, log: Any) -> None:
     bases = set(log.segments.base_offsets)
     snapshots = 0
     for name in disk.list_dir(path):
-        if name.removesuffix(".tmp") in _PARTITION_FILES:
+        if name.removesuffix(".tmp") in _PARTITION_FILES or name.endswith(".quarantine"):
             continue
         stem, dot, suffix = name.partition(".")
         is_segment = dot + suffix in _SEGMENT_SUFFIXES and stem.isdigit() and int(stem) in bases

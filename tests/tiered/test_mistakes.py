@@ -88,6 +88,7 @@ def test_remote_objects_are_kept_when_restored_metadata_lacks_the_topics_tiering
         append(wire, "t", 0, 6)
     objects = files(tmp_path, "store/**/*.log")
     replace(metadata, tmp_path / "before")
+    (tmp_path / "data/.kafka_cleanshutdown").unlink()  # or its missing first segments keep the log offline
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         for name in ("u", "v"):  # they show that several rounds have run
             wire.make_topic(name, 1, **TIERED)

@@ -28,6 +28,18 @@ _SHOWN_FINDINGS_MAX = 200
 )
 @click.option("--repair", type=click.Choice(_MODES), help="Repair the problems found, in this mode.")
 @click.option(
+    "--copy-from",
+    metavar="DIR",
+    type=click.Path(file_okay=False),
+    help="With --repair: take lost batches from this copy of a partition's directory.",
+)
+@click.option(
+    "--restore",
+    metavar="DIR",
+    type=click.Path(file_okay=False),
+    help="Replace a standalone broker's partition with this copy of its directory.",
+)
+@click.option(
     "--backup-to",
     type=click.Path(file_okay=False),
     help="Where to back up the files that a repair changes. Default: next to DATA_DIR.",
@@ -58,26 +70,32 @@ def command(
     remote_url: str | None = None,
     remote_endpoint: str | None = None,
     remote_region: str | None = None,
+    copy_from: str | None = None,
+    restore: str | None = None,
 ) -> None:
     """Check the log directories of a stopped broker for corruption, and repair them.
 
     Give all of the broker's directories: they are checked against each other. Every batch's
     checksum, order and records are checked, and every index, snapshot, checkpoint and properties file
-    against them. Nothing is changed without --repair. Exit code 0: no problems, 1: problems found, 2: the
-    directories could not be checked.
+    against them. Nothing is changed without --repair or --restore. Exit code 0: no problems, 1: problems
+    found, 2: the directories could not be checked.
 
     \b
     --repair lossless       restore recoverable bytes and rebuild derived files
-    --repair drop-batches   also drop corrupt batches, leaving gaps in the offsets
-    --repair truncate       also truncate a log at its first corrupt batch, losing the rest
+    --repair drop-batches   also give up corrupt or missing batches, leaving gaps in the offsets
+    --repair truncate       also truncate a log at its first loss, and use the later offsets again
 
     \b
     Examples:
       barnabas doctor data
       barnabas doctor /disk1/kafka /disk2/kafka --output json
       barnabas doctor data --repair lossless
+      barnabas doctor data --restore backup/orders-0
     """
     context = click.get_current_context()
+    if (restore and (repair or copy_from)) or (copy_from and not repair):
+        raise click.UsageError("use --restore alone, and --copy-from with --repair")
+    repair = "lossless" if restore else repair
     if live and repair:
         raise click.UsageError("--repair needs a stopped broker; it cannot be used with --live")
     if (remote_url or remote_endpoint or remote_region) and (
@@ -103,8 +121,10 @@ def command(
         )
         _show(found, output)
         code = EXIT_OK if found.is_clean else EXIT_FAILURE
-        if repair is not None and not found.is_clean:
-            code = _repair(found, repair, backup_to, output)
+        if repair is not None and (restore or not found.is_clean):
+            code = _repair(
+                found, repair, backup_to, output, copy=restore or copy_from, replaces=bool(restore)
+            )
     except StoreError as error:
         print_notice(str(error))
         code = EXIT_USAGE
@@ -113,12 +133,19 @@ def command(
     context.exit(code)
 
 
-def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -> int:
+def _repair(
+    found: Examination, mode: str, backup_to: str | None, output: str, *, copy: str | None, replaces: bool
+) -> int:
     from barnabas.offline.doctor.repair import CannotRepairError, repair
+    from barnabas.offline.doctor.restore import batches_from, restore_partition
 
     findings = _summary_json(found)["findings"]
     try:
-        done = repair(found, mode=mode, backup_to=backup_to)
+        if copy is not None and replaces:
+            done = restore_partition(found, os.path.abspath(copy), backup_to)
+        else:
+            batches = None if copy is None else batches_from(found, os.path.abspath(copy))
+            done = repair(found, mode=mode, backup_to=backup_to, batches=batches)
     except (CannotRepairError, OSError) as error:
         for line in (str(error), *getattr(error, "__notes__", ())):
             print_notice(line)
@@ -133,8 +160,12 @@ def _repair(found: Examination, mode: str, backup_to: str | None, output: str) -
     else:
         for action in done.actions:
             print_line(f"  {action.path}: {action.what}")
-        for copy in done.copies:
-            print_line(f"the original files are backed up in {copy}")
+        for backup in done.copies:
+            print_line(f"the original files are backed up in {backup}")
+        for finding in [f for f in found.all_findings() if f.severity is not Severity.NOTE][
+            :_SHOWN_FINDINGS_MAX
+        ]:
+            print_line(f"not repaired: {finding.file}: {finding.cause}")
         print_line(f"{counted(max(0, findings - done.left), 'finding')} repaired, {done.left} left")
     return EXIT_OK if not done.left else EXIT_FAILURE
 

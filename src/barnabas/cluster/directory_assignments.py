@@ -58,6 +58,13 @@ class DirectoryAssignments:
         if not self.is_busy:
             self._send()
 
+    def repeat(self, key: tuple[bytes, int]) -> None:
+        """Report a replica's directory again, which makes the controller try an election."""
+        partition = self._image.partition_by_id(*key)
+        if directory := partition and directory_of(partition, self._node_id):
+            self._unsent.setdefault(key, directory)
+            self.report({})
+
     def when_confirmed(self, then: Callable[[], None]) -> None:
         """Call `then` once the controller has confirmed every report."""
         self._on_confirmed.append(then)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
+from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final
 
@@ -45,6 +46,7 @@ class IsrChanges:
 
     Attributes:
         shrinks, expands, failures: ISR changes and failed proposals since startup.
+        on_no_progress: called with an offset that a follower fetches again, as it does if it is corrupt.
     """
 
     def __init__(
@@ -66,6 +68,7 @@ class IsrChanges:
         self._lag_max_ms = lag_max_ms
         self._unsent: Proposals = {}
         self._is_busy = False
+        self.on_no_progress: Callable[[Partition, int], None] = lambda *_: None
 
     # When to propose
 
@@ -92,6 +95,10 @@ class IsrChanges:
     def outsider_fetched(self, partition: Partition, follower: FollowerState) -> None:
         """After a fetch by a follower outside the ISR, propose to add it if it has caught up (R3)."""
         replica_set = partition.replica_set
+        if follower.log_end_offset < partition.high_watermark:
+            before, follower.asked_for = follower.asked_for, follower.log_end_offset
+            if before == follower.asked_for:
+                self.on_no_progress(partition, before)
         if replica_set.proposed or not partition.may_join_isr(follower) or not self._is_eligible(follower):
             return
         # Below min.insync.replicas the high watermark does not advance, so reaching it proves nothing.

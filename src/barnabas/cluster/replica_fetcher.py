@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -27,7 +28,8 @@ from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.replica.truncation import restart, truncate
 from barnabas.storage.offset_lookup import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
-from barnabas.timing.steps import Steps, wait_for
+from barnabas.storage.quarantine import find_batches
+from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
 
@@ -54,6 +56,8 @@ class Following:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: how far the log end offset is below the leader's high watermark.
         is_restoring: the replica's state is being rebuilt from tiered storage.
+        has_more: it has committed records that the leader lacks (R21).
+        salvage_tried_at: the log end offset at which the quarantine was last searched.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
     """
@@ -66,6 +70,9 @@ class Following:
     backoff_ms: int = 0
     is_paused: bool = False
     is_restoring: bool = False
+    has_fetched: bool = False
+    has_more: bool = False
+    salvage_tried_at: int = -1
     problem: str | None = None
     failing_since_ms: int | None = None
 
@@ -262,6 +269,8 @@ class ReplicaFetcher:
                         self._apply(one, data)
                 except Exception as error:
                     self._pause(one, error)
+                    if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:
+                        yield from self._salvage(one)
                     paused[one.backoff_ms].append(one)
                 yield None
         for backoff_ms, partitions in paused.items():
@@ -291,6 +300,11 @@ class ReplicaFetcher:
     def _apply(self, one: Following, data: Any) -> None:
         partition = one.partition
         log = partition.log
+        if log.may_lack_start and 0 <= data.log_start_offset < log.log_start_offset:
+            log.report_damage(f"offsets {data.log_start_offset} to {log.log_start_offset - 1} are missing")
+        log.may_lack_start = False
+        if log.directory.is_full:  # the append is refused, but retention must go on
+            partition.follow_watermarks(data.high_watermark, data.log_start_offset)
         if data.records:
             size_bytes = self._replicas.grants.append_fetched(partition, data.records)
             if not (size_bytes := size_bytes or partition.append_as_follower(data.records)):
@@ -305,6 +319,32 @@ class ReplicaFetcher:
             self._replicas.bounds_moved(partition)
         one.lag = max(0, data.high_watermark - log.log_end_offset)
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
+        one.has_fetched, one.has_more = True, False
+
+    def _salvage(self, one: Following) -> Steps[None]:
+        """Append from this replica's quarantine what is corrupt on the leader (R26).
+
+        The next fetch checks the batches' leader epoch against the leader's log, as after any append.
+        """
+        log = one.partition.log
+        end, disk = log.log_end_offset, log.directory.disk
+        if one.salvage_tried_at == end:
+            return
+        one.salvage_tried_at = end
+        with suppress(OSError, ApiError):
+            search = partial(find_batches, disk, log.path, end, may_skip=log.config.compact)
+            records = yield from in_thread(search)
+            is_wanted = self.following.get(one.key) is one and log.log_end_offset == end
+            if not records or not is_wanted:
+                return
+            if parse_header(records).partition_leader_epoch >= log.leader_epochs.latest_epoch:
+                one.partition.append_as_follower(records)
+                one.backoff_ms = _FIRST_BACKOFF_MS
+                self._request.session_epoch = INITIAL_EPOCH  # a full response brings the high watermark
+                _log.warning(
+                    "%s: offsets %d to %d are taken from its quarantine, because broker %d has corrupt ones",
+                    log.name, end, log.log_end_offset - 1, self._leader_id,
+                )  # fmt: skip
 
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
         """Truncate the log, unless that loses committed records without consent: then only raise (R21)."""
@@ -315,6 +355,7 @@ class ReplicaFetcher:
         if lost_from < partition.high_watermark:
             lost = f"the committed offsets {lost_from} to {partition.high_watermark - 1}"
             if not (self._accepts_loss(partition) or (yield from self._is_accepted(one))):
+                one.has_more = True
                 raise ApiError(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
                     f"the leader lacks {lost}, so this replica keeps its log; run `barnabas cluster recover`",

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Container, Iterable
+
 from barnabas.base.clock import Clock
 from barnabas.cluster.isr_changes import IsrChanges
 from barnabas.cluster.loss_consent import LossConsent
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
+from barnabas.cluster.replica_repair import ReplicaRepair
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
 from barnabas.metadata.image import MetadataDelta
 from barnabas.metadata.recovery_configs import PartitionId, chosen_replica, stored_decisions
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.storage.log_manager import LogManager
 
 
 class Replication:
@@ -33,6 +37,7 @@ class Replication:
         throttle = ReplicationThrottle("follower", controller, settings, clock)
         self._consent = LossConsent(controller, replicas.partitions, replicas.local_id)
         self._awaiting_election = self._find_awaiting_election()
+        self._withheld: Container[tuple[str, int]] = ()
         self.fetchers = ReplicaFetchers(
             peers, replicas, settings, controller.broker_epoch, throttle,
             accepts_loss=self._accepts_loss, accepted_loss=self._consent.accepted_loss,
@@ -51,6 +56,16 @@ class Replication:
             replicas.appends.may_be_fenced = controller.membership.may_be_fenced
         controller.assignments.is_offline = self._is_offline
         replicas.partitions.on_changed = self._partition_changed
+
+    def repair_damaged(self, logs: LogManager, report: Callable[[Iterable[PartitionId]], None]) -> None:
+        """From now on, copy damaged replicas again. `report` tells the controller their directories."""
+        repair = ReplicaRepair(self.controller, self._replicas, logs.registry, self.fetchers)
+        repair.report, self._withheld = report, repair.withheld
+        logs.registry.on_damage = lambda _: repair.start()
+        self.isr_changes.on_no_progress = lambda partition, offset: logs.scrub.check_soon(
+            partition.log, offset
+        )
+        repair.start()
 
     def _partition_changed(self, partition: Partition) -> None:
         partition.replica_set.policy = self.isr_changes
@@ -75,7 +90,8 @@ class Replication:
 
     def _is_offline(self, name: tuple[str, int]) -> bool:
         topic_id = self.controller.image.topics[name[0]].topic_id
-        return self._replicas.partitions.is_offline(name) or (topic_id, name[1]) in self._awaiting_election
+        is_barred = name in self._withheld or (topic_id, name[1]) in self._awaiting_election
+        return is_barred or self._replicas.partitions.is_offline(name)
 
     def _accepts_loss(self, partition: Partition) -> bool:
         return self._consent.accepts_any_loss(partition)

@@ -70,7 +70,8 @@ MODULES: dict[str, str] = {
     "cli.doctor.partition": ".offline.doctor.partition",
     "cli.doctor.producers": ".offline.doctor.producers",
     "cli.doctor.repair": ".offline.doctor.repair",
-    "cli.doctor.restoring": ".offline.doctor.restoring",
+    "cli.doctor.restoring": ".storage.batch_repair",
+    "offline.doctor.restoring": ".storage.batch_repair",
     "cli.dump.batches": ".offline.dump.batches",
     "cli.dump.command": ".cli.dump_log",
     "cli.dump.decoded_records": ".offline.dump.decoded_records",
@@ -313,6 +314,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.change_watch": {"ChangeWatch": {"": "tell=notify"}},
     "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
+    "storage.loading.directory_loading": {"LogOpening": {".compat.storage": "gapless_from"}},
     "storage.flush.scheduler": {"FlushScheduler": {".compat.storage": "flush_due"}},
     "storage.producer_state.entry": {
         "ProducerState": {".compat.storage": "batches is_old_duplicate run_max_timestamp run_start"}

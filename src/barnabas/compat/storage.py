@@ -38,6 +38,18 @@ def replay_some(producers: Any, segments: Segments, end_offset: int) -> bool:
     return any(True for _ in replay_in_steps(producers, segments, end_offset))
 
 
+class LogOpening:
+    """Removed members of the `storage` class of this name, which the import hook adds back."""
+
+    def gapless_from(self: Any, key: Any, recovery_points: Any, cleaned: Any) -> int | None:
+        """Return the `gapless_from` argument of `OpeningLog` for a log."""
+        if recovery_points is None:
+            return 2**63 - 1
+        if self.logs_move and key not in recovery_points:
+            return None
+        return int(max(recovery_points.get(key, 0), cleaned.get(key, 0)))
+
+
 class FlushScheduler:
     """Removed members of the `storage` class of this name, which the import hook adds back."""
 

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
 
+_DAMAGED_MAX = 20
+
 
 def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     """Return {"ready": bool, "problems": [text], ...}.
@@ -33,9 +35,12 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     state = local.reactor.state.name.lower()
     if state != "running":
         problems.append(f"the broker is {state}")
+    damaged = sorted(services.logs.registry.damaged().items())
     return {
+        # One damaged partition must not make a load balancer withhold all the others.
         "ready": not problems,
-        "problems": problems,
+        "problems": problems + [f"partition {key} is damaged: {why}" for key, why in damaged[:_DAMAGED_MAX]],
+        "damaged_partitions": len(damaged),
         "state": state,
         "cluster_id": services.cluster_id,
         "node_id": services.node_id,

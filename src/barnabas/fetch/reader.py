@@ -42,7 +42,7 @@ class FetchReader:
         select_replica: None never redirects consumers.
         is_throttled: None never throttles followers.
         cold_tries_max: how often a read may be deferred for data that is not in memory (F44).
-        verifier: checks CRCs; None serves records unchecked.
+        verifier: checks CRCs; None checks only those of damaged logs.
 
     Attributes:
         remote_wait_ms: `remote.fetch.max.wait.ms`; 0 without tiered storage.
@@ -53,6 +53,7 @@ class FetchReader:
         "_is_throttled",
         "_local_id",
         "_now_ms",
+        "_of_damaged",
         "_partitions",
         "_select_replica",
         "_verifier",
@@ -80,6 +81,7 @@ class FetchReader:
         self._is_throttled = is_throttled
         self._cold_tries_max = cold_tries_max
         self._verifier = verifier
+        self._of_damaged: FetchVerifier | None = None
         self.remote_wait_ms = 0
 
     @property
@@ -122,11 +124,13 @@ class FetchReader:
                     else:
                         partition.traffic.fetches += counted
                         result = self._read_partition(partition, request, params, records_bytes, is_first)
-                        if self._verifier is not None and _has_local_records(result):
+                        is_checked = self._verifier is not None or partition.log.damage is not None
+                        if is_checked and _has_local_records(result):
                             again = partial(
                                 self._read_partition, partition, request, params, records_bytes, is_first
                             )
-                            result = self._verifier.verified(partition, request, params, result, again)
+                            verifier = self._verifier or self._verifier_of_damaged()
+                            result = verifier.verified(partition, request, params, result, again)
                 except ApiError as error:
                     result = FetchPartitionResult(error.code)
                 except ColdReadError as error:
@@ -171,6 +175,12 @@ class FetchReader:
         if result.diverging_epoch is not None:
             return so_far or FetchReason.DIVERGING_EPOCH
         return so_far or FetchReason.PREFERRED_REPLICA
+
+    def _verifier_of_damaged(self) -> "FetchVerifier":
+        from barnabas.fetch.verifier import FetchVerifier  # noqa: PLC0415 - most brokers need none
+
+        self._of_damaged = self._of_damaged or FetchVerifier()
+        return self._of_damaged
 
     def _read_partition(
         self,

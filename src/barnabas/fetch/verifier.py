@@ -168,6 +168,7 @@ class FetchVerifier:
         return result
 
     def _report(self, partition: Partition, path: str, position: int, corruption: str) -> None:
+        partition.log.report_damage(f"{path}: {corruption}")
         if (path, position) in self._reported:
             return
         self.statistics.damaged += 1

@@ -29,6 +29,7 @@ from barnabas.metadata.snapshots import (
     write_snapshot_file,
 )
 from barnabas.protocol import messages
+from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
@@ -192,7 +193,7 @@ def _check_owner(known: Mapping[str, MetaProperties], node_id: int, cluster_id: 
         if properties.node_id != node_id:
             raise MetadataError(
                 f"{path} belongs to node.id {properties.node_id}, but node.id is {node_id}; "
-                "use its own directories or set node.id"
+                f"use its own directories or set node.id. {if_damaged(path)}"
             )
     clusters = {path: properties.cluster_id for path, properties in known.items()}
     if len(set(clusters.values())) > 1:
@@ -229,6 +230,14 @@ def prepare_log_dirs(
         _format_one(disk, path, properties, quorum, now_ms)
 
 
+def if_damaged(path: str) -> str:
+    """Return the advice for a log directory with a corrupt identity file."""
+    return (
+        f"If it is damaged, run `barnabas doctor {path} --repair lossless`; in a cluster, move the directory "
+        "away, and the broker copies its replicas again"
+    )
+
+
 def read_meta_properties(disk: Disk, path: str) -> MetaProperties | None:
     """Parse a directory's meta.properties; return None if it does not exist.
 
@@ -254,16 +263,16 @@ def read_meta_properties(disk: Disk, path: str) -> MetaProperties | None:
         if version != "1":
             raise MetadataError(
                 f"{name} is of version {version}; this broker reads version 1: use a broker of the release "
-                "that wrote it"
+                f"that wrote it. {if_damaged(path)}"
             )
         cluster_id = values["cluster.id"]
         node_id = int(values["node.id"])
         directory = values.get("directory.id")
         directory_id = None if directory is None else uuid_from_text(directory)
     except KeyError as error:
-        raise MetadataError(f"{name} lacks {error.args[0]}") from error
+        raise MetadataError(f"{name} lacks {error.args[0]}. {if_damaged(path)}") from error
     except ValueError as error:
-        raise MetadataError(f"{name} is corrupt: {error}") from error
+        raise MetadataError(f"{name} is corrupt: {error}. {if_damaged(path)}") from error
     return MetaProperties(cluster_id=cluster_id, node_id=node_id, directory_id=directory_id)
 
 
@@ -288,7 +297,10 @@ def read_bootstrap_checkpoint(disk: Disk, metadata_dir: str) -> list[VersionedRe
     path = f"{metadata_dir}/{BOOTSTRAP_CHECKPOINT}"
     if not disk.exists(path):
         return []
-    return [entry.record for entry in read_snapshot_file(disk, path) if entry.record is not None]
+    try:
+        return [entry.record for entry in read_snapshot_file(disk, path) if entry.record is not None]
+    except MetadataError as error:
+        raise MetadataError(f"{error}. {if_damaged(metadata_dir)}") from error
 
 
 def standalone_quorum(node_id: int, directory_id: bytes, endpoint: Endpoint) -> Quorum:
@@ -336,4 +348,6 @@ def _check_empty(disk: Disk, path: str) -> None:
         raise MetadataError(
             f"{path} holds {name!r} but no {META_PROPERTIES}, so it is neither empty nor a log directory; "
             "name another one in log.dirs"
+            + f". {if_damaged(path)}"
+            * disk.exists(f"{path}/{RECOVERY_POINT_FILE}")
         )

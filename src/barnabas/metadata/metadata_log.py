@@ -24,7 +24,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.metadata.batches import build_control_batch, build_data_batches
 from barnabas.metadata.image import MetadataDelta, MetadataImage
-from barnabas.metadata.log_replay import MetadataReplay
+from barnabas.metadata.log_replay import MetadataReplay, known_end
 from barnabas.metadata.quorum_state import QuorumState, read_quorum_state, write_quorum_state
 from barnabas.metadata.records import MetadataError, VersionedRecord
 from barnabas.metadata.snapshot_records import image_records
@@ -41,10 +41,12 @@ from barnabas.protocol import messages
 from barnabas.protocol.control_records import ControlType
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, open_log
+from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.storage.quarantine import quarantine, quarantined_bytes
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.timing.steps import Steps, in_thread
 
@@ -104,6 +106,7 @@ class MetadataLog:
         self._entropy = entropy
         self._log: Log | None = None
         self._loaded: MetadataReplay | None = None
+        self._known_end = 0
         self._quorum = Quorum(kraft_version=0)
         self._snapshots: list[SnapshotId] = []
         self._last_timestamp = -1
@@ -155,8 +158,15 @@ class MetadataLog:
         replay = MetadataReplay(self._directory.disk, self._path, image)
         try:
             replay.run()
+            self._known_end = known_end(self._directory.disk, self._path)
         except OSError as error:
             raise self._directory.failed(error, f"reading {self._path}") from error
+        if not replay.is_whole or replay.end_offset < self._known_end:
+            # Nothing may act on metadata that damage has rolled back, so try the recovery in memory now.
+            from barnabas.system.overlay_disk import OverlayDisk  # noqa: PLC0415 - rarely needed
+
+            trial = LogDirectory(OverlayDisk(self._directory.disk), self._directory.path)
+            self._open_log(replay, trial, PendingDeletions(trial.disk)).abandon()
         self.bootstrap_records = replay.bootstrap_records or list(bootstrap)
         try:
             check_quorum(replay.quorum, replay.elected_voters, self.node_id)
@@ -182,21 +192,25 @@ class MetadataLog:
         """Open the loaded log for appends, running log recovery if needed.
 
         Raises:
-            MetadataError: the log changed after load(), or is corrupt before the newest snapshot's end.
+            MetadataError: the log changed after load(), or is damaged.
             ApiError: KAFKA_STORAGE_ERROR.
         """
         assert self._loaded is not None, "open before load"
-        latest, end_offset = self._loaded.latest, self._loaded.end_offset
-        self._open_log(latest)
+        end_offset, disk = self._loaded.end_offset, self._directory.disk
+        self._log = self._open_log(self._loaded, self._directory, self._deletions)
         if self.end_offset != end_offset:
             raise MetadataError(
                 f"{self._path} ends at offset {self.end_offset}, but it was read up to {end_offset}"
             )
-        remove_leftovers(self._directory.disk, self._path)
+        remove_leftovers(disk, self._path)
+        for snapshot, error in self._loaded.corrupt_snapshots.items():
+            kept = quarantine(disk, f"{self._path}/{snapshot.file_name}")
+            log.warning("%s; the log replaces it%s", error, f", and it is kept in {kept}" if kept else "")
 
-    def _open_log(self, latest: SnapshotId) -> None:
+    def _open_log(self, replay: MetadataReplay, directory: LogDirectory, deletions: PendingDeletions) -> Log:
+        covered = replay.latest.end_offset
         opening = OpeningLog(
-            directory=self._directory,
+            directory=directory,
             path=self._path,
             topic=TOPIC,
             partition=0,
@@ -209,24 +223,24 @@ class MetadataLog:
             ),
             clock=self._clock,
             cache=SegmentCache(),
-            deletions=self._deletions,
+            deletions=deletions,
             random_below=self._entropy.random_below,
-            # Everything a snapshot covers was synced before the snapshot was.
-            recovery_point=latest.end_offset,
-            synced_to=latest.end_offset,
+            evidence=Evidence(
+                scan_from=covered,
+                known_end=self._known_end,
+                log_start=covered if replay.is_behind_snapshot else 0,
+                gapless_from=covered,
+            ),
             topic_id=METADATA_TOPIC_ID,
         )
         try:
-            result = open_log(opening)
+            return open_log(opening).log
         except CorruptLogError as error:
-            raise MetadataError(str(error)) from error
-        opened = self._log = result.log
-        if result.truncated_bytes:
-            log.warning(
-                "%s: truncated %d bytes of an unacknowledged append", self._path, result.truncated_bytes
-            )
-        if opened.log_end_offset < latest.end_offset:
-            opened.truncation.truncate_fully(latest.end_offset)
+            raise MetadataError(
+                f"the metadata log is damaged: {error.reason}; run `barnabas doctor {directory.path} "
+                "--repair lossless`. If that cannot restore it, restore a backup, or give up the later "
+                "changes with `--repair truncate`"
+            ) from error
 
     def become_leader(self) -> None:
         """Start the next epoch and write a leader change record. The caller must then flush().
@@ -238,6 +252,7 @@ class MetadataLog:
         disk = self._directory.disk
         before = read_quorum_state(disk, self._path) or QuorumState()
         self.epoch = max(before.leader_epoch, self._last_epoch) + 1
+        self._opened.run = self.epoch
         data_version = 1 if self._quorum.kraft_version >= 1 else 0
         state = QuorumState(leader_id=self.node_id, leader_epoch=self.epoch, data_version=data_version)
         try:
@@ -458,6 +473,7 @@ class MetadataLog:
             "log_bytes": self._opened.size,
             "bytes_since_snapshot": self._bytes_since_snapshot,
             "snapshots": len(self._snapshots),
+            "quarantined_bytes": quarantined_bytes(self._directory.disk, [self._path]),
         }
 
 

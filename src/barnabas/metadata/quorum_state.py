@@ -8,6 +8,7 @@ voters that are stored in the log (KIP-853).
 from __future__ import annotations
 
 import json
+import os
 from dataclasses import dataclass
 from typing import Final
 
@@ -47,6 +48,7 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
         content = file.read_at(0, file.size())
     finally:
         file.close()
+    advice = f"`barnabas doctor {os.path.dirname(directory)} --repair lossless` removes it"
     try:
         fields = json.loads(content.decode("utf-8"))
         version = fields["data_version"]
@@ -57,9 +59,11 @@ def read_quorum_state(disk: Disk, directory: str) -> QuorumState | None:
             voters=tuple(int(voter["voterId"]) for voter in fields.get("currentVoters") or ()),
         )
     except (ValueError, KeyError, TypeError, OverflowError, RecursionError) as error:
-        raise MetadataError(f"{path} is corrupt: {error}") from error
+        raise MetadataError(f"{path} is corrupt: {error}; {advice}") from error
     if state.data_version not in (0, 1) or state.leader_epoch < 0:
-        raise MetadataError(f"{path} has data_version {version}; this broker reads versions 0 and 1")
+        raise MetadataError(
+            f"{path} has data_version {version}; this broker reads versions 0 and 1; {advice}"
+        )
     return state
 
 

@@ -26,6 +26,10 @@ _EPOCH_DIGITS: Final = 10
 _RECORDS_PER_BATCH: Final = 1024
 
 
+class IncompleteSnapshotError(MetadataError):
+    """A snapshot lacks its header or its footer."""
+
+
 class SnapshotId(NamedTuple):
     """A snapshot covers the records below `end_offset`; `epoch` is that of the last one."""
 
@@ -137,9 +141,9 @@ def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:
         file.close()
     records = list(read_records(content, where=path))
     if not records or records[0].control is not ControlType.SNAPSHOT_HEADER:
-        raise MetadataError(f"{path} has no snapshot header")
+        raise IncompleteSnapshotError(f"{path} has no snapshot header")
     if records[-1].control is not ControlType.SNAPSHOT_FOOTER:
-        raise MetadataError(f"{path} is truncated: its end is missing")
+        raise IncompleteSnapshotError(f"{path} is truncated: its end is missing")
     return records
 
 

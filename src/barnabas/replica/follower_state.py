@@ -15,6 +15,7 @@ class FollowerState:
     """One follower of one partition, as its leader sees it. Times are monotonic milliseconds."""
 
     __slots__ = (
+        "asked_for",
         "broker_epoch",
         "last_caught_up_ms",
         "last_fetch_leader_log_end_offset",
@@ -27,6 +28,7 @@ class FollowerState:
     def __init__(self, replica_id: int) -> None:
         self.replica_id = replica_id
         self.broker_epoch = UNKNOWN_BROKER_EPOCH
+        self.asked_for = -1  # its last fetch offset while it was outside the ISR and behind
         self.reset(now_ms=0, leader_log_end_offset=0, in_sync=False)
 
     @property

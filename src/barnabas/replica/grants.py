@@ -268,8 +268,8 @@ class Grants:
     # Called by the extension
 
     def issue(self, partition: Partition) -> Grant | None:
-        """Compute, cache and return what the fast path may do with a partition; None unless it is online."""
-        if partition.state is not PartitionState.ONLINE:
+        """Compute, cache and return what the fast path may do with a partition; None if it is unsound."""
+        if partition.state is not PartitionState.ONLINE or partition.log.damage is not None:
             return None
         grant = partition.log.watch.grant = Grant(self, partition)
         return grant

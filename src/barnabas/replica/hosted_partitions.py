@@ -405,6 +405,12 @@ class HostedPartitions:
         self.on_changed(partition)
         self._report_opened([(partition.topic_id, partition.partition)])
 
+    def reopen(self, name: tuple[str, int]) -> None:
+        """Open a partition whose log could not be opened before, and has been emptied."""
+        topic = self._image.topics[name[0]]
+        config = self._log_config_for(topic.name)
+        self._apply_partition(topic, name[1], topic.partitions[name[1]], config, is_new=True)
+
     def high_watermark(self, name: tuple[str, int]) -> int | None:
         """Return a partition's high watermark, which bounds retention; None when it is not hosted."""
         partition = self.by_name.get(name)

@@ -172,7 +172,7 @@ class Partition:
         return not self.replica_set.all_in_sync and len(self.replica_set.isr) < self.min_insync_replicas
 
     def give_way(self, reason: str) -> None:
-        """Ask that another replica take over leadership because this log is corrupt. No-op on a follower."""
+        """Ask that another replica take over leadership, since this one fails. No-op on a follower."""
         if self.replica_set.policy is not None and self.is_leader:
             self.replica_set.policy.leader_failed(self, reason)
 
@@ -362,7 +362,7 @@ class Partition:
     def _read_failed(self, failure: ApiError, offset: int) -> None:
         is_local = offset >= self.log.local_log_start_offset  # all replicas share the remote tier
         if failure.code is ErrorCode.CORRUPT_MESSAGE and is_local:
-            self.give_way(str(failure))
+            self.log.report_damage(failure.message or str(failure))
 
     def diverging_epoch(self, last_fetched_epoch: int, fetch_offset: int) -> tuple[int, int] | None:
         """Return the epoch and end offset at which a reader's log diverges, or None if it does not (F16).

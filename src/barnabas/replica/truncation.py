@@ -19,8 +19,7 @@ def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Calla
         prepared = yield from log.truncation.prepare(offset, is_wanted)
         if is_wanted() and offset < log.log_end_offset:
             is_emptied = offset < log.segments.first.base_offset
-            lowest = min(offset, log.log_start_offset) if is_emptied else offset
-            yield from wait_for(partial(logs.lower_recovery_point, log, lowest))
+            yield from wait_for(partial(logs.lower_recovery_point, log, 0 if is_emptied else offset))
         if not is_wanted() or not partition.truncate_step(offset, prepared):
             return
         yield from wait_for(partial(logs.sync_cut, log))
@@ -28,8 +27,7 @@ def truncate(partition: Partition, offset: int, logs: LogStore, is_wanted: Calla
 
 def restart(partition: Partition, offset: int, logs: LogStore, is_wanted: Callable[[], bool]) -> Steps[None]:
     """Empty the log and continue at `offset`, with the checkpoint write and the sync on worker threads."""
-    if offset < partition.log.log_end_offset:
-        yield from wait_for(partial(logs.lower_recovery_point, partition.log, offset))
+    yield from wait_for(partial(logs.lower_recovery_point, partition.log, 0))
     if is_wanted():
         partition.restart_step(offset)
         yield from wait_for(partial(logs.sync_cut, partition.log))

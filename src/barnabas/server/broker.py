@@ -55,7 +55,7 @@ from barnabas.server.slice_errors import SliceErrors
 from barnabas.server.start_directories import StartDirectories
 from barnabas.server.worker_threads import WorkerThreads
 from barnabas.storage.loading import directory_check
-from barnabas.storage.loading.directory_loading import LogManagerError
+from barnabas.storage.loading.directory_loading import LogManagerError, OnlyCopy
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
@@ -303,7 +303,7 @@ class Broker:
                 self._log_configs = LogConfigs(controller.broker_configs)
                 self._logs.free_full_directories()
             directories.prepare(plan)
-            deleted_topic_ids = controller.start().topic_ids_deleted
+            deleted_topic_ids = self._start_controller(controller)
             self._every(METADATA_TICK_MS, controller.tick)
             check_ms = self._settings.integer("delegation.token.expiry.check.interval.ms")
             self._every(check_ms, controller.remove_expired_tokens)
@@ -321,6 +321,20 @@ class Broker:
         self._serve(formatted, advertised)
         if self._cluster is not None:
             self._cluster.serve()
+
+    def _start_controller(self, controller: Controller) -> set[bytes]:
+        """Start a standalone broker's controller; return the ids of topics that its log shows as deleted."""
+        before = controller.image.brokers.get(self._settings.node_id)
+        replayed = controller.start()
+        self._logs.only_copy = OnlyCopy(
+            last_run=before.broker_epoch if before else None,
+            run=controller.broker_epoch,
+            had_log=lambda key: (
+                controller.image.partition(*key) is not None and key.topic not in replayed.topic_names_deleted
+            ),
+            deleted_topic_ids=replayed.topic_ids_deleted,
+        )
+        return replayed.topic_ids_deleted
 
     def _host(self, formatted: LogDirs, deleted_topic_ids: set[bytes]) -> None:
         """Start the components that need both logs and metadata: moves, replicas, configs, compaction."""
@@ -382,6 +396,8 @@ class Broker:
         )
         self._cleaning.start()
         self._controller.subscribe(self._metadata_changed)
+        if self._cluster and self._cluster.replication:
+            self._cluster.replication.repair_damaged(self._logs, self._moves.report_directories)
         self._moves.report_all_directories()
 
     def _serve(self, formatted: LogDirs, advertised: dict[str, Endpoint]) -> None:
@@ -423,7 +439,7 @@ class Broker:
                 select_replica=cluster.select_replica if cluster else None,
                 verifier=configs.fetch_verifier(settings),
             ),
-            producer_ids=ProducerIds(self._controller.allocate_producer_ids),
+            producer_ids=ProducerIds(self._controller.allocate_producer_ids, self._unreserved_producer_ids()),
             fetch_sessions=FetchSessionCache(
                 slots=settings.integer("max.incremental.fetch.session.cache.slots"), entropy=self._entropy
             ),
@@ -453,6 +469,10 @@ class Broker:
         self._listen_locally()
         self._schedule_periodic_tasks()
         coordinators.load_soon()
+
+    def _unreserved_producer_ids(self) -> set[int]:
+        next_id, logs = self._controller.image.next_producer_id, self._logs.registry.logs.values()
+        return {one for known in logs for one in known.producers.producers if one >= next_id}
 
     def _identity(self, advertised: dict[str, Endpoint]) -> NodeIdentity:
         settings = self._settings

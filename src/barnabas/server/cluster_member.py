@@ -213,13 +213,13 @@ class ClusterMember:
         self._reactor.run_turn()
 
     def set_misfits_aside(self, logs: LogManager) -> None:
-        """Rename to `-stray` the logs that contradict their recovery point, to replicate them again.
+        """Rename to `-stray` the logs that end past their recovery point, to replicate them again.
 
         They may be another partition's, which leader epochs would not reveal. A log stays if the partition
         has no leader or this broker is in its ISR or ELR.
         """
         node_id = self._settings.node_id
-        for key in sorted(logs.registry.misfits):
+        for key in sorted(logs.registry.misfits - logs.registry.unopened.keys()):
             _log.warning("%s does not end at its checkpointed offset; is it corrupt or replaced?", key)
             known = self.controller.image.partition(*key)
             if known and known.leader >= 0 and node_id not in (*known.isr, *known.eligible_leader_replicas):

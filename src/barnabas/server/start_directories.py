@@ -11,10 +11,18 @@ from dataclasses import replace
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.uuids import uuid_text
 from barnabas.config.settings import Settings
 from barnabas.controller.directory_changes import directory_of
-from barnabas.metadata.formatting import LogDirsPlan, inspect_log_dirs, prepare_log_dirs
+from barnabas.metadata.formatting import (
+    META_PROPERTIES,
+    LogDirsPlan,
+    if_damaged,
+    inspect_log_dirs,
+    prepare_log_dirs,
+)
 from barnabas.metadata.image import MetadataImage
+from barnabas.metadata.records import MetadataError
 from barnabas.metadata.takeover import check_not_tiered
 from barnabas.server import component_configs as configs
 from barnabas.server.directory_failures import refuse_missing_directory, usable_directories
@@ -97,6 +105,26 @@ class StartDirectories:
                     ", ".join(roots), len(image.topics), image.metadata_version,
                 )  # fmt: skip
         refuse_missing_directory(plan, image, self._logs.directories)
+        self._check_ids(plan, image, roots)
+
+    def _check_ids(self, plan: LogDirsPlan, image: MetadataImage, roots: list[str]) -> None:
+        """Raise MetadataError for a corrupt id in meta.properties, before startup overwrites its copy."""
+        known, ids = image.brokers.get(self._settings.node_id), plan.log_dirs.directory_ids
+        if known is None:
+            return
+        cluster_id = plan.log_dirs.cluster_id
+        for root, lock in zip(roots, self._logs.locks, strict=False):
+            last = directory_check.cluster_of_last_use(lock, known.broker_epoch)
+            before = [uuid_text(one) for one in known.log_dirs if one not in ids.values()]
+            if last is not None and directory_check.differs_in_one(cluster_id, last):
+                wrong = f"has the cluster.id {cluster_id} instead of {last}"
+            elif any(directory_check.differs_in_one(uuid_text(ids[root]), one) for one in before):
+                wrong = "has a directory.id with one wrong character"
+            elif root in plan.unnamed and before and last is not None:
+                wrong = "has lost its directory.id"
+            else:
+                continue
+            raise MetadataError(f"{root}/{META_PROPERTIES} {wrong}. {if_damaged(root)}")
 
     def prepare(self, plan: LogDirsPlan) -> None:
         """Format the empty directories, and rename duplicate partition copies to `-stray`. Raises OSError."""

@@ -12,12 +12,13 @@ One event loop owns a log, so there are no locks. Worker threads use only its fi
 method reports an OSError to the log directory and raises ApiError KAFKA_STORAGE_ERROR.
 """
 
+import errno
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol.record_batch import HEADER_BYTES, NO_TIMESTAMP, TIMESTAMP_TYPE_BIT, HeaderFields
-from barnabas.storage import log_read
+from barnabas.storage import log_notes, log_read
 from barnabas.storage.append_info import AppendInfo, FetchDataInfo
 from barnabas.storage.batch_scan import BatchHead, parse_head
 from barnabas.storage.change_watch import ChangeWatch
@@ -96,12 +97,17 @@ class Log:
         replacement: the compacted segments that are being swapped in.
         topic_id: 16 bytes, or None for a log without partition.metadata.
         flushes: if None, an append that reaches `flush.messages` syncs before it returns.
+        run: if set, each sync and new start is recorded under this number; see `log_notes.write_synced`.
+        damage: what was found corrupt since startup, or None. Its batches are then verified when read.
+        may_lack_start: after a crash, nothing showed that retention had deleted its first segments.
+        on_damage: called when `damage` is set; see `report_damage`.
     """
 
     __slots__ = (
         "_topic_id_stored",
         "cleaning",
         "config",
+        "damage",
         "directory",
         "durability",
         "first_unstable_offset",
@@ -110,11 +116,14 @@ class Log:
         "leader_epochs",
         "log_end_offset_metadata",
         "log_start_offset",
+        "may_lack_start",
+        "on_damage",
         "partition",
         "places_from",
         "producers",
         "remote",
         "replacement",
+        "run",
         "segment_factory",
         "segments",
         "topic",
@@ -166,6 +175,10 @@ class Log:
         self._topic_id_stored = topic_id_stored
         self.topic_id_durable = topic_id_durable
         self.flushes: FlushTaker | None = None
+        self.run: int | None = None
+        self.damage: str | None = None
+        self.may_lack_start = False
+        self.on_damage: Callable[[Log, bool], None] | None = None
 
     def __repr__(self) -> str:
         return f"Log({self.name}, {self.log_start_offset}..{self.log_end_offset})"
@@ -218,6 +231,14 @@ class Log:
             "segments": len(self.segments),
             "producers": len(self.producers.producers),
         }
+
+    def report_damage(self, reason: str, *, rescan: bool = True) -> None:
+        """Record that the log is corrupt, unless that is known. With `rescan`, the next startup checks it."""
+        if self.damage is None:
+            self.damage = reason
+            self.watch.notify()
+            if self.on_damage is not None:
+                self.on_damage(self, rescan)
 
     # Reading -----------------------------------------------------------------------------------
 
@@ -642,6 +663,7 @@ class Log:
         else:
             self.segment_factory.trim(active)
             active.seal()
+            log_notes.add_segment(self.directory.disk, active, base_offset)
             is_synced = self.durability.sealed(active, end)
         segment = self.segment_factory.new(base_offset, self.config)
         self.durability.names_unsynced = True
@@ -684,6 +706,7 @@ class Log:
             self.leader_epochs.truncate_from_start(offset)
             self.producers.log_start_advanced(offset)
             self.update_first_unstable_offset()
+            self._note_offsets()
         self.delete_segments_before_start()
 
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
@@ -829,9 +852,21 @@ class Log:
             error = directory.absence()
         if error is not None:
             raise directory.failed(error, f"flushing {self.name}") from error
+        point = self.recovery_point
         is_same_log = self.durability.finish(work)
+        if self.recovery_point > point:
+            self._note_offsets()
         if self.durability.held is not None:
             self._release(work.log_end if is_same_log else None)
+
+    def _note_offsets(self) -> None:
+        if self.run is not None:
+            offsets = log_notes.Synced(self.log_start_offset, self.recovery_point)
+            try:
+                log_notes.write_synced(self.directory.disk, self.path, self.run, offsets)
+            except OSError as error:
+                if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
+                    raise self.directory.failed(error, f"flushing {self.name}") from error
 
     def sync_cut(self) -> None:
         """Make the last truncation durable, if it is not yet. The recovery point stays. Raises as `flush`."""
@@ -875,13 +910,17 @@ class Log:
         The argument and the result are as for `begin_flush`. Call `abandon` last.
         """
         self.directory.check()
+        self.run = None  # the checkpoint will have its end
         try:
             if self.is_idle:
                 self._write_idle()
                 return None
             self.producers.take_snapshot()
             self.segment_factory.trim(self.segments.active)
-            self.segments.active.finish_indexes()
+            active = self.segments.active
+            active.finish_indexes()
+            if active.may_have_aborts and self.directory.disk.exists(active.index_paths()[-1]):
+                log_notes.add_segment(self.directory.disk, active, -1)
         except OSError as error:
             raise self.directory.failed(error, f"closing {self.name}") from error
         # The new snapshot's name must be durable before the clean shutdown marker is.

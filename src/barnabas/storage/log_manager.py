@@ -23,6 +23,7 @@ from barnabas.storage.loading.directory_loading import (
     LoadedDirectory,
     LogManagerError,
     LogOpening,
+    OnlyCopy,
 )
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.log import Log
@@ -38,6 +39,7 @@ from barnabas.timing.steps import Steps, run_slice
 
 if TYPE_CHECKING:  # imported when compaction is first needed
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
+    from barnabas.storage.scrub import Scrub
 
 log = logging.getLogger(__name__)
 
@@ -60,6 +62,7 @@ class LogManager:
 
     Attributes:
         was_clean: every directory had a clean shutdown; valid after `start`.
+        only_copy: a standalone broker sets it before `start`.
         cleaner: set by its creator once there is a log to compact.
     """
 
@@ -103,6 +106,7 @@ class LogManager:
         # By path. Open since startup, so that syncfs on one reports every write error.
         self._locks: dict[str, DiskFile] = {}
         self.cleaner: LogCleaner | None = None
+        self.only_copy: OnlyCopy | None = None
         self._started = False
         self.was_clean = True
         self.recovery = RecoveryProgress()
@@ -111,6 +115,9 @@ class LogManager:
         self._due_ms = {task: now_ms + interval_ms for task, interval_ms in self._task_intervals()}
         first_ms = now_ms + self.registry.config.initial_task_delay_ms
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
+        self._due_ms["scrub"] = first_ms
+        self._scrub: Scrub | None = None
+        self._run_housekeeping = run_housekeeping or run_blocking
         self.retention = Retention(
             disk=disk,
             clock=clock,
@@ -126,6 +133,8 @@ class LogManager:
             ("log_starts", config.flush_start_offset_checkpoint_interval_ms),
             ("retention", config.retention_check_interval_ms),
             ("producers", config.producer_id_expiration_check_interval_ms),
+            ("scrub", config.scrub_interval_ms),
+            ("scrub_step", 1000),
             ("flush", min(config.flush_scheduler_interval_ms, 1000)),
         ]
 
@@ -184,6 +193,7 @@ class LogManager:
         """
         self.lock_directories()
         self.recovery = RecoveryProgress(progress)
+        self.registry.run = self.only_copy.run if self.only_copy else None
         opening = self._opening()
         loadings = {
             directory.path: DirectoryLoading(directory, LoadedDirectory(), opening, self.recovery)
@@ -193,6 +203,9 @@ class LogManager:
         try:
             for directory in self.directories:
                 self._load(directory, partial(loadings[directory.path].prepare, seen))
+            if all(directory.online for directory in self.directories):
+                for loading in loadings.values():
+                    loading.find_missing(seen, list(loadings.values()))
             for directory in self.directories:
                 self._load(directory, partial(self._open_logs, directory, loadings[directory.path]))
         finally:
@@ -257,6 +270,7 @@ class LogManager:
             logs_move=len(self.directories) > 1,
             topic_id_for=self._topic_id_for,
             topic_name_for=self._topic_name_for,
+            only_copy=self.only_copy,
         )
 
     @property
@@ -300,6 +314,8 @@ class LogManager:
             "log_starts": self.registry.checkpoints.write_log_starts,
             "retention": self.retention.begin,
             "producers": self._expire_producers,
+            "scrub": lambda: self.scrub.begin() if self.registry.config.scrub_bytes_per_second else None,
+            "scrub_step": self._continue_scrub,
             "flush": lambda: self._flushes.flush_due_in_steps(self.registry.logs, now_ms),
         }
         for task, interval_ms in self._task_intervals():
@@ -311,6 +327,20 @@ class LogManager:
         if self.retention.has_step:
             self.retention.trusts_future = self.registry.config.trusts_future_timestamps
             self.retention.run_step()
+
+    @property
+    def scrub(self) -> "Scrub":
+        """Imported and created on first use, which is long after startup."""
+        if self._scrub is None:
+            from barnabas.storage.scrub import Scrub  # noqa: PLC0415
+
+            logs = self.registry.logs
+            self._scrub = Scrub(self._disk, logs, self._run_housekeeping, self._entropy.random_below)
+        return self._scrub
+
+    def _continue_scrub(self) -> None:
+        if self._scrub is not None and (rate := self.registry.config.scrub_bytes_per_second):
+            self._scrub.step(rate)
 
     def _checkpoint_recovery_points(self) -> Steps[None]:
         yield from self.registry.checkpoints.write_epochs()
@@ -388,6 +418,10 @@ class LogManager:
         return {
             "logs": len(self.registry.logs),
             "offline_directories": sum(not directory.online for directory in self.directories),
+            "damaged_logs": len(self.registry.damaged()),
+            "quarantined_bytes": self.registry.quarantined_bytes(),
+            "scrubbed_bytes": self._scrub.checked_bytes if self._scrub else 0,
+            "scrub_passes": self._scrub.passes if self._scrub else 0,
             "pending_deletions": len(self.registry.deletions),
             "expired_segments": self.retention.dropped_segments,
             "bytes_checked_at_start": self.recovery.bytes_checked,

@@ -21,4 +21,6 @@ class LogManagerConfig:
     sealed_files_max: int = 512
     recovery_threads_per_data_dir: int = 1
     initial_task_delay_ms: int = 30_000
+    scrub_bytes_per_second: int = 8 * 1024 * 1024
+    scrub_interval_ms: int = 86_400_000
     trusts_future_timestamps: bool = True

@@ -5,18 +5,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints
-from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.deletions import PendingDeletions, remove_tree
 from barnabas.storage.flush.group_commit import GroupCommit
 from barnabas.storage.letter_case import require_free_name
 from barnabas.storage.loading.directory_loading import LoadedDirectory
-from barnabas.storage.loading.recovery import OpeningLog, open_log
+from barnabas.storage.loading.recovery import OpeningLog, open_log, repair_advice
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -24,6 +26,9 @@ from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.storage.log_moves.placement import LogPlacement
 from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, stray_name
 from barnabas.storage.producer_state.limit import ProducerLimit
+from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
+from barnabas.storage.quarantine import quarantine, quarantined_bytes
+from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
@@ -45,7 +50,11 @@ class LogRegistry:
     Attributes:
         logs: the open logs; read-only for callers.
         unopened: logs on disk that could not be opened, with the reason. They are left untouched.
-        misfits: logs that did not end where their checkpoint said at startup.
+        misfits: logs that were damaged at startup, or did not end where their checkpoint said.
+        quarantined: logs that may have quarantine files.
+        copying: logs that were emptied to be copied again, and have not caught up.
+        run: see `Log.run`.
+        on_damage: called when damage is found in an open log.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
         config: replaced when the broker's configs change.
         group_commit: syncs logs that reach `flush.messages`; must be stopped at shutdown.
@@ -75,6 +84,13 @@ class LogRegistry:
         self.logs: dict[TopicPartition, Log] = {}
         self.unopened: dict[TopicPartition, str] = {}
         self.misfits: set[TopicPartition] = set()
+        self.quarantined: set[TopicPartition] = set()
+        self.copying: set[TopicPartition] = set()
+        self.run: int | None = None
+        self.on_damage: Callable[[Log], None] = lambda _: None
+        self._damaged: set[Log] = set()
+        self._disk = disk
+        self._run_blocking = run_blocking
         self.high_watermarks: dict[tuple[str, int], int] = {}
         # Set by the replica layer. Nothing expires in a partition for which it returns None.
         self.retention_high_watermark: Callable[[TopicPartition], int | None] = lambda _: None
@@ -170,6 +186,8 @@ class LogRegistry:
     def add(self, key: TopicPartition, opened: Log) -> None:
         self.logs[key] = opened
         opened.flushes = self.group_commit
+        opened.run = self.run
+        opened.on_damage = self._damage_found
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
@@ -221,12 +239,17 @@ class LogRegistry:
         log.warning("%s cannot be opened; renaming it to -stray", key)
         path = f"{directory.path}/{key}"
         try:
-            directory.disk.rename(path, f"{directory.path}/{self._stray_name(key)}")
+            with suppress(FileNotFoundError):  # its loss is what kept it from opening
+                directory.disk.rename(path, f"{directory.path}/{self._stray_name(key)}")
             directory.disk.sync_dir(directory.path)  # before the checkpoints forget it
         except OSError as error:
             raise directory.failed(error, f"renaming {path}") from error
+        self._forget_unopened(key, directory)
+
+    def _forget_unopened(self, key: TopicPartition, directory: LogDirectory) -> None:
         del self.unopened[key], self.checkpoints.unopened_starts[directory.path][key]
         self.checkpoints.unopened_points[directory.path].pop(key, None)
+        self.copying.discard(key)
         self.checkpoints.forget_cleaned(key, directory)
         self._stale.add(key)
 
@@ -234,6 +257,9 @@ class LogRegistry:
         if self.made_future_logs is not None:
             self.made_future_logs.forget(key)
         self.high_watermarks.pop(key, None)
+        self.copying.discard(key)
+        self._damaged.discard(gone)
+        gone.run = gone.on_damage = None  # a sync or a read may still finish
         self.checkpoints.forget_cleaned(key, gone.directory)
         if len(self._stale) < STALE_NAMES_MAX:
             self._stale.add(key)
@@ -291,15 +317,97 @@ class LogRegistry:
             if path.startswith(f"{directory.path}/") and directory.online:
                 directory.failed(error, f"deleting {path}")
 
+    # Damage ------------------------------------------------------------------------------------
+
+    def _damage_found(self, damaged: Log, rescan: bool) -> None:
+        advice = "; " + repair_advice(damaged.directory.path) if self.run is not None else ""
+        log.error("%s is corrupt: %s%s", damaged.name, damaged.damage, advice)
+        self._damaged.add(damaged)
+        if rescan:  # if this fails, the scrub finds the damage again after a restart
+            mark = partial(log_notes.mark, self._disk, damaged.path, log_notes.SUSPECT_FILE)
+            self._run_blocking(mark, lambda _: None)
+        self.on_damage(damaged)
+
+    def damaged(self) -> dict[TopicPartition, str]:
+        """Return what is wrong with each log that is damaged or could not be opened."""
+        found = {TopicPartition(one.topic, one.partition): one.damage for one in self._damaged}
+        return self.unopened | {key: reason for key, reason in found.items() if reason is not None}
+
+    def quarantined_bytes(self) -> int:
+        paths = (f"{one.path}/{key}" for key in self.quarantined for one in self.directories if one.online)
+        return quarantined_bytes(self._disk, paths)
+
+    def begin_copy(self, damaged: Log) -> list[str]:
+        """Quarantine the segments of an open log, which the caller then empties; return their new paths.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        key, kept = TopicPartition(damaged.topic, damaged.partition), []
+        damaged.end_cleaning()
+        try:
+            log_notes.mark(self._disk, damaged.path, log_notes.COPYING_FILE)
+            self.copying.add(key)
+            self.quarantined.add(key)
+            for segment in reversed(list(damaged.segments)):
+                if self._disk.exists(path := segment.path(LOG_SUFFIX)):
+                    kept.append(quarantine(self._disk, path))
+                self._disk.open(path, create=True).close()  # for the deletion that follows
+        except OSError as error:
+            raise damaged.directory.failed(error, f"emptying {damaged.name}") from error
+        damaged.damage = None
+        self._damaged.discard(damaged)
+        self._remove_note(damaged, log_notes.SUSPECT_FILE)
+        return [path for path in reversed(kept) if path is not None]
+
+    def end_copy(self, copied: Log) -> None:
+        self.copying.discard(TopicPartition(copied.topic, copied.partition))
+        self._remove_note(copied, log_notes.COPYING_FILE)
+
+    def _remove_note(self, of: Log, name: str) -> None:
+        """Unlink a marker, after any write of it. One that stays only costs a scan or a wait."""
+        self._run_blocking(partial(self._disk.unlink, f"{of.path}/{name}"), lambda _: None)
+
+    def empty_unopened(self, key: TopicPartition) -> list[str]:
+        """Quarantine the segments of a damaged log, so that it opens empty; return their new paths.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        (directory,) = (one for one in self.directories if key in self.checkpoints.unopened_starts[one.path])
+        directory.check()
+        path = f"{directory.path}/{key}"
+        try:
+            log_notes.mark(self._disk, path, log_notes.COPYING_FILE)
+            names = self._disk.list_dir(path)
+            kept = [
+                quarantine(self._disk, f"{path}/{name}") for name in names[::-1] if name.endswith(LOG_SUFFIX)
+            ]
+            for name in self._disk.list_dir(path):
+                if name != log_notes.COPYING_FILE and not name.endswith(QUARANTINE_SUFFIX):
+                    remove_tree(self._disk, f"{path}/{name}")
+            self._disk.sync_dir(path)
+        except OSError as error:
+            raise directory.failed(error, f"emptying {path}") from error
+        self._forget_unopened(key, directory)
+        self.placement.prefer(key, directory)
+        self.misfits.discard(key)
+        self.copying.add(key)
+        self.quarantined.add(key)
+        return [path for path in reversed(kept) if path is not None]
+
     # Checkpoints -------------------------------------------------------------------------------
 
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
         """Remember a directory's checkpointed offsets and unopened logs. Call after its logs were added."""
         self.unopened.update(loaded.unopened)
         self.misfits |= loaded.misfits
+        self.quarantined |= loaded.quarantined
+        self.copying |= loaded.copying
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
         self.checkpoints.unopened_starts[directory.path] = loaded.unopened_starts
         self.checkpoints.unopened_points[directory.path] = loaded.unopened_points
+        self.checkpoints.unopened_marks |= loaded.unopened_marks
         self.high_watermarks.update(loaded.high_watermarks)
         self._stale.update(
             key for key in loaded.checkpointed if key not in self.logs and key not in self.unopened

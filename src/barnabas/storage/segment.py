@@ -300,6 +300,10 @@ class LogSegment:
         self._offset_index = self._pages = self._time_index = self._transaction_index = None
         self._forget_recent()
 
+    def drop_transaction_index(self) -> None:
+        """Unload a transaction index that is written."""
+        self._transaction_index = None
+
     @property
     def may_be_leased(self) -> bool:
         """Whether an unsent response may still refer to the log file."""

@@ -5,12 +5,14 @@ index that a crash left padded ends in zeros, which read as 1970. The fallbacks 
 every batch header.
 """
 
+from contextlib import suppress
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_scan import parse_head, read_heads
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
+from barnabas.storage.loading.trust import last_batch
 from barnabas.storage.segment import LOG_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from barnabas.system.disk import Disk
 
@@ -29,6 +31,8 @@ def read_max_timestamp(disk: Disk, directory: str, base_offset: int, size: int) 
     """
     stem = file_stem(directory, base_offset)
     floor = _first_timestamp(disk, stem + LOG_SUFFIX, size)
+    with suppress(ApiError, FileNotFoundError):  # the index may be cut short or outdated
+        floor = max(floor, last_batch(disk, stem, base_offset, size).max_timestamp)
     for read in (_last_entry, _whole_index):
         try:
             age = read(disk, stem + TIME_INDEX_SUFFIX, base_offset)

@@ -26,7 +26,7 @@ from barnabas.protocol.record_batch import (
     LOG_OVERHEAD_BYTES,
     MAGIC,
 )
-from barnabas.storage.batch_scan import read_heads
+from barnabas.storage.batch_scan import crc_matches_at, read_heads
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.system.disk import DiskFile
 from barnabas.system.region import GUARD_PIECE_BYTES, SliceGuard
@@ -148,7 +148,7 @@ def _batches_before(file: DiskFile, to_check: SliceToCheck) -> tuple[_OffsetOrde
         return order, False
     if head is None:
         return order, False
-    if order.next_offset <= to_check.fetch_offset and not _crc_is_valid(file, head.position, head.size):
+    if order.next_offset <= to_check.fetch_offset and not crc_matches_at(file, head.position, head.size):
         # The batch may contain the fetch offset, because its last offset delta may be the corrupt field.
         first = file.read_at(to_check.position, _OFFSET_BYTES)
         if int.from_bytes(first, "big") > to_check.fetch_offset:
@@ -171,15 +171,7 @@ def ends_soundly(file: DiskFile, walk_from: int, end: int) -> bool:
         return False
     if last is None:
         return walk_from == end
-    return last.position + last.size == end and _crc_is_valid(file, last.position, last.size)
-
-
-def _crc_is_valid(file: DiskFile, position: int, size: int) -> bool:
-    batch = memoryview(file.read_at(position, size))
-    if len(batch) != size:
-        return False
-    stored: int = _unpack_head(batch, 0)[4]
-    return crc32c(batch[ATTRIBUTES_POSITION:], 0) == stored
+    return last.position + last.size == end and crc_matches_at(file, last.position, last.size)
 
 
 class _Walk:

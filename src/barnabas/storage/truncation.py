@@ -134,7 +134,7 @@ class LogTruncation:
         log.end_cleaning()
         log.watch.notify()
         log.is_idle = False
-        log.durability.lower(new_start_offset)
+        log.durability.lower(0)  # or a power failure meanwhile would look like a loss of synced records
         log.durability.names_unsynced = log.durability.is_cut_unsynced = True
         try:
             for segment in reversed(list(log.segments)):
@@ -200,7 +200,7 @@ class LogTruncation:
                 return
             # The segment comes last. After a crash without it, or with the old one too, the log is empty.
             log.watch.notify()
-            log.durability.lower(offset)
+            log.durability.lower(0)
             log.durability.names_unsynced = log.durability.is_cut_unsynced = True
             log.delete_segment(log.segments.active, with_snapshot=True)
             self._start_segment(offset)

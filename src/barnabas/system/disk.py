@@ -16,7 +16,7 @@ from barnabas.system import file_calls
 from barnabas.system.descriptors import SHORTAGES, TABLE, Descriptor, FileEntry, retrying
 from barnabas.system.features import HAS_VECTORED_IO, O_BINARY, O_NONBLOCK, REFUSED, RWF_NOWAIT, read_nowait
 from barnabas.system.locks import lock_file
-from barnabas.system.page_cache import PageCache
+from barnabas.system.page_cache import PAGE_BYTES, PageCache
 from barnabas.system.volume import sync_volume
 
 Buffer = bytes | bytearray | memoryview
@@ -264,6 +264,20 @@ class OsFile:
 def open_descriptor(file: DiskFile) -> Descriptor | None:
     """Return an OsFile's descriptor; None if it is suspended, or for any other kind of file."""
     return file._entry.descriptor if type(file) is OsFile else None
+
+
+def read_once(file: DiskFile, position: int, length: int) -> Buffer:
+    """Read a range without leaving it in the page cache, unless it was there or the system cannot drop it."""
+    held = open_descriptor(file)
+    if held is None or not hasattr(os, "posix_fadvise"):
+        return file.read_at(position, length)
+    os.posix_fadvise(held.fd, 0, 0, os.POSIX_FADV_RANDOM)  # readahead would pass for cached data
+    if (cached := file.try_read_at(position, length)) is not None:
+        return cached
+    data = file.read_at(position, length)
+    start = position - position % PAGE_BYTES
+    os.posix_fadvise(held.fd, start, position + length + PAGE_BYTES - start, os.POSIX_FADV_DONTNEED)
+    return data
 
 
 class _LockedFile(OsFile):

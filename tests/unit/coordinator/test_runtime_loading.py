@@ -194,7 +194,9 @@ def test_loading_skips_only_the_corrupt_records(caplog: pytest.LogCaptureFixture
     assert caplog.text.count("corrupt") == 3
 
 
-def test_loading_skips_only_the_corrupt_batch(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_corrupt_batch_fails_the_load_instead_of_rewinding_the_state(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     toy = ToyCoordinator()
     toy.put("a", "1")
     log = toy.log("a")
@@ -205,8 +207,9 @@ def test_loading_skips_only_the_corrupt_batch(caplog: pytest.LogCaptureFixture) 
     file.write_at(size + 70, [b"\xff"])
     file.close()
     toy.restart()
-    assert toy.read("a").reply == "3"
+    assert toy.read("a").error == "NOT_COORDINATOR"
     assert "checksum" in caplog.text
+    assert "checksum" in toy.log("a").damage
 
 
 def test_corrupt_batch_framing_fails_the_shard(

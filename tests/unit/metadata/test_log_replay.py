@@ -65,6 +65,17 @@ def test_replay_of_a_corrupt_log_stops_at_the_offset_where_recovery_truncates_it
     path = chance.choice(paths)
     before = content(node, path)
     overwrite(node, path, damage(before, chance))
+    damaged = [content(node, one) for one in paths]
+    start = max(at for at, _ in iter_batches(before) if before[:at] == content(node, path)[:at])
+    if (
+        before[: start + 12] + before[start + 16 :]
+        != content(node, path)[: start + 12] + content(node, path)[start + 16 :]
+    ):
+        with pytest.raises(MetadataError, match="barnabas doctor"):
+            node.start()  # every append was synced; only a leader epoch has no checksum
+    assert [content(node, one) for one in paths] == damaged
+    node.disk.unlink(f"{PATH}/.barnabas-synced")  # a power failure can outdate it
+    overwrite(node, path, before[: start + 20])
     # Startup checks that replay and recovery end at the same offset; the truncation is permanent.
     controller = node.start()
     left = set(controller.image.topics)
@@ -116,6 +127,40 @@ def test_corruption_that_a_snapshot_covers_does_not_truncate_the_records_after_i
         node.start()
     overwrite(node, path, before[:100] + content(node, path)[100:])
     assert "after" in node.start().image.topics
+
+
+@pytest.mark.parametrize("size", [0, 100, -1])
+def test_the_log_replaces_a_snapshot_that_is_cut_short(size: int) -> None:
+    node = node_with_topics(5)
+    controller = node.start()
+    path = f"{PATH}/{controller.log.write_snapshot(controller.image).file_name}"
+    controller.stop()
+    overwrite(node, path, cut := content(node, path)[:size])
+    assert len(node.start().image.topics) == 5
+    assert not node.disk.exists(path)
+    assert not cut or content(node, f"{path}.1.quarantine") == cut
+
+
+def test_a_corrupt_snapshot_that_the_log_cannot_replace_stops_startup_with_advice() -> None:
+    node = node_with_topics()
+    controller = node.start()
+    path = f"{PATH}/{controller.log.write_snapshot(controller.image).file_name}"
+    controller.stop()
+    node.disk.unlink(segments(node)[0])
+    overwrite(node, path, content(node, path)[:-1])
+    with pytest.raises(MetadataError, match=r"does not replace that snapshot.*restore a backup"):
+        node.start()
+    assert node.disk.exists(path)
+
+
+def test_the_synced_offset_is_not_believed_after_another_broker_has_run() -> None:
+    node = node_with_topics(5)
+    (path,) = segments(node)
+    note, before = content(node, f"{PATH}/.barnabas-synced"), content(node, path)
+    node.start().abandon()
+    overwrite(node, f"{PATH}/.barnabas-synced", note)  # as Apache Kafka would leave it
+    overwrite(node, path, before[: list(iter_batches(before))[-1][0]])
+    assert len(node.start().image.topics) == 4
 
 
 def test_a_gap_between_the_snapshot_and_the_log_is_refused() -> None:

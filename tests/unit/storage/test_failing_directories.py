@@ -6,6 +6,7 @@ ERRORS; only slow runs cover every operation. Acknowledged records must survive 
 
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -72,6 +73,8 @@ class TwoDirectories:
         self.deleted: set[str] = set()
         self.manager: LogManager
         self.manager = self.make()
+        # A read that fails in the scrub marks only its log, which test_scrub.py checks.
+        self.manager.registry.config = replace(self.manager.registry.config, scrub_bytes_per_second=0)
         self.manager.start()
 
     def make(self) -> LogManager:

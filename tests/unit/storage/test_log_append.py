@@ -339,8 +339,8 @@ def test_a_corrupt_transaction_index_fails_aborts_and_committed_reads_and_change
     log = harness.open()
     log.append([transactional(1)], leader_epoch=0)
     log.close()
+    log = harness.open(clean=True)  # which would rebuild it
     harness.disk.open(f"{harness.path}/{0:020d}.txnindex", create=True).write_at(0, [b"corrupt"])
-    log = harness.open(clean=True)
     size, abort = log.size, (1).to_bytes(8) + marker(1, commit=False)[8:]
     append = partial(log.append, [abort], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
     read = partial(log.read, 0, log.log_end_offset_metadata, 1000, include_aborted=True)

@@ -328,7 +328,7 @@ def test_retention_uses_the_files_mtime_when_records_have_no_timestamp() -> None
     assert expire(manager) == 1
 
 
-def test_startup_rewrites_a_checkpointed_recovery_point_that_is_beyond_the_log_end() -> None:
+def test_a_log_that_ends_before_its_recovery_point_stays_offline_and_keeps_that_point() -> None:
     machine = LogManagerHarness()
     manager = machine.start()
     log = machine.log(manager, batches=2)
@@ -338,8 +338,11 @@ def test_startup_rewrites_a_checkpointed_recovery_point_that_is_beyond_the_log_e
     path = f"{log.path}/00000000000000000000.log"
     manager.release()
     machine.disk.open(path).truncate(SIZE)
-    machine.start()
-    assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 1\n")
+    for _ in range(2):
+        manager = machine.start()
+        assert "ends at offset 1, although it was synced up to offset 2" in manager.registry.unopened["t", 0]
+        manager.shutdown()
+        assert machine.text("/a/recovery-point-offset-checkpoint").endswith("t 0 2\n")
 
 
 def compacted(*directories: str) -> tuple[LogManagerHarness, LogManager]:
@@ -394,7 +397,11 @@ def test_gaps_are_kept_in_a_log_without_a_checkpoint_also_on_the_next_startup() 
 def test_compaction_gaps_are_kept_after_the_policy_changes_to_delete(corrupt: str) -> None:
     machine, _ = compacted()
     machine.config = replace(machine.config, cleanup_policy=frozenset(("delete",)))
-    for path, content in {"recovery-point-offset-checkpoint": b"0\n1\nt 0 7\n", corrupt: b"corrupt"}.items():
+    files = {
+        "recovery-point-offset-checkpoint": b"0\n1\nt 0 7\n",
+        "cleaner-offset-checkpoint": b"0\n1\nt 0 3\n",
+    }
+    for path, content in (files | {corrupt: b"corrupt"}).items():
         file = machine.disk.open(f"/a/{path}", create=True)
         file.truncate(0)
         file.write_at(0, [content])
@@ -453,7 +460,7 @@ def test_startup_truncates_an_unsynced_batch_whose_base_offset_is_too_low() -> N
     manager.shutdown()
     machine.disk.unlink("/a/.kafka_cleanshutdown")
     sizes = segment_sizes(machine)
-    overwrite(machine, f"{0:020d}.log", sizes[0], (1).to_bytes(8) + batch()[8:])
+    overwrite(machine, f"{0:020d}.log", sizes[0], (2).to_bytes(8) + batch()[8:])
     assert (end_of(machine), segment_sizes(machine)) == (5, sizes)
 
 
@@ -496,6 +503,7 @@ def test_a_checkpointed_start_offset_empties_only_a_log_with_the_topics_id(
     manager = machine.start()
     machine.log(manager, batches=2)
     manager.shutdown()
+    machine.disk.unlink("/a/.kafka_cleanshutdown")  # only a power failure can leave the start past the end
     write_file_durably(machine.disk, "/a/log-start-offset-checkpoint", b"0\n1\nt 0 9\n")
     if not has_id:
         machine.disk.unlink("/a/t-0/partition.metadata")

@@ -79,7 +79,7 @@ def test_f14_a_read_between_the_max_offset_and_the_log_end_is_empty_without_an_e
 
 
 def test_f18_a_read_in_a_gap_at_a_segments_end_continues_in_the_next_segment() -> None:
-    harness = LogHarness()
+    harness = LogHarness(config=LogConfig(cleanup_policy=frozenset({"compact"})))
     harness.disk.make_dirs(harness.path)
     # As compaction leaves it: offsets 3 to 9 are gone, and the next segment begins after them.
     for base_offset in (0, 10):

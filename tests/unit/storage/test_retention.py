@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from barnabas.base.errors import ApiError
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage import retention
@@ -215,17 +216,15 @@ def test_a_corrupt_segment_without_a_time_index_has_no_max_timestamp() -> None:
     assert read_max_timestamp(machine.disk, "/a/t-0", 0, 2 * SIZE).max_timestamp == -1
 
 
-@pytest.mark.parametrize("restarts", [1, 2])
-def test_rebuilding_the_indexes_of_a_corrupt_segment_does_not_expire_its_newer_records(restarts) -> None:
+def test_rebuilding_the_indexes_of_a_corrupt_segment_does_not_expire_its_newer_records() -> None:
     machine = RetentionHarness(segment_bytes=3 * SIZE, segment_ms=100 * DAY_MS)
     machine.log(batches=4, step_ms=3 * DAY_MS)  # the first segment has records of days 0, 3 and 6
-    machine.manager.shutdown()
+    machine.restart()  # before the damage, which would keep the log offline
     for suffix in ("index", "timeindex"):
         machine.disk.unlink(f"/a/t-0/{0:020d}.{suffix}")
     machine.disk.open(f"/a/t-0/{0:020d}.log").write_at(SIZE, [bytes(20)])
-    machine.start()
-    for _ in range(restarts - 1):
-        machine.restart()
+    with pytest.raises(ApiError, match="CORRUPT_MESSAGE"):
+        machine.log().segments.first.rebuild_indexes()
     machine.search()
     assert machine.log().log_start_offset == 0
     machine.clock.advance_ms(WEEK_MS + 1)

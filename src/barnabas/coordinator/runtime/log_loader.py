@@ -2,9 +2,9 @@
 
 It reads up to the log end offset at the start of the load, since nothing is appended until the shard is
 active. Unknown record types and versions from newer brokers are skipped and stay in the log.
-Corrupt records, and records that the state machine rejects, are logged as errors and skipped. Failing the
-whole partition for them, as Apache Kafka does, would stop all its other groups. The load fails only if the
-start of the next batch cannot be found.
+Records that do not decode or that the state machine rejects are logged as errors and skipped. Failing the
+whole partition for them, as Apache Kafka does, would stop all its other groups, and no repair could help. A
+corrupt batch does fail the load: skipping it would rewind a group, and a replica or `doctor` may restore it.
 """
 
 from __future__ import annotations
@@ -148,8 +148,7 @@ class LogLoader:
                     ErrorCode.CORRUPT_MESSAGE, f"{log.name} is corrupt after offset {reached}: {error}"
                 ) from None
             if reached == offset:
-                _log.error("%s: incomplete batch at offset %d; loading stops there", log.name, offset)
-                break
+                raise ApiError(ErrorCode.CORRUPT_MESSAGE, f"{log.name} has an incomplete batch at {offset}")
             offset = reached
 
     def _read(self, offset: int, *, may_wait: bool) -> bytes | None:
@@ -179,9 +178,12 @@ class LogLoader:
     def _replay_batch(
         self, data: bytes, position: int, header: BatchHeader, start_offset: int
     ) -> Iterator[None]:
+        if not crc_matches(data, position, header):
+            raise ApiError(
+                ErrorCode.CORRUPT_MESSAGE,
+                f"the batch at offset {header.base_offset} of {self._log.name} has a wrong checksum",
+            )
         try:
-            if not crc_matches(data, position, header):
-                raise DecodeError("its checksum does not match")
             records = parse_records(data, position, header)
         except DecodeError as error:
             self._log_corruption(header.base_offset, error)

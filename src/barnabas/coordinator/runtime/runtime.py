@@ -437,7 +437,10 @@ class CoordinatorRuntime(Generic[ShardT]):
                 _log.exception("%s cannot be loaded, its groups have no coordinator", hosted)
             self._loading.popleft()
             hosted.become(ShardState.FAILED)
-            hosted.partition.give_way(f"its coordinator cannot be loaded: {error}")
+            if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:
+                hosted.partition.log.report_damage(f"its coordinator cannot be loaded: {error}")
+            else:
+                hosted.partition.give_way(f"its coordinator cannot be loaded: {error}")
             return True
         if hosted.state is ShardState.INITIAL:
             hosted.become(ShardState.LOADING)

@@ -7,15 +7,17 @@ A repair rebuilds derived files with the storage layer's own log recovery, which
     directory.py      one log directory and its checkpoints
     metadata_files.py metadata snapshots and quorum-state
     cluster.py        the topics and ids that the metadata expects
+    identity.py       infers a lost meta.properties
     partition.py      one partition directory
     batches.py        scans a segment's batches, continuing after corruption
     indexes.py        compares index entries with the batches
     producers.py      transactions and producer snapshots
     epochs.py         leader epochs in batches and in their checkpoint
     remote.py         tiered storage
-    restoring.py      repairs header fields and single flipped bits
     findings.py       findings: location, cause, and what a repair loses
-    repair.py         plans and applies repairs in a crash-safe order
+    planning.py       decides what a repair does to a partition
+    repair.py         applies repairs in a crash-safe order
+    restore.py        puts a copy of a partition in its place
     rewriting.py      rewrites a segment without its corrupt batches
     backup.py         backs up the files that a repair changes
 """

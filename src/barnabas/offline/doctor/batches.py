@@ -2,7 +2,7 @@
 
 Each batch's checksum, records and offsets are checked. After invalid bytes, the scan searches byte by byte
 for the next batch with a valid checksum, because only a batch's length says where the next one starts.
-`restoring.py` tries to repair corrupt batches.
+`storage/batch_repair.py` tries to repair corrupt batches.
 
 The checksum does not cover the base offset. A batch that does not follow its predecessor is therefore judged
 by the next batch: if it would fit exactly between the two, its base offset is corrupt. Otherwise there is a
@@ -14,12 +14,6 @@ from dataclasses import dataclass
 from struct import Struct
 
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, Patch, Severity
-from barnabas.offline.doctor.restoring import (
-    LENGTH_POSITION,
-    MAGIC_POSITION,
-    records_are_whole,
-    restore_batch,
-)
 from barnabas.protocol.record_batch import (
     CRC_POSITION,
     HEADER,
@@ -29,6 +23,12 @@ from barnabas.protocol.record_batch import (
     crc_matches,
 )
 from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
+from barnabas.storage.batch_repair import (
+    LENGTH_POSITION,
+    MAGIC_POSITION,
+    records_are_whole,
+    restore_batch,
+)
 from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 from barnabas.system.disk import DiskFile
 
@@ -134,7 +134,7 @@ class SegmentScan:
             restored = self._restored(position, position + header.size_bytes)
             if restored is not None:
                 return restored, restored.end, _NO_PROBLEM
-        end = self._resync(position, header)
+        end = self.resync(position, header)
         restored = self._restored(position, end)
         if restored is not None:
             return restored, end, _NO_PROBLEM
@@ -155,7 +155,7 @@ class SegmentScan:
         content = self._reader.read(position, header.size_bytes)
         return content if crc_matches(content, 0, header) else None
 
-    def _resync(self, position: int, header: BatchHeader | None) -> int:
+    def resync(self, position: int, header: BatchHeader | None) -> int:
         """Search past corruption; return the position of the next valid batch, or the file size."""
         if header is not None:
             end = position + header.size_bytes
@@ -337,9 +337,9 @@ class SegmentScan:
         following = following if following is not None else self._place.limit
         last = following - 1 if following is not None else -1
         at_end = end == self._size and self._place.limit is None
-        unpromised = at_end and self.next_offset >= self._place.synced_to
+        unpromised = self.next_offset >= self._place.synced_to
         if unpromised:
-            cause += "; they were never synced, and startup truncates the log there"
+            cause += "; they were never synced, and startup quarantines the log from there"
         self.findings.append(
             Finding(
                 severity=Severity.NOTE if unpromised else Severity.DAMAGE,

@@ -5,7 +5,8 @@ found too.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
@@ -19,12 +20,15 @@ from barnabas.metadata.formatting import (
 )
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.metadata.metadata_log import DIRECTORY_NAME, MetadataLog, MetadataLogConfig
-from barnabas.metadata.records import MetadataError
-from barnabas.offline.doctor.findings import Finding, Severity
+from barnabas.metadata.records import MetadataError, VersionedRecord
+from barnabas.offline.doctor.findings import Finding, Fix, Severity
+from barnabas.offline.doctor.identity import describe, right_properties
 from barnabas.storage.loading.directory_check import cluster_of_last_use
 from barnabas.storage.loading.segment_check import UnsupportedLogError
+from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
+from barnabas.storage.log_notes import UNCOMPACTED, UNTIERED
 from barnabas.system.disk import Disk
 from barnabas.system.overlay_disk import OverlayDisk
 
@@ -38,19 +42,40 @@ class Cluster:
     Attributes:
         image: None when there is no metadata log among the directories, or it cannot be replayed.
         properties: the meta.properties of each directory that has one.
+        right_properties: what a missing or corrupt meta.properties must have been, where that is certain.
         deleted_topic_ids: of topics that were deleted since the newest snapshot of the metadata.
+        deleted_topics: their names.
     """
 
     image: MetadataImage | None = None
     properties: dict[str, MetaProperties] = field(default_factory=dict)
+    right_properties: dict[str, MetaProperties] = field(default_factory=dict)
     metadata_root: str | None = None
     deleted_topic_ids: set[bytes] = field(default_factory=set)
+    deleted_topics: set[str] = field(default_factory=set)
     findings: list[Finding] = field(default_factory=list)
 
     def topic_id(self, topic: str) -> bytes | None:
         """Return a topic's id in the metadata; None if it is unknown."""
         known = None if self.image is None else self.image.topics.get(topic)
         return None if known is None else known.topic_id
+
+    def log_config(self, topic: str, facts: Sequence[str]) -> LogConfig:
+        """Return the configs that let a log lack offsets. Without metadata, `facts` alone rule them out."""
+        compacted, tiered = UNCOMPACTED not in facts, UNTIERED not in facts
+        if self.image is not None:
+            configs = self.image.config(ConfigResourceType.TOPIC, topic)
+            compacted = self.is_compacted(topic)
+            names = "remote.storage.enable", "remote.log.delete.on.disable"
+            tiered = any(configs.get(name, "").strip().lower() == "true" for name in names)
+        policy = frozenset(["compact" if compacted else "delete"])
+        return LogConfig(cleanup_policy=policy, remote_storage_enable=tiered)
+
+    def last_run(self, root: str) -> int | None:
+        """Return the epoch of a standalone broker's last startup; None if it is unknown."""
+        properties = self.properties.get(root)
+        broker = self.image.brokers.get(properties.node_id) if self.image and properties else None
+        return None if broker is None else broker.broker_epoch
 
     def is_compacted(self, topic: str) -> bool:
         """Whether a topic's logs may have gaps from compaction; assumed so without a metadata log."""
@@ -84,6 +109,14 @@ def read_cluster(disk: Disk, roots: Sequence[str]) -> Cluster:
     if cluster.metadata_root is not None:
         _load_image(disk, cluster)
     _compare_registration(disk, cluster)
+    cluster.right_properties = right_properties(disk, roots, cluster.metadata_root, cluster.properties)
+    cluster.findings += (
+        _finding("meta-properties", f"{root}/{META_PROPERTIES}", f"should have {describe(right)}")
+        for root, right in cluster.right_properties.items()
+        if not any(finding.file == f"{root}/{META_PROPERTIES}" for finding in cluster.findings)
+    )
+    repairable = {f"{root}/{META_PROPERTIES}" for root in cluster.right_properties}
+    cluster.findings = [replace(f, fix=Fix.REBUILD) if f.file in repairable else f for f in cluster.findings]
     return cluster
 
 
@@ -125,13 +158,17 @@ def _load_image(disk: Disk, cluster: Cluster) -> None:
         config=MetadataLogConfig(),
     )
     try:
-        loaded = log.load(image, read_bootstrap_checkpoint(overlay, root))
+        bootstrap: Sequence[VersionedRecord] = ()
+        with suppress(MetadataError):  # it has its own finding
+            bootstrap = read_bootstrap_checkpoint(overlay, root)
+        loaded = log.load(image, bootstrap)
         log.open()
     except (MetadataError, ApiError, UnsupportedLogError, OSError) as error:
         cluster.findings.append(_finding("metadata", path, f"cannot be replayed: {error}"))
         return
     cluster.image = image
     cluster.deleted_topic_ids = loaded.topic_ids_deleted
+    cluster.deleted_topics = loaded.topic_names_deleted
 
 
 def _compare_registration(disk: Disk, cluster: Cluster) -> None:

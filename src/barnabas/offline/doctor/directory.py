@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT
+from barnabas.metadata.log_replay import known_end
 from barnabas.offline.doctor.cluster import Cluster
 from barnabas.offline.doctor.epochs import is_as_written
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
@@ -16,6 +17,9 @@ from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.letter_case import as_in_metadata
+from barnabas.storage.loading.evidence import DirectoryEvidence
+from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.log_notes import suspect_facts
 from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.topic_partition import TopicPartition
@@ -54,6 +58,13 @@ class RootReport:
 
     def recovery_point(self, key: TopicPartition) -> int | None:
         return self.offsets.get(checkpoint_file.RECOVERY_POINT_FILE, {}).get(key)
+
+    def evidence(self, disk: Disk, *, logs_move: bool) -> DirectoryEvidence:
+        points = self.offsets.get(checkpoint_file.RECOVERY_POINT_FILE)
+        if not disk.exists(f"{self.path}/{checkpoint_file.RECOVERY_POINT_FILE}"):
+            points = None
+        starts, marks, cleaned = (self.offsets.get(name, {}) for name in OFFSET_FILES[1:])
+        return DirectoryEvidence(self.clean, points, starts, marks, cleaned, logs_move)
 
     def start_is_wrong(self, key: TopicPartition, log: PartitionReport) -> bool:
         """Return whether the checkpointed log start offset is beyond any offset that the log ever reached.
@@ -114,6 +125,7 @@ def partitions_to_examine(
     disk: Disk, report: RootReport, cluster: Cluster, *, live: bool
 ) -> Iterator[PartitionToExamine]:
     """Yield the partitions to examine, and record findings for the other subdirectories."""
+    of_root = report.evidence(disk, logs_move=len(cluster.properties) > 1)
     for name in disk.list_dir(report.path):
         path = f"{report.path}/{name}"
         if not disk.is_dir(path):
@@ -143,6 +155,10 @@ def partitions_to_examine(
         cleaned = report.offsets.get(checkpoint_file.CLEANER_OFFSET_FILE, {})
         starts = report.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
         _check_known(disk, report, cluster, key, path)
+        config = cluster.log_config(key.topic, suspect_facts(disk, path))
+        evidence = Evidence(compacted=True) if leaving else of_root.of(key, config)
+        if is_metadata:
+            evidence = Evidence(known_end=known_end(disk, path), gapless_from=0)
         yield PartitionToExamine(
             path=path,
             topic=key.topic,
@@ -154,6 +170,8 @@ def partitions_to_examine(
             recovery_point=None if is_metadata or leaving else report.recovery_point(key),
             log_start_offset=0 if is_metadata or leaving else starts.get(key, 0),
             topic_id=METADATA_TOPIC_ID if is_metadata else cluster.topic_id(key.topic),
+            evidence=evidence,
+            last_run=None if is_metadata or leaving else cluster.last_run(report.path),
         )
 
 
@@ -225,13 +243,13 @@ def compare_checkpoints(
 def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int, cluster: Cluster) -> None:
     known = cluster.image is not None and cluster.image.partition(*key) is not None
     name = path.rpartition("/")[2]
-    if known and offset > 0:
+    if known and offset > 0 and key.topic not in cluster.deleted_topics:
         report.findings.append(
             Finding(
                 severity=Severity.DAMAGE,
                 kind="missing-log",
                 file=f"{report.path}/{key}",
-                cause=f"is missing; {name} has offset {offset} for it: startup recreates it empty",
+                cause=f"is missing; {name} has offset {offset} for it",
                 loss=Loss(first_offset=0, last_offset=offset - 1, records=offset),
             )
         )
@@ -246,9 +264,9 @@ def _checkpoint_mismatch(
     start, end = log.log_start_offset, log.log_end_offset
     if name == checkpoint_file.LOG_START_OFFSET_FILE:
         fits = start <= offset <= end or (offset < start)
-        return None if fits else f"{key} starts at {offset}, but ends at {end}: startup drops all its records"
-    if name == checkpoint_file.RECOVERY_POINT_FILE and log.is_corrupt and offset > end:
-        return None
+        return None if fits else f"{key} starts at {offset}, but ends at {end}"
+    if name == checkpoint_file.RECOVERY_POINT_FILE and offset > end:
+        return None  # the log has a finding, and this is the evidence for it
     if not 0 <= offset <= end:
         return f"{key}: {offset}, the log ends at {end}"
     if name == checkpoint_file.RECOVERY_POINT_FILE and clean and offset != end:

@@ -8,7 +8,7 @@ import os
 import stat
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import (
@@ -19,7 +19,7 @@ from barnabas.offline.doctor.directory import (
     find_duplicate_partitions,
     partitions_to_examine,
 )
-from barnabas.offline.doctor.findings import Finding, PartitionReport, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.loading.directory_check import check_formats
@@ -112,29 +112,46 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
     Raises:
         CannotExamineError: a directory is missing, in use or unreadable.
     """
-    disk = OsDisk()
-    found = Examination()
-    locks = lock_roots(disk, roots, live=live, must_lock=must_lock)
+    locks = lock_roots(OsDisk(), roots, live=live, must_lock=must_lock)
+    found = Examination(
+        roots=[RootReport(path=path, lock=lock) for path, lock in zip(roots, locks, strict=True)]
+    )
     try:
-        for path in roots:
-            _refuse_special_files(path)
-        found.roots = [examine_root(disk, root) for root in roots]
-        for root, lock in zip(found.roots, locks, strict=True):
-            root.lock = lock
-        check_formats(disk, roots)  # or valid old messages would be reported as corrupt batches
-        found.cluster = read_cluster(disk, roots)
-        targets: list[PartitionToExamine] = []
-        for root in found.roots:
-            compare_marker(root, found.cluster)
-            targets += partitions_to_examine(disk, root, found.cluster, live=live)
-        found.findings += find_duplicate_partitions(
+        examine_locked(found, jobs=jobs, live=live, tell=tell)
+    except (OSError, UnsupportedLogError) as error:
+        found.release()
+        raise CannotExamineError(str(error)) from error
+    return found
+
+
+def examine_locked(
+    found: Examination, *, jobs: int, live: bool = False, tell: OnProgress = lambda *_: None
+) -> None:
+    """Replace the results in `found` with those of a new check. Raises OSError, UnsupportedLogError."""
+    disk, roots = OsDisk(), [root.path for root in found.roots]
+    for path in roots:
+        _refuse_special_files(path)
+    found.roots = [replace(examine_root(disk, root.path), lock=root.lock) for root in found.roots]
+    check_formats(disk, roots)  # or valid old messages would be reported as corrupt batches
+    found.cluster, found.partitions = read_cluster(disk, roots), []
+    targets: list[PartitionToExamine] = []
+    for root in found.roots:
+        compare_marker(root, found.cluster)
+        targets += partitions_to_examine(disk, root, found.cluster, live=live)
+    found.findings = list(
+        find_duplicate_partitions(
             [(TopicPartition(q.topic, q.partition), q.path) for q in targets if not _is_future(q)]
         )
-        _examine_all(targets, found, jobs, tell)
-    except (OSError, UnsupportedLogError) as error:
-        for lock in filter(None, locks):
-            lock.close()
-        raise CannotExamineError(str(error)) from error
+    )
+    _examine_all(targets, found, jobs, tell)
+    if found.cluster.image is not None and found.cluster.image.features:
+        # The metadata replays without them.
+        for findings in [root.findings for root in found.roots] + [
+            one.findings for _, one in found.partitions
+        ]:
+            findings[:] = [
+                replace(f, fix=Fix.SET_ASIDE) if f.kind == "metadata-snapshot" else f for f in findings
+            ]
     for root in found.roots:
         logs = {
             TopicPartition(target.topic, target.partition): report
@@ -142,7 +159,9 @@ def examine(roots: Sequence[str], *, jobs: int, live: bool, must_lock: bool, tel
             if target.path.rpartition("/")[0] == root.path and not _is_future(target)
         }
         compare_checkpoints(root, logs, live=live, cluster=found.cluster)
-    return found
+        # A log that is in another directory has moved.
+        elsewhere = {f"{root.path}/{target.name}" for target, _ in found.partitions}
+        root.findings = [f for f in root.findings if f.kind != "missing-log" or f.file not in elsewhere]
 
 
 def _is_future(target: PartitionToExamine) -> bool:

@@ -5,6 +5,9 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
+from barnabas.storage.batch_repair import Patch as Patch  # noqa: PLC0414 - re-exported
+from barnabas.storage.loading.verdict import Evidence, Verdict
+
 FINDINGS_PER_PARTITION_MAX = 10_000
 """Bounds the memory used when a disk returns garbage."""
 
@@ -51,14 +54,6 @@ class Loss:
     @property
     def is_nothing(self) -> bool:
         return not self.records and not self.size_bytes
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Patch:
-    """The correct bytes for a file position."""
-
-    position: int
-    content: bytes
 
 
 NO_LOSS = Loss()
@@ -120,6 +115,7 @@ class PartitionReport:
         cut_loss: what truncating the log at its first corrupt batch would lose.
         more_findings: the number of findings dropped because of the limit.
         epochs: (leader epoch, first offset) as the batches have them.
+        evidence, verdict: as startup would have them if it read everything; None for a running broker.
         readable: False after an I/O error, in which case the offsets are unknown.
     """
 
@@ -137,6 +133,8 @@ class PartitionReport:
     epochs: list[tuple[int, int]] = field(default_factory=list)
     topic_id: bytes | None = None
     readable: bool = True
+    evidence: Evidence | None = None
+    verdict: Verdict | None = None
 
     def add(self, finding: Finding) -> None:
         """Add a finding, or only count it if the limit is reached."""
@@ -161,6 +159,7 @@ class PartitionReport:
 
     @property
     def written_end_offset(self) -> int:
-        """The log end offset, including synced batches at the end that are corrupt."""
+        """The log end offset, including synced batches at the end that are corrupt, but no torn part."""
         losses = (finding.loss for finding in self.damage if finding.severity is Severity.DAMAGE)
-        return max([self.log_end_offset, *(max(loss.first_offset, loss.last_offset) + 1 for loss in losses)])
+        end = max([self.log_end_offset, *(max(loss.first_offset, loss.last_offset) + 1 for loss in losses)])
+        return min([end, *(one.offset or 0 for one in self.damage if one.severity is Severity.NOTE)])

@@ -44,7 +44,7 @@ def check_snapshot(disk: Disk, path: str, *, is_newest: bool) -> Iterator[Findin
         if finding.fix is Fix.RESTORE:
             yield finding
         else:
-            # A partial snapshot is unusable, and startup rejects it.
+            # A partial snapshot is unusable.
             yield Finding(
                 severity=severity,
                 kind="metadata-snapshot",

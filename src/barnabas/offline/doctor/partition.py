@@ -19,7 +19,21 @@ from barnabas.offline.doctor.producers import ProducerTracker
 from barnabas.offline.doctor.rewriting import REBUILD_MARKER
 from barnabas.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
+from barnabas.storage import log_notes, quarantine
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
+from barnabas.storage.loading.directory_check import differs_in_one
+from barnabas.storage.loading.evidence import lost_segments, with_own_evidence
+from barnabas.storage.loading.segment_check import with_indexed_to
+from barnabas.storage.loading.verdict import (
+    Evidence,
+    Flaw,
+    LogFiles,
+    SegmentEnd,
+    State,
+    has_gap,
+    judge,
+    lost_start,
+)
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.producer_state import snapshots
@@ -53,6 +67,8 @@ class PartitionToExamine:
         recovery_point: the offset up to which the log was synced; None if it is not checkpointed.
         log_start_offset: from the checkpoint; 0 if it has no entry.
         topic_id: from the metadata; None if unknown.
+        evidence: from the log directory; by default it is made of the fields above.
+        last_run: see `log_notes.read_synced`.
     """
 
     path: str
@@ -64,6 +80,8 @@ class PartitionToExamine:
     recovery_point: int | None = None
     log_start_offset: int = 0
     topic_id: bytes | None = None
+    evidence: Evidence | None = None
+    last_run: int | None = None
 
     @property
     def name(self) -> str:
@@ -89,7 +107,9 @@ def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionRepo
     return report
 
 
-def _classify_files(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> _Files:
+def _classify_files(  # noqa: PLR0912 - one branch for each kind of file
+    disk: Disk, target: PartitionToExamine, report: PartitionReport
+) -> _Files:
     files = _Files()
     names = disk.list_dir(target.path)
     files.names = set(names)
@@ -103,15 +123,22 @@ def _classify_files(disk: Disk, target: PartitionToExamine, report: PartitionRep
             files.snapshots.append(int(stem))
         elif suffix in SEGMENT_SUFFIXES and is_offset(stem):
             if stem + LOG_SUFFIX not in files.names:
-                report.add(_leftover(target, name, "belongs to no segment; startup deletes it"))
+                report.add(_leftover(target, name, "belongs to no segment"))
         elif name in (LEADER_EPOCH_FILE, PARTITION_METADATA_FILE, stem + snapshots.BATCHES_SUFFIX) or (
             target.topic == METADATA_TOPIC and _METADATA_FILES.fullmatch(name)
         ):
             continue
         elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
             left += 1
-        elif name == REBUILD_MARKER:
-            path, cause = f"{target.path}/{name}", "a repair was interrupted, so derived files may be wrong"
+        elif name.endswith(quarantine.SUFFIX):
+            report.add(
+                _leftover(target, name, "was removed from the log; dump-log reads it, and you may delete it")
+            )
+        elif name in (log_notes.SYNCED_FILE, log_notes.SEGMENTS_FILE, log_notes.COPYING_FILE):
+            continue
+        elif name in (REBUILD_MARKER, log_notes.SUSPECT_FILE):
+            path = f"{target.path}/{name}"
+            cause = "the broker found damage, or a repair was interrupted, so derived files may be wrong"
             report.add(
                 Finding(severity=Severity.DERIVED, kind="leftover", file=path, cause=cause, fix=Fix.REBUILD)
             )
@@ -154,8 +181,10 @@ def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionRep
         if not report.batches:
             return  # it is written before the first record
     known = target.topic_id
-    if wrong is None and None not in (known, report.topic_id) and known != report.topic_id:
-        wrong = "has a different topic id than the metadata: a broker marks the partition as stray"
+    if known is not None and report.topic_id is not None and report.topic_id != known:
+        wrong = "has a different topic id than the metadata"
+        if not differs_in_one(stored := uuid_text(report.topic_id), uuid_text(known)):
+            wrong, known = f"has the id {stored} of another topic or cluster; move the directory away", None
     if wrong is not None:
         fix = Fix.REBUILD if known is not None else Fix.NONE
         report.add(
@@ -194,6 +223,15 @@ class _Examination:
         self._epoch = -1  # of the last valid batch
         self._decode = decoder_for(target.topic)
         self._first_corruption: Finding | None = None
+        names = sorted(files.names)
+        evidence = target.evidence or Evidence(
+            clean=target.clean, known_end=target.recovery_point, log_start=target.log_start_offset,
+            compacted=target.compacted,
+        )  # fmt: skip
+        self._evidence = with_own_evidence(evidence, disk, target.path, names, target.last_run)
+        self._lost_segments = [] if target.live else lost_segments(disk, target.path, names)
+        self._ends: list[SegmentEnd] = []
+        self._ends_corrupt = False  # the last segment read does, which a finding covers
 
     def run(self) -> None:
         report, bases = self._report, self._files.bases
@@ -203,8 +241,11 @@ class _Examination:
             self._segment(base, limit)
         report.log_end_offset = self._next_offset
         self._compare_snapshots(None)
-        self._check_end()
-        report.add_all(self._epochs.findings(self._epoch_entries(), self._epochs_incomplete_from()))
+        entries = self._epoch_entries()
+        self._check_snapshot_exists()
+        if not self._target.live:
+            self._judge(entries[0][1] if entries else None)
+        report.add_all(self._epochs.findings(entries, self._epochs_incomplete_from()))
         report.epochs = self._epochs.first_offsets()
         report.cut_loss = self._cut_loss()
 
@@ -215,6 +256,7 @@ class _Examination:
         if base != self._next_offset:
             self._between_segments(path, base)
         file = self._disk.open_readonly(path)
+        known_findings, contiguous, due = len(report.findings), True, base
         try:
             place = SegmentPlace(
                 path=path,
@@ -234,12 +276,15 @@ class _Examination:
             for batch in scan:
                 self._collect_findings(scan)
                 self._batch(batch, base, path)
+                contiguous, due = contiguous and batch.header.base_offset == due, batch.header.next_offset
                 offsets.batch(batch)
                 times.batch(batch)
             self._collect_findings(scan)
             self._next_offset = scan.next_offset
             report.segments += 1
             report.size_bytes += file.size()
+            end = SegmentEnd(path, file.size(), scan.next_offset, limit, contiguous)
+            self._add_end(with_indexed_to(self._disk, end, base), report.findings[known_findings:])
         finally:
             file.close()
         offsets.finish()
@@ -255,24 +300,46 @@ class _Examination:
         for findings in (offsets.findings(), times.findings(), transactions.findings()):
             report.add_all(findings)
 
+    def _add_end(self, end: SegmentEnd, findings: Sequence[Finding]) -> None:
+        flaws = [one for one in findings if one.fix in (Fix.CUT, Fix.DROP, Fix.RESTORE)]
+        self._ends_corrupt = any(one.end == end.valid_bytes and one.fix is Fix.DROP for one in flaws)
+        for first in flaws[:1]:
+            flaw = Flaw(first.cause, first.offset or 0, is_flipped=first.fix is Fix.RESTORE)
+            end = end._replace(valid_bytes=first.position or 0, next_offset=flaw.offset, flaw=flaw)
+        self._ends.append(end)
+
     def _between_segments(self, path: str, base: int) -> None:
-        due = self._next_offset
+        due, before = self._next_offset, self._ends[-1]
         if base < due:
             cause = f"begins with offset {base}, the previous segment ends at {due - 1}"
-        elif self._target.compacted:
-            return
+            finding = Finding(severity=Severity.DAMAGE, kind="offset-gap", file=path, offset=due, cause=cause)
         else:
-            cause = f"offsets {due} to {base - 1} are missing before it, and the topic is not compacted"
+            is_lost = has_gap(before._replace(next_offset=due), self._lost_segments, self._evidence)
+            if self._ends_corrupt or (self._target.compacted and not is_lost):
+                return
+            is_torn = is_lost and due >= self._synced_to()
+            size = self._disk.size(before.path)
+            finding = Finding(
+                severity=Severity.NOTE if is_torn else Severity.DAMAGE,
+                kind="offset-gap",
+                file=before.path,
+                position=size,
+                end=size,
+                offset=due,
+                cause=f"offsets {due} to {base - 1} are missing after it"
+                + "; they were never synced, and startup quarantines the log from there" * is_torn,
+                fix=Fix.DROP,
+                leader_epoch=self._epoch,
+                loss=Loss(first_offset=due, last_offset=base - 1, records=base - due),
+            )
+            self._first_corruption = self._first_corruption or finding
         self._producers.mark_uncertain()
-        self._report.add(
-            Finding(severity=Severity.DAMAGE, kind="offset-gap", file=path, offset=due, cause=cause)
-        )
+        self._report.add(finding)
 
     def _synced_to(self) -> int:
-        target = self._target
-        if target.live:
-            return 0
-        return EVERYTHING if target.clean else max(target.recovery_point or 0, 0)
+        if self._target.live:
+            return self._files.bases[-1]
+        return EVERYTHING if self._evidence.clean else max(self._evidence.known_end or 0, 0)
 
     def _collect_findings(self, scan: SegmentScan) -> None:
         for found in scan.findings:
@@ -290,7 +357,11 @@ class _Examination:
         """
         if finding.fix is not Fix.CUT or finding.severity is not Severity.DAMAGE:
             return finding
-        ends = [self._target.recovery_point or 0, *(self._files.snapshots if self._target.clean else ())]
+        ends = [
+            self._evidence.known_end or 0,
+            self._evidence.high_watermark,
+            *(self._files.snapshots if self._target.clean else ()),
+        ]
         end = max((one for one in ends if one - self._files.bases[-1] <= RELATIVE_OFFSET_MAX), default=0)
         if (records := end - finding.loss.first_offset) <= 0:
             return finding
@@ -349,7 +420,7 @@ class _Examination:
                     )
                 )
 
-    def _check_end(self) -> None:
+    def _check_snapshot_exists(self) -> None:
         target, report = self._target, self._report
         if target.clean and not self._files.snapshots and not self._producers.is_empty:
             report.add(
@@ -361,26 +432,51 @@ class _Examination:
                     cause="the log has producers and no snapshot: after a clean shutdown none would be known",
                 )
             )
-        if target.live or target.recovery_point is None:
-            return
+
+    def _judge(self, epochs_start: int | None) -> None:
+        """Get startup's verdict, and add the losses at either end of the log, which no batch shows."""
+        target, report, evidence = self._target, self._report, self._evidence
+        first = self._files.bases[0] if self._files.bases else None
+        files = LogFiles(first, self._ends, self._lost_segments, epochs_start)
+        report.evidence, report.verdict = evidence, judge(files, evidence)
+        if report.verdict.state is State.DAMAGED:  # the marker adds nothing to the damage itself
+            report.findings = [
+                one for one in report.findings if not one.file.endswith(log_notes.SUSPECT_FILE)
+            ]
+        start, end, known_end = lost_start(files, evidence), report.log_end_offset, evidence.known_end or 0
+        if start is not None:
+            cause = f"the log should start there, but its first segment begins at {first}"
+            self._add_loss("log-start", start, report.log_start_offset, cause)
         # A corrupt end has its own finding.
-        if report.written_end_offset == report.log_end_offset < target.recovery_point:
-            missing = target.recovery_point - report.log_end_offset
+        if report.written_end_offset <= end and max(end, evidence.log_start) < known_end:
+            cause = f"the log ends there, but was synced up to {known_end}"
+            self._add_loss("log-end", end, max(known_end, evidence.high_watermark), cause)
+        elif report.verdict.start < evidence.log_start <= end:
             report.add(
                 Finding(
-                    severity=Severity.DAMAGE,
-                    kind="log-end",
-                    file=target.path,
-                    offset=report.log_end_offset,
-                    cause=f"the log ends there, but was synced up to {target.recovery_point}",
-                    leader_epoch=self._epoch,
-                    loss=Loss(
-                        first_offset=report.log_end_offset,
-                        last_offset=target.recovery_point - 1,
-                        records=missing,
-                    ),
+                    severity=Severity.DERIVED, kind="checkpoint", file=target.path, fix=Fix.REBUILD,
+                    cause=report.verdict.warning,
                 )
+            )  # fmt: skip
+
+        if report.verdict.state is State.DAMAGED and all(
+            f.severity is Severity.NOTE for f in report.findings
+        ):
+            cause = report.verdict.reason
+            report.add(Finding(severity=Severity.DAMAGE, kind="log", file=target.path, cause=cause))
+
+    def _add_loss(self, kind: str, first: int, end: int, cause: str) -> None:
+        self._report.add(
+            Finding(
+                severity=Severity.DAMAGE,
+                kind=kind,
+                file=self._target.path,
+                offset=first,
+                cause=cause,
+                leader_epoch=self._epoch,
+                loss=Loss(first_offset=first, last_offset=end - 1, records=end - first),
             )
+        )
 
     def _epoch_entries(self) -> Sequence[tuple[int, int]] | None:
         """Check leader-epoch-checkpoint and return its entries; None if it is missing or corrupt."""

@@ -1,17 +1,17 @@
 """Applies repairs in a crash-safe order.
 
 The backup is synced first, and the clean shutdown marker is removed. Each segment is then replaced with one
-rename, and the storage layer's log recovery rebuilds the derived files. The checkpoints are written last,
-from the repaired logs.
+rename, and the storage layer's log recovery rebuilds the derived files. The checkpoints are written last.
+A recovery point is lowered only for a truncation that the operator has asked for.
 
-If the repair is interrupted, each log's recovery point stops startup from truncating it at corruption or a
-gap, and a marker file makes the next repair rebuild it.
+If the repair is interrupted, a marker in each affected log makes the next startup or repair scan all of it.
 
 A second repair finds nothing to do.
 """
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -19,38 +19,48 @@ from typing import Any
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError
+from barnabas.metadata.formatting import META_PROPERTIES, write_meta_properties
 from barnabas.offline.doctor.backup import Backup, free_name
-from barnabas.offline.doctor.cluster import read_cluster
-from barnabas.offline.doctor.directory import RootReport
-from barnabas.offline.doctor.examination import Examination
-from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
+from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport
+from barnabas.offline.doctor.examination import Examination, examine_locked
+from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.partition import (
     EVERYTHING,
     METADATA_TOPIC,
     PartitionToExamine,
     examine_partition,
 )
+from barnabas.offline.doctor.planning import Batches, Plan, plan_repair
 from barnabas.offline.doctor.rewriting import (
     REBUILD_MARKER,
     TEMPORARY_SUFFIX,
     SegmentRewrite,
     rewrite_segment,
 )
+from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.deletions import PendingDeletions
+from barnabas.storage.loading.evidence import mark_suspect
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.loading.segment_check import UnsupportedLogError
+from barnabas.storage.loading.verdict import Evidence, State
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.partition_metadata import write_topic_id
-from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, RELATIVE_OFFSET_MAX
+from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
+from barnabas.storage.quarantine import quarantine
+from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.file_calls import give_to_directory_owners, literal
 
+Partitions = Sequence[tuple[PartitionToExamine, PartitionReport]]
+
 _BYTES_MAX = 2**31 - 1
+_PARTS_SHOWN_MAX = 10
 _FILE_TIME_STEP_S = 2
 """The coarsest resolution of modification times."""
 
@@ -73,7 +83,7 @@ class Repaired:
     """The result of a repair.
 
     Attributes:
-        left: the number of findings that remain, without notes.
+        left: the number of findings that remain, without notes. The records that an older copy lacks count.
         copies: the backup directories.
     """
 
@@ -85,25 +95,22 @@ class Repaired:
         self.actions.append(Action(path=path, what=what))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _Plan:
-    target: PartitionToExamine
-    report: PartitionReport
-    rewrites: Sequence[SegmentRewrite]
-    removed: Sequence[str]
-    truncated_to: int | None
-    set_aside: Sequence[str]
-    rebuild: bool
-    topic_id: bytes | None
-
-
-def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
+def repair(
+    found: Examination,
+    *,
+    mode: str,
+    backup_to: str | None,
+    batches: Mapping[str, Batches] | None = None,
+    restored: str | None = None,
+) -> Repaired:
     """Back up the affected files, then apply the repairs that `mode` allows.
 
     Args:
         found: an examination that still holds the directories' locks.
         mode: "lossless", "drop-batches" or "truncate".
         backup_to: the directory for backups; None puts each next to its data directory.
+        batches: by partition directory, those of another copy that replace lost ones.
+        restored: the directory of a partition that may drop batches whatever the mode.
 
     Raises:
         CannotRepairError, OSError: the repair failed. The error's notes list the changes made so far.
@@ -111,98 +118,197 @@ def repair(found: Examination, *, mode: str, backup_to: str | None) -> Repaired:
     disk = OsDisk()
     done = Repaired()
     try:
-        _repair_roots(disk, found, mode, backup_to, done)
+        if _repair_metadata(disk, found, mode, backup_to, done):
+            examine_locked(found, jobs=1)  # the topics' ids and configs are known now
+        for root in found.roots:
+            with changing(root.path, backup_to, done) as backup:
+                mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
+                modes = {
+                    target.path: "drop-batches" if target.path == restored else mode for target, _ in mine
+                }
+                needed = {
+                    target.path: plan_repair(
+                        disk, target, report, modes[target.path], batches=(batches or {}).get(target.path)
+                    )
+                    for target, report in mine
+                }
+                _repair_root(disk, found, root, needed, backup, mode, done)
     except (CannotRepairError, OSError) as error:
         for action in done.actions:
             error.add_note(f"{action.path}: {action.what}")
         for copy in done.copies:
             error.add_note(f"the original files are in {copy}; repair again before you start the broker")
         raise
-    if any(finding.kind == "metadata" for finding in found.cluster.findings):
-        found.cluster = read_cluster(disk, [root.path for root in found.roots])  # it may replay now
-    done.left = sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
+    done.left += sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
     return done
 
 
-def _repair_roots(disk: Disk, found: Examination, mode: str, backup_to: str | None, done: Repaired) -> None:
+@contextmanager
+def changing(root: str, backup_to: str | None, done: Repaired) -> Iterator[Backup]:
+    """Yield the backup for changes to a log directory, and then give its new files to its owner."""
     started = datetime.now(UTC)
-    stamp = started.strftime("%Y%m%d-%H%M%S")
-    for root in found.roots:
-        name = f"{os.path.basename(root.path)}.doctor-{stamp}"
-        target = free_name(os.path.join(backup_to or os.path.dirname(root.path), name))
-        if os.path.join(os.path.realpath(target), "").startswith(
-            os.path.join(os.path.realpath(root.path), "")
-        ):
-            raise CannotRepairError(f"the backup would be inside {root.path}, where a broker would load it")
+    name = f"{os.path.basename(root)}.doctor-{started:%Y%m%d-%H%M%S}"
+    target = free_name(os.path.join(backup_to or os.path.dirname(root), name))
+    if os.path.join(os.path.realpath(target), "").startswith(os.path.join(os.path.realpath(root), "")):
+        raise CannotRepairError(f"the backup would be inside {root}, where a broker would load it")
+    backup = Backup(root, target)
+    try:
+        yield backup
+    finally:
+        if backup.used:
+            done.copies.append(target)
         try:
-            _repair_root(disk, found, root, Backup(root.path, target), mode, done)
-        finally:
-            try:
-                give_to_directory_owners(root.path, since_s=started.timestamp() - _FILE_TIME_STEP_S)
-            except OSError as error:
-                done.record(root.path, f"new files belong to root ({error.strerror}); chown them")
+            give_to_directory_owners(root, since_s=started.timestamp() - _FILE_TIME_STEP_S)
+        except OSError as error:
+            done.record(root, f"new files belong to root ({error.strerror}); chown them")
 
 
-def _repair_root(  # noqa: PLR0917 - called once
-    disk: Disk, found: Examination, root: RootReport, backup: Backup, mode: str, done: Repaired
-) -> None:
-    mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
-    of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
-    if not of_root and not any(_plan(target, report, mode) for target, report in mine):
-        return
-    plans = [
-        plan
-        for target, report in mine
-        if (plan := _plan(target, report, mode, recover=_needs_full_recovery(target, report)))
-    ]
-    points = _recovery_points(root, mine)
-    _back_up(disk, root, plans, of_root, backup)
-    done.copies.append(backup.target)
-    _drop_invalid_log_starts(disk, root, mine, done)
-    _mark_rebuilds(disk, plans)
-    _write_recovery_points(disk, root, points)
-    _remove_clean_marker(disk, root)
-    for plan in plans:
-        _change_files(disk, plan, backup, done)
-        key = TopicPartition(plan.target.topic, plan.target.partition)
-        if plan.truncated_to is not None and plan.truncated_to < points.get(key, 0):
-            points[key] = plan.truncated_to
-            _write_recovery_points(disk, root, points)
-        if plan.rebuild:
-            _rebuild(disk, root, plan, done)
-        _examine_again(disk, found, plan.target)
-    for finding in list(of_root):
-        if finding.fix is Fix.SET_ASIDE and os.path.exists(literal(finding.file)):
-            backup.move(finding.file)
-            done.record(finding.file, f"moved to {backup.target}")
-        root.findings.remove(finding)
-    _write_checkpoints(disk, found, root, done, points=points, reported={f.file for f in of_root})
-
-
-def _back_up(
-    disk: Disk, root: RootReport, plans: Sequence[_Plan], of_root: Sequence[Finding], backup: Backup
-) -> None:
+def create_backup(backup: Backup) -> None:
     try:
         backup.create()
     except OSError as error:
         raise CannotRepairError(
             f"cannot create the backup {backup.target}: {error.strerror}; choose a place with --backup-to"
         ) from error
+
+
+def _repair_metadata(
+    disk: Disk, found: Examination, mode: str, backup_to: str | None, done: Repaired
+) -> bool:
+    """Repair what keeps the metadata from being read, on which other repairs depend. True if anything was."""
+    before = len(done.actions)
+    for path, properties in found.cluster.right_properties.items():
+        with changing(path, backup_to, done) as backup:
+            create_backup(backup)
+            backup.keep(f"{path}/{META_PROPERTIES}")
+            write_meta_properties(disk, path, properties)
+            done.record(f"{path}/{META_PROPERTIES}", "written with the ids of the metadata")
+    for target, report in found.partitions if found.cluster.image is None else ():
+        if target.topic == METADATA_TOPIC and (plan := plan_repair(disk, target, report, mode)):
+            (root,) = (one for one in found.roots if one.path == os.path.dirname(target.path))
+            with changing(root.path, backup_to, done) as backup:
+                _back_up(disk, root, [plan], (), backup)
+                _mark_rebuild(disk, plan.target, plan.report)
+                _apply(disk, root, plan, {}, backup, done)
+    return len(done.actions) > before
+
+
+def _repair_root(  # noqa: PLR0917 - called once
+    disk: Disk,
+    found: Examination,
+    root: RootReport,
+    needed: Mapping[str, Plan | None],
+    backup: Backup,
+    mode: str,
+    done: Repaired,
+) -> None:
+    mine = [(target, report) for target, report in found.partitions if target.path in needed]
+    of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
+    missing = [finding for finding in root.findings if finding.kind == "missing-log" and mode != "lossless"]
+    if not (of_root or missing or any(needed.values())):
+        return
+    plans = [
+        plan
+        for target, report in mine
+        if (
+            plan := needed[target.path]
+            or plan_repair(disk, target, report, mode, recover=_needs_full_recovery(target, report))
+        )
+    ]
+    points = _recovery_points(root, mine)
+    _back_up(disk, root, plans, of_root, backup)
+    _drop_invalid_log_starts(disk, root, mine, done)
+    planned = {plan.target.path for plan in plans if plan.rebuild}
+    for target, report in mine:
+        # The raised recovery points and the loss of the clean shutdown marker must hide nothing.
+        if target.path in planned or (report.verdict and report.verdict.state is State.DAMAGED):
+            _mark_rebuild(disk, target, report)
+    for plan in plans:
+        # A log that has changed is compacted again, or a deleted key could return.
+        set_offset(
+            disk, root, checkpoint_file.CLEANER_OFFSET_FILE, plan.target, None, only_if=_is_changed(plan)
+        )
+    _write_recovery_points(disk, root, points)
+    _remove_clean_marker(disk, root)
+    for plan in plans:
+        _apply(disk, root, plan, points, backup, done)
+        _examine_again(disk, found, root, plan, points)
+        done.left += plan.is_older_copy
+    for finding in of_root:
+        if finding.fix is Fix.SET_ASIDE and os.path.exists(literal(finding.file)):
+            backup.move(finding.file)
+            done.record(finding.file, f"moved to {backup.target}")
+        root.findings.remove(finding)
+    _give_up_missing_logs(disk, found, root, missing, points, done, keeps_offsets=mode != "truncate")
+    _write_checkpoints(disk, found, root, done, points=points, reported={f.file for f in of_root})
+
+
+def _is_changed(plan: Plan) -> bool:
+    verdict, evidence = plan.report.verdict, plan.report.evidence
+    is_misfit = verdict is not None and evidence is not None and evidence.known_end != verdict.end
+    return bool(plan.rewrites or plan.removed) or is_misfit
+
+
+def _apply(  # noqa: PLR0917 - two callers
+    disk: Disk,
+    root: RootReport,
+    plan: Plan,
+    points: dict[TopicPartition, int],
+    backup: Backup,
+    done: Repaired,
+) -> None:
+    target = plan.target
+    key = TopicPartition(target.topic, target.partition)
+    _change_files(disk, plan, backup, done)
+    if plan.known_end is not None:
+        with suppress(FileNotFoundError):
+            disk.unlink(f"{target.path}/{log_notes.SYNCED_FILE}")
+        if key in points:
+            points[key] = min(points[key], plan.known_end)
+            _write_recovery_points(disk, root, points)
+        done.record(target.path, f"ends at offset {plan.known_end}; later offsets will be used again")
+    if plan.log_start is not None and target.topic != METADATA_TOPIC:
+        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, plan.log_start)
+        done.record(target.path, f"starts at offset {plan.log_start}")
+    if plan.rebuild:
+        end = _rebuild(disk, root, plan, points.get(key), done)
+        if key in points:
+            points[key] = end
+
+
+def set_offset(
+    disk: Disk,
+    root: RootReport,
+    name: str,
+    target: PartitionToExamine,
+    offset: int | None,
+    *,
+    only_if: bool = True,
+) -> None:
+    offsets, key = root.offsets.get(name, {}), TopicPartition(target.topic, target.partition)
+    if only_if and offsets.get(key) != offset:
+        changed = {one: value for one, value in (offsets | {key: offset}).items() if value is not None}
+        checkpoint_file.write_offsets(disk, f"{root.path}/{name}", changed)
+        root.offsets[name] = changed
+
+
+def _back_up(
+    disk: Disk, root: RootReport, plans: Sequence[Plan], of_root: Sequence[Finding], backup: Backup
+) -> None:
+    create_backup(backup)
     for name in (*root.offsets, *(f.file.rpartition("/")[2] for f in of_root), CLEAN_SHUTDOWN_FILE):
         if os.path.isfile(f"{root.path}/{name}"):
             backup.keep(f"{root.path}/{name}")
     for plan in plans:
         for name in disk.list_dir(plan.target.path):
             path = f"{plan.target.path}/{name}"
-            if not path.endswith(TEMPORARY_SUFFIX):
+            if not path.endswith((TEMPORARY_SUFFIX, QUARANTINE_SUFFIX)):
                 backup.keep(path)
     backup.sync()
 
 
-def _drop_invalid_log_starts(
-    disk: Disk, root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]], done: Repaired
-) -> None:
-    """Remove checkpointed log start offsets past the log end, or recovery would delete the records."""
+def _drop_invalid_log_starts(disk: Disk, root: RootReport, mine: Partitions, done: Repaired) -> None:
+    """Remove checkpointed log start offsets past the log end, or recovery would quarantine the records."""
     starts = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {})
     wrong = {
         key
@@ -225,17 +331,12 @@ def _needs_full_recovery(target: PartitionToExamine, report: PartitionReport) ->
     return has_no_point and not target.clean and report.batches > 0
 
 
-def _mark_rebuilds(disk: Disk, plans: Sequence[_Plan]) -> None:
-    """Record the pending rebuilds, which a raised recovery point would hide from the next repair."""
-    for plan in plans:
-        if plan.rebuild and not disk.exists(marker := f"{plan.target.path}/{REBUILD_MARKER}"):
-            disk.open(marker, create=True).close()
-            disk.sync_dir(plan.target.path)
+def _mark_rebuild(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> None:
+    if report.evidence is not None:
+        mark_suspect(disk, target.path, report.evidence)
 
 
-def _recovery_points(
-    root: RootReport, mine: Sequence[tuple[PartitionToExamine, PartitionReport]]
-) -> dict[TopicPartition, int]:
+def _recovery_points(root: RootReport, mine: Partitions) -> dict[TopicPartition, int]:
     """Return the recovery points, at the log end after a clean shutdown and for a log that has none.
 
     An unknown one must not become 0: startup truncates a log at a gap or corruption after its recovery point.
@@ -255,9 +356,7 @@ def _recovery_points(
     return points
 
 
-def _checkpointed_logs(
-    root: RootReport, partitions: Sequence[tuple[PartitionToExamine, PartitionReport]]
-) -> dict[TopicPartition, PartitionReport]:
+def _checkpointed_logs(root: RootReport, partitions: Partitions) -> dict[TopicPartition, PartitionReport]:
     return {
         TopicPartition(target.topic, target.partition): report
         for target, report in partitions
@@ -277,82 +376,7 @@ def _remove_clean_marker(disk: Disk, root: RootReport) -> None:
     root.clean = False
 
 
-def _plan(
-    target: PartitionToExamine, report: PartitionReport, mode: str, *, recover: bool = False
-) -> _Plan | None:
-    """Return the repairs for a partition, or None if it needs none. `recover` also rebuilds an intact log."""
-    if not target.path.endswith(f"/{target.name}"):
-        return None  # an unfinished move between directories starts over
-    fixable = [finding for finding in report.findings if finding.fix is not Fix.NONE]
-    # Startup truncates a corrupt tail that was never synced, so it does not count as a loss.
-    corruptions = [f for f in report.damage if f.severity is Severity.DAMAGE]
-    tails = [f for f in report.damage if f.severity is Severity.NOTE]
-    allowed = mode == "truncate" or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
-    if allowed and mode == "drop-batches":
-        corruptions += _missing_end(target, report)
-    # Startup refuses a corrupt tail of the metadata log that a snapshot covers.
-    cuts_metadata = allowed and target.topic == METADATA_TOPIC and tails
-    has_fixes = any(finding.severity is not Severity.NOTE for finding in fixable)
-    if not (recover or corruptions or cuts_metadata or has_fixes):
-        return None
-    patches: dict[str, list[Patch]] = {}
-    for finding in fixable:
-        if finding.fix is Fix.RESTORE:
-            patches.setdefault(finding.file, []).extend(finding.patches)
-    ends: dict[str, int] = {f.file: f.position or 0 for f in tails}
-    dropped: dict[str, list[Finding]] = {}
-    removed: list[str] = []
-    truncated_to = None
-    if corruptions and allowed:
-        first = min(corruptions, key=lambda f: (f.file, f.position or 0))
-        if mode == "truncate":
-            ends[first.file], truncated_to = first.position or 0, first.offset
-            removed = [path for path in _segments(target.path) if path > first.file]
-        else:
-            for finding in corruptions:
-                if finding.fix is Fix.CUT:
-                    ends[finding.file] = finding.position or 0
-                else:
-                    dropped.setdefault(finding.file, []).append(finding)
-    files = sorted({*patches, *ends, *dropped} - set(removed))
-    rewrites = [
-        SegmentRewrite(
-            path=path, patches=patches.get(path, ()), dropped=dropped.get(path, ()), end=ends.get(path)
-        )
-        for path in files
-    ]
-    names_id = any(f.kind == "partition-metadata" and f.fix is Fix.REBUILD for f in fixable)
-    plan = _Plan(
-        target=target,
-        report=report,
-        rewrites=rewrites,
-        removed=removed,
-        truncated_to=truncated_to,
-        set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE],
-        # Recovery would truncate the log at corruption that this mode must leave in place.
-        rebuild=not corruptions or allowed,
-        topic_id=target.topic_id if names_id else None,
-    )
-    return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None
-
-
-def _missing_end(target: PartitionToExamine, report: PartitionReport) -> list[Finding]:
-    """Return the findings about a log's lost end, relocated to the end of its last segment file."""
-    return [
-        replace(finding, file=last, position=os.path.getsize(literal(last)))
-        for finding in report.findings
-        if finding.kind == "log-end"
-        for last in _segments(target.path)[-1:]
-        if finding.loss.last_offset - int(os.path.basename(last).removesuffix(LOG_SUFFIX))
-        < RELATIVE_OFFSET_MAX
-    ]
-
-
-def _segments(path: str) -> list[str]:
-    return sorted(f"{path}/{name}" for name in os.listdir(literal(path)) if name.endswith(LOG_SUFFIX))
-
-
-def _change_files(disk: Disk, plan: _Plan, backup: Backup, done: Repaired) -> None:
+def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> None:
     target = plan.target
     for name in disk.list_dir(target.path):
         if name.endswith(TEMPORARY_SUFFIX) and name != REBUILD_MARKER:
@@ -360,11 +384,15 @@ def _change_files(disk: Disk, plan: _Plan, backup: Backup, done: Repaired) -> No
     for path in plan.set_aside:
         backup.move(path)
         done.record(path, f"moved to {backup.target}")
-    # Delete from the end, so that a crash in between leaves no gap.
-    for path in reversed(plan.removed):
-        os.unlink(literal(path))
-        done.record(path, "removed: it follows the first corrupt batch")
-    for rewrite in reversed(plan.rewrites):
+    for rewrite in [one for one in plan.rewrites if one.new_path]:
+        rewrite_segment(disk, rewrite)
+        done.record(rewrite.new_path or "", "written with the records that follow the snapshot")
+    for path in plan.removed:
+        for suffix in SEGMENT_SUFFIXES[1:]:
+            with suppress(FileNotFoundError):
+                disk.unlink(path.removesuffix(LOG_SUFFIX) + suffix)
+        done.record(path, f"removed, and kept in {quarantine(disk, path) or 'the backup'}")
+    for rewrite in [one for one in reversed(plan.rewrites) if not one.new_path]:
         rewrite_segment(disk, rewrite)
         index = rewrite.path.removesuffix(LOG_SUFFIX) + INDEX_SUFFIX
         if rewrite.dropped and disk.exists(index):
@@ -376,70 +404,112 @@ def _change_files(disk: Disk, plan: _Plan, backup: Backup, done: Repaired) -> No
         done.record(f"{target.path}/partition.metadata", "written with the topic id of the metadata")
 
 
-def _examine_again(disk: Disk, found: Examination, target: PartitionToExamine) -> None:
-    report = examine_partition(disk, _after_repair(target))
-    for number, (known, _) in enumerate(found.partitions):
-        if known is target:
-            found.partitions[number] = (target, report)
+def _examine_again(
+    disk: Disk, found: Examination, root: RootReport, plan: Plan, points: Mapping[TopicPartition, int]
+) -> None:
+    target, is_metadata = plan.target, plan.target.topic == METADATA_TOPIC
+    key = TopicPartition(target.topic, target.partition)
+    start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
+    evidence = _evidence_after(plan, points.get(key), start)
+    repaired = replace(target, recovery_point=points.get(key), log_start_offset=start, evidence=evidence)
+    report = examine_partition(
+        disk, replace(repaired, clean=not is_metadata and (plan.rebuild or target.clean))
+    )
+    found.partitions = [(one, report if one is target else other) for one, other in found.partitions]
+
+
+def _evidence_after(plan: Plan, point: int | None, log_start: int) -> Evidence:
+    """Return the evidence about a repaired log. Its synced gaps were judged already."""
+    before = plan.report.evidence or Evidence()
+    known_end = max(before.known_end or 0, point or 0) if plan.known_end is None else plan.known_end
+    gapless_from = None if before.gapless_from is None else max(before.gapless_from, known_end)
+    return replace(
+        before,
+        scan_from=0,
+        known_end=known_end,
+        log_start=log_start,
+        gapless_from=gapless_from,
+        noted_start=None,
+        high_watermark=0,
+    )
 
 
 def _rewrite_text(rewrite: SegmentRewrite) -> str:
     parts = []
     if rewrite.patches:
         parts.append(f"{len(rewrite.patches)} byte ranges restored")
-    if rewrite.dropped:
-        parts.append(f"{len(rewrite.dropped)} corrupt ranges dropped")
+    for loss in (finding.loss for finding in rewrite.dropped):
+        what = "taken from the copy" if loss.first_offset in rewrite.batches else "dropped"
+        parts.append(
+            f"offsets {loss.first_offset} to {loss.last_offset} {what}" if loss.records else "junk dropped"
+        )
     if rewrite.end is not None:
         parts.append(f"truncated at byte {rewrite.end}")
-    return ", ".join(parts)
+    return ", ".join(parts[:_PARTS_SHOWN_MAX]) + ", and more" * (len(parts) > _PARTS_SHOWN_MAX) or "copied"
 
 
-def _after_repair(target: PartitionToExamine) -> PartitionToExamine:
-    return PartitionToExamine(
-        path=target.path,
-        topic=target.topic,
-        partition=target.partition,
-        clean=target.topic != METADATA_TOPIC,
-        compacted=target.compacted,
-        log_start_offset=target.log_start_offset,
-        topic_id=target.topic_id,
-    )
-
-
-def _rebuild(disk: Disk, root: RootReport, plan: _Plan, done: Repaired) -> None:
-    """Rebuild the indexes, producer snapshots and leader epochs by running log recovery."""
+def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: Repaired) -> int:
+    """Rebuild the derived files and quarantine a torn end by running log recovery; return the log end."""
     target = plan.target
-    clock = SystemClock()
     key = TopicPartition(target.topic, target.partition)
+    start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
+    for name in disk.list_dir(target.path) if target.topic == METADATA_TOPIC else ():
+        stem, dot, suffix = name.partition(".")
+        if dot + suffix in SEGMENT_SUFFIXES and not disk.exists(f"{target.path}/{stem}{LOG_SUFFIX}"):
+            disk.unlink(f"{target.path}/{name}")  # no checkpoint could say that their segment is given up
     try:
         opening = OpeningLog(
             directory=LogDirectory(disk, root.path),
             path=target.path,
             topic=target.topic,
             partition=target.partition,
-            config=LogConfig(
-                segment_bytes=_BYTES_MAX,
-                max_message_bytes=_BYTES_MAX,
-                retention_bytes=-1,
-                retention_ms=-1,
-                # Recovery must accept the remaining gaps; any truncation is already done.
-                cleanup_policy=frozenset({"compact"}),
-            ),
-            clock=clock,
+            config=LogConfig(segment_bytes=_BYTES_MAX, max_message_bytes=_BYTES_MAX),
+            clock=SystemClock(),
             cache=SegmentCache(),
             deletions=PendingDeletions(disk),
             random_below=SystemEntropy().random_below,
-            recovery_point=0,
+            evidence=_evidence_after(plan, point, start),
             producer_expiration_ms=EVERYTHING,  # the broker's setting is unknown, so it expires them
-            synced_to=EVERYTHING,  # a truncation would also cut the hard-linked backup
-            log_start_offset=root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0),
             names=[n for n in disk.list_dir(target.path) if not n.endswith(TEMPORARY_SUFFIX)],
         )
-        open_log(opening).log.close()
+        log, truncated_bytes, _ = open_log(opening)
+        log.close()
     except (ApiError, UnsupportedLogError) as error:
-        raise CannotRepairError(f"{target.path}: {error}") from error
-    disk.unlink(f"{target.path}/{REBUILD_MARKER}")
+        raise CannotRepairError(f"{target.path}: {getattr(error, 'reason', error)}") from error
+    with suppress(FileNotFoundError):
+        disk.unlink(f"{target.path}/{REBUILD_MARKER}")
+    if truncated_bytes:
+        done.record(target.path, f"{truncated_bytes} bytes from offset {log.log_end_offset} on quarantined")
     done.record(target.path, "indexes, producer snapshots and leader epochs rebuilt")
+    return log.log_end_offset
+
+
+def _give_up_missing_logs(  # noqa: PLR0917 - called once
+    disk: Disk,
+    found: Examination,
+    root: RootReport,
+    missing: Sequence[Finding],
+    points: dict[TopicPartition, int],
+    done: Repaired,
+    *,
+    keeps_offsets: bool,
+) -> None:
+    """Create each missing log empty, at the highest offset that a checkpoint has or else at 0."""
+    for path in sorted({finding.file for finding in missing}):
+        key = parse_name(os.path.basename(path))
+        assert key is not None
+        topic_id = found.cluster.topic_id(key.topic)
+        target = PartitionToExamine(path=path, topic=key.topic, partition=key.partition, topic_id=topic_id)
+        start = max(finding.loss.records for finding in missing if finding.file == path) * keeps_offsets
+        set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, start)
+        disk.make_dir(path)
+        write_topic_id(disk, path, topic_id or b"")
+        disk.open(file_stem(path, start) + LOG_SUFFIX, create=True).close()
+        disk.sync_dir(path)
+        points[key] = start
+        found.partitions.append((target, PartitionReport(path=path, name=str(key), log_end_offset=start)))
+        done.record(path, f"created empty, at offset {start}")
+    root.findings = [finding for finding in root.findings if finding not in missing]
 
 
 def _write_checkpoints(
@@ -451,31 +521,27 @@ def _write_checkpoints(
     points: dict[TopicPartition, int],
     reported: set[str],
 ) -> None:
-    """Rewrite the checkpoints to be consistent with the logs."""
+    """Rewrite the checkpoints to fit the logs, but keep the entries that show a loss."""
     logs = _checkpointed_logs(root, found.partitions)
-    for name in (
-        checkpoint_file.RECOVERY_POINT_FILE,
-        checkpoint_file.LOG_START_OFFSET_FILE,
-        checkpoint_file.HIGH_WATERMARK_FILE,
-        checkpoint_file.CLEANER_OFFSET_FILE,
-    ):
+    lost = {parse_name(os.path.basename(one.file)) for one in root.findings if one.kind == "missing-log"}
+    for name in OFFSET_FILES:
         path = f"{root.path}/{name}"
         known = root.offsets.get(name)
         is_points = name == checkpoint_file.RECOVERY_POINT_FILE
-        offsets: dict[TopicPartition, int] = {}
+        before = points if is_points else known or {}
+        # Without the metadata, a log that is gone may be lost too.
+        offsets = {
+            key: offset
+            for key, offset in before.items()
+            if key in lost or key in logs or (is_points and found.cluster.image is None and offset > 0)
+        }
         for key, log in logs.items():
-            offset = points[key] if is_points else (known or {}).get(key)
-            if not log.readable:
-                # Keep the entry: an unreadable log may still be repaired or copied, and then needs it.
-                if offset is not None:
-                    offsets[key] = offset
-                continue
-            if offset is None and not (known is None and name == checkpoint_file.HIGH_WATERMARK_FILE):
-                continue
-            end = log.log_end_offset
-            if is_points and log.is_corrupt:
-                end = max(log.written_end_offset, offset or 0)
-            offsets[key] = end if offset is None else min(max(offset, 0), end)
+            is_damaged = log.verdict is not None and log.verdict.state is State.DAMAGED
+            if log.readable and not is_damaged and not is_points:
+                if key in offsets:
+                    offsets[key] = min(max(offsets[key], 0), log.log_end_offset)
+                elif known is None and name == checkpoint_file.HIGH_WATERMARK_FILE:
+                    offsets[key] = log.log_end_offset
         if known is None or offsets != known:
             if known is None and not disk.exists(path):
                 continue

@@ -5,8 +5,9 @@ a later check does not report the gap as a new loss.
 """
 
 import os
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
 
 from barnabas.offline.doctor.findings import Finding, Patch
 from barnabas.protocol.checksum import crc32c
@@ -17,23 +18,32 @@ from barnabas.protocol.record_batch import (
     LOG_OVERHEAD_BYTES,
     MAGIC,
 )
+from barnabas.storage.quarantine import quarantine
 from barnabas.system.disk import Disk, DiskFile
 
 TEMPORARY_SUFFIX = ".doctor"
 REBUILD_MARKER = "rebuild" + TEMPORARY_SUFFIX
-"""Exists in a partition from a repair's first change until its derived files are rebuilt."""
+"""Marks an interrupted repair of release 0.4.0. Today's is `log_notes.SUSPECT_FILE`."""
 _PIECE_BYTES = 4 * 1024 * 1024
 _DELTA_MAX = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SegmentRewrite:
-    """The changes to a segment file: bytes to restore, corrupt ranges to drop, and where to truncate."""
+    """The changes to a segment file: bytes to restore, corrupt ranges to drop, and where to truncate.
+
+    Attributes:
+        start, new_path: keep only the bytes from this position on, under another name.
+        batches: by first offset, (file, start, end) of the batches of another copy that replace a range.
+    """
 
     path: str
     patches: Sequence[Patch] = ()
     dropped: Sequence[Finding] = ()
     end: int | None = None
+    start: int = 0
+    new_path: str | None = None
+    batches: Mapping[int, Sequence[tuple[str, int, int]]] = field(default_factory=dict)
 
 
 def empty_batch(base_offset: int, last_offset: int, leader_epoch: int) -> bytes:
@@ -58,7 +68,7 @@ def empty_batch(base_offset: int, last_offset: int, leader_epoch: int) -> bytes:
 
 
 def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
-    """Write the repaired segment and atomically replace the old file with it.
+    """Write the repaired segment and atomically replace the old file with it. Quarantine what it lacks.
 
     Raises:
         OSError: an I/O error; the segment is never left half written.
@@ -70,22 +80,27 @@ def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
     try:
         target.truncate(0)
         end = source.size() if rewrite.end is None else rewrite.end
-        position = written = 0
+        position, written = rewrite.start, 0
         for gap in sorted(rewrite.dropped, key=lambda finding: finding.position or 0):
             start = gap.position or 0
             if start > end:
                 break
             written += _copy(source, target, position, start, written, rewrite.patches)
             first, last = gap.loss.first_offset, gap.loss.last_offset
-            if 0 <= first <= last and last - first <= _DELTA_MAX:
+            for other_path, begin, stop in rewrite.batches.get(first, ()):
+                with closing(disk.open_readonly(other_path)) as other:
+                    written += _copy(other, target, begin, stop, written, ())
+            if first not in rewrite.batches and 0 <= first <= last and last - first <= _DELTA_MAX:
                 written += target.write_at(written, [empty_batch(first, last, max(gap.leader_epoch, 0))])
             position = gap.end if gap.end is not None else end
+            quarantine(disk, path, start, position)
         _copy(source, target, position, end, written, rewrite.patches)
         target.sync()
+        quarantine(disk, path, end)
     finally:
         source.close()
         target.close()
-    disk.rename(temporary, path)
+    disk.rename(temporary, rewrite.new_path or path)
     disk.sync_dir(os.path.dirname(path))
 
 

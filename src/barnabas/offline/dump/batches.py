@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from barnabas.base.errors import DecodeError
+from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.dump.findings import Findings, Problem, Row
 from barnabas.protocol.compression import DecompressedTooLargeError
 from barnabas.protocol.control_records import parse_control_type
@@ -20,6 +21,7 @@ from barnabas.protocol.record_batch import (
     parse_records,
 )
 from barnabas.protocol.records import Record
+from barnabas.storage import quarantine
 from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
 from barnabas.system.disk import DiskFile
 
@@ -47,8 +49,12 @@ class BatchOptions:
     decode: DecodeRecord | None = None
 
 
-def read_spans(file: DiskFile) -> Iterator[BatchSpan | Problem]:
-    """Yield each batch's position and header, then a Problem if the rest is not a complete batch."""
+def read_spans(file: DiskFile, *, resync: bool = False) -> Iterator[BatchSpan | Problem]:
+    """Yield each batch's position and header, and a Problem where there is no complete batch.
+
+    Args:
+        resync: then search for the next valid batch instead of stopping.
+    """
     size, position = file.size(), 0
     reader = BatchReader(file, size)
     while position < size:
@@ -56,7 +62,9 @@ def read_spans(file: DiskFile) -> Iterator[BatchSpan | Problem]:
             header = reader.header_at(position)
         except CorruptBatchError as error:
             yield Problem(text=error.reason, position=position)
-            return
+            place = SegmentPlace(path=file.path, base_offset=0, limit=None, gaps=True, synced_to=0)
+            position = SegmentScan(file, place, 0).resync(position, None) if resync else size
+            continue
         yield BatchSpan(position=position, header=header)
         position += header.size_bytes
 
@@ -69,10 +77,10 @@ def dump_batches(file: DiskFile, base_offset: int | None, options: BatchOptions)
     """
     next_offset = base_offset
     last_epoch = -1
-    for span in read_spans(file):
+    for span in read_spans(file, resync=file.path.endswith(quarantine.SUFFIX)):
         if isinstance(span, Problem):
             yield span
-            return
+            continue
         header, position = span.header, span.position
         data = file.read_at(position, header.size_bytes)
         valid = crc_matches(data, 0, header)

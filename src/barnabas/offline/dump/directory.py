@@ -20,6 +20,7 @@ from barnabas.offline.dump.state_files import (
     dump_producer_snapshot,
     dump_properties,
 )
+from barnabas.storage import quarantine
 from barnabas.system.disk import Disk, DiskFile
 
 STATE_FILE_BYTES_MAX = 256 * 1024 * 1024
@@ -30,6 +31,8 @@ _TEMPORARY_SUFFIXES = (".deleted", ".cleaned", ".swap", ".part")
 
 _OFFSET_DIGITS = 20
 _PARTITION_DIRECTORY = re.compile(r"(?P<topic>.+)-\d+(\.[0-9a-f]{32}-(delete|future|stray))?")
+_QUARANTINED = re.compile(rf"\.\d+{re.escape(quarantine.SUFFIX)}$")
+"""Such a file is read only if it is named: it is expected to be corrupt."""
 _KNOWN_ENDINGS = (".log", ".index", ".timeindex", ".txnindex", ".snapshot", ".checkpoint")
 _KNOWN_NAMES = frozenset(
     {
@@ -87,7 +90,7 @@ def dump_file(disk: Disk, path: str, options: DumpOptions) -> Findings:
 
 
 def _dump(disk: Disk, path: str, file: DiskFile, options: DumpOptions) -> Findings:
-    name, left_ending = _split_temporary_suffix(os.path.basename(path))
+    name, left_ending = _split_temporary_suffix(_QUARANTINED.sub("", os.path.basename(path)))
     stem, ending = os.path.splitext(name)
     base_offset = _base_offset(stem)
     if ending == ".log" or (ending == ".checkpoint" and (stem == "bootstrap" or "-" in stem)):

@@ -24,6 +24,7 @@ class LogCheckpoints:
         unopened_starts: by directory, the checkpointed start offsets of logs that could not be opened. Every
             write repeats them.
         unopened_points: likewise their recovery points, without which the next startup would truncate them.
+        unopened_marks: their high watermarks, of all directories.
         read_cleaner_offsets: by directory, the cleaner checkpoint as read at startup.
         cleaner_offsets: the first dirty offset of each compacted log.
     """
@@ -45,6 +46,7 @@ class LogCheckpoints:
         self.unopened_points: dict[str, dict[TopicPartition, int]] = {
             directory.path: {} for directory in directories
         }
+        self.unopened_marks: dict[TopicPartition, int] = {}
         self.read_cleaner_offsets: dict[str, Mapping[TopicPartition, int]] = {}
         self.cleaner_offsets: dict[TopicPartition, int] = {}
         self._cleaned: set[str] = set()  # directories that have a cleaner checkpoint
@@ -157,10 +159,14 @@ class LogCheckpoints:
 
     def write_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
         """Schedule a write of the high watermarks. A failure takes its directory offline."""
-        of = directory_checkpoints.high_watermarks
-        self._each_directory(
-            lambda d: of(self.logs_of(d), high_watermarks), checkpoint_file.HIGH_WATERMARK_FILE
-        )
+        self._each_directory(partial(self._marks, high_watermarks), checkpoint_file.HIGH_WATERMARK_FILE)
+
+    def _marks(
+        self, known: Mapping[tuple[str, int], int], directory: LogDirectory
+    ) -> dict[TopicPartition, int]:
+        unopened = self.unopened_starts[directory.path].keys() & self.unopened_marks.keys()
+        marks = directory_checkpoints.high_watermarks(self.logs_of(directory), known)
+        return marks | {key: self.unopened_marks[key] for key in sorted(unopened)}
 
     def write_all_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
         """Write all checkpoints of a directory before returning. Raises OSError.
@@ -174,8 +180,9 @@ class LogCheckpoints:
             cleaned = self._cleaner_offsets(directory)
             self.writes.write_now(directory, checkpoint_file.CLEANER_OFFSET_FILE, cleaned)
         if marks is not None:
-            known = directory_checkpoints.high_watermarks(self.logs_of(directory), marks)
-            self.writes.write_now(directory, checkpoint_file.HIGH_WATERMARK_FILE, known)
+            self.writes.write_now(
+                directory, checkpoint_file.HIGH_WATERMARK_FILE, self._marks(marks, directory)
+            )
 
     def write_recovery_points_now(self, directory: LogDirectory) -> None:
         """Write the recovery points of a directory before returning. Raises OSError."""

@@ -166,5 +166,10 @@ def cluster_of_last_use(lock: DiskFile, broker_epoch: int) -> str | None:
     return rest.removesuffix(b"\n").decode("utf-8", "replace")
 
 
+def differs_in_one(found: str, expected: str) -> bool:
+    """Whether two ids differ in exactly one character, which only corruption explains."""
+    return len(found) == len(expected) and sum(a != b for a, b in zip(found, expected, strict=True)) == 1
+
+
 def _epoch_line(broker_epoch: int) -> bytes:
     return f"{_USE}{broker_epoch}\n".encode()

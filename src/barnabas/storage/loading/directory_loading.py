@@ -6,18 +6,21 @@ which belongs to the metadata layer.
 """
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from barnabas.base.clock import Clock
-from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
+from barnabas.base.uuids import uuid_text
+from barnabas.storage import log_notes, quarantine
+from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
-from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog
+from barnabas.storage.loading.evidence import DirectoryEvidence
+from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, repair_advice
 from barnabas.storage.loading.scans import LogScans, RecoveryProgress
 from barnabas.storage.loading.segment_check import ScanRequest, UnsupportedLogError
 from barnabas.storage.log import Log
-from barnabas.storage.log_config import INT64_MAX, LogConfig
+from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, parse_name
 from barnabas.storage.segment_cache import SegmentCache
@@ -33,6 +36,22 @@ class LogManagerError(Exception):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class OnlyCopy:
+    """What a standalone broker knows about its logs, which no other replica can replace.
+
+    Attributes:
+        last_run, run: the broker epochs of the previous startup and of this one.
+        had_log: whether a partition exists, and no earlier topic of its name can be in the checkpoints.
+        deleted_topic_ids: the topics whose logs may be left from an interrupted deletion.
+    """
+
+    last_run: int | None
+    run: int
+    had_log: Callable[[TopicPartition], bool]
+    deleted_topic_ids: Collection[bytes]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LogOpening:
     """The settings and services for opening logs.
 
@@ -41,6 +60,7 @@ class LogOpening:
         recovery_threads: per directory.
         logs_move: there are other directories, from which a log may just have moved.
         topic_id_for: returns a topic's id, NULL_UUID if the metadata lacks it, or None without metadata.
+        only_copy: None in a cluster.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -53,23 +73,7 @@ class LogOpening:
     logs_move: bool = False
     topic_id_for: Callable[[str], bytes | None] = lambda _: None
     topic_name_for: TopicNameFor = lambda _: None
-
-    def gapless_from(
-        self,
-        key: TopicPartition,
-        recovery_points: Mapping[TopicPartition, int] | None,
-        cleaned: Mapping[TopicPartition, int],
-    ) -> int | None:
-        """Return the offset from which compaction cannot have left gaps in a log.
-
-        Compaction touches only offsets below a checkpointed recovery point, and its gaps outlast a change of
-        `cleanup.policy`. None leaves it to the policy, for a log that may be new or may have just moved here.
-        """
-        if recovery_points is None:
-            return INT64_MAX
-        if self.logs_move and key not in recovery_points:
-            return None
-        return max(recovery_points.get(key, 0), cleaned.get(key, 0))
+    only_copy: OnlyCopy | None = None
 
 
 class LoadedDirectory:
@@ -78,12 +82,12 @@ class LoadedDirectory:
     Attributes:
         unopened: the reason for each log that could not be opened.
         unopened_starts: the checkpointed start offsets of those logs, or None.
-        unopened_points: their checkpointed recovery points.
+        unopened_points, unopened_marks: their checkpointed recovery points and high watermarks.
         high_watermarks, cleaner_offsets: as checkpointed.
-        recovery_points_lowered: a log ends before its checkpointed recovery point.
+        recovery_points_lowered: a log ends before a recovery point that was checkpointed for another.
         log_starts_lowered: a log starts before its checkpointed start offset.
-        misfits: logs that end or are corrupt before their recovery point, or end past it after a clean
-            shutdown.
+        misfits: logs that are damaged, or end past their recovery point after a clean shutdown.
+        quarantined, copying: logs with quarantine files, and with `log_notes.COPYING_FILE`.
         recovery_points_unknown: their checkpoint is missing or corrupt.
         checkpointed: the partitions that any checkpoint names.
     """
@@ -91,13 +95,16 @@ class LoadedDirectory:
     __slots__ = (
         "checkpointed",
         "cleaner_offsets",
+        "copying",
         "high_watermarks",
         "log_starts_lowered",
         "logs",
         "misfits",
+        "quarantined",
         "recovery_points_lowered",
         "recovery_points_unknown",
         "unopened",
+        "unopened_marks",
         "unopened_points",
         "unopened_starts",
     )
@@ -106,9 +113,12 @@ class LoadedDirectory:
         self.logs: dict[TopicPartition, Log] = {}
         self.unopened: dict[TopicPartition, str] = {}
         self.unopened_starts: dict[TopicPartition, int | None] = {}
+        self.unopened_marks: dict[TopicPartition, int] = {}
         self.unopened_points: dict[TopicPartition, int] = {}
         self.high_watermarks: dict[tuple[str, int], int] = {}
         self.misfits: set[TopicPartition] = set()
+        self.quarantined: set[TopicPartition] = set()
+        self.copying: set[TopicPartition] = set()
         self.recovery_points_lowered = False
         self.log_starts_lowered = False
         self.recovery_points_unknown = False
@@ -129,8 +139,8 @@ class DirectoryLoading:
     """
 
     __slots__ = (
-        "_directory", "_high_watermarks", "_opening", "_openings", "_progress", "_scans", "_starts",
-        "loaded", "was_clean",
+        "_directory", "_evidence", "_opening", "_openings", "_progress", "_renamed", "_scans", "loaded",
+        "was_clean",
     )  # fmt: skip
 
     def __init__(
@@ -144,10 +154,10 @@ class DirectoryLoading:
         self._directory = directory
         self._opening = opening
         self._progress = progress
-        self._openings: list[tuple[TopicPartition, OpeningLog, int]] = []  # with its recovery point
+        self._openings: list[tuple[TopicPartition, OpeningLog]] = []
         self._scans: LogScans | None = None
-        self._starts: dict[TopicPartition, int] = {}
-        self._high_watermarks: dict[TopicPartition, int] = {}
+        self._evidence: DirectoryEvidence
+        self._renamed: set[TopicPartition | None] = set()  # have a -delete or -future directory
         self.was_clean = False
 
     def prepare(self, seen: dict[TopicPartition, str]) -> None:
@@ -162,21 +172,22 @@ class DirectoryLoading:
         """
         directory, loaded, opening = self._directory, self.loaded, self._opening
         disk, root = directory.disk, directory.path
+        evidence = self._evidence = DirectoryEvidence.read(directory, logs_move=opening.logs_move)
         self.was_clean = directory_checkpoints.take_clean_marker(directory)
-        known_points = directory_checkpoints.read_if_there(directory, checkpoint_file.RECOVERY_POINT_FILE)
-        recovery_points = known_points or {}
-        loaded.recovery_points_unknown = known_points is None
-        starts = self._starts = directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE)
-        high_watermarks = directory_checkpoints.read(directory, checkpoint_file.HIGH_WATERMARK_FILE)
-        cleaned = directory_checkpoints.read(directory, checkpoint_file.CLEANER_OFFSET_FILE)
-        loaded.cleaner_offsets = cleaned
-        loaded.checkpointed = {*recovery_points, *starts, *high_watermarks}
-        self._high_watermarks = high_watermarks
+        loaded.recovery_points_unknown = evidence.recovery_points is None
+        loaded.cleaner_offsets = evidence.cleaner_offsets
+        loaded.checkpointed = {
+            *(evidence.recovery_points or ()),
+            *evidence.log_starts,
+            *evidence.high_watermarks,
+        }
         topic, config = "", opening.config_for("")
         for name in disk.list_dir(root):
             key = parse_name(name)
             if key is None:
                 _skip_entry(directory, name, opening)
+                if name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
+                    self._renamed.add(parse_name(name.rpartition(".")[0]))
             if key is None or key == METADATA_PARTITION:
                 continue
             try:
@@ -190,34 +201,69 @@ class DirectoryLoading:
             if key in seen:
                 raise LogManagerError(f"{key} is in {root} and in {seen[key]}")
             seen[key] = root
-            recovery_point = recovery_points.get(key, 0)
-            log_opening = OpeningLog(
-                directory=directory, path=f"{root}/{name}", topic=key.topic, partition=key.partition,
-                config=config, clock=opening.clock, cache=opening.cache, deletions=opening.deletions,
-                random_below=opening.random_below, clean=self.was_clean, names=names,
-                recovery_point=recovery_point, synced_to=recovery_point, log_start_offset=starts.get(key, 0),
-                producer_expiration_ms=opening.producer_expiration_ms,
-                gapless_from=opening.gapless_from(key, known_points, cleaned),
-                expected_topic_id=opening.topic_id_for(key.topic),
-            )  # fmt: skip
-            try:
-                log_opening.prepare()
-            except UnsupportedLogError as error:
-                self._mark_unopened(key, error, recovery_point)
-                continue
-            self._openings.append((key, log_opening, recovery_point))
-            self._progress.add_log(root, log_opening.to_scan)
-        requests = [request for _, each, _ in self._openings for request in each.to_scan]
+            self._prepare_log(key, f"{root}/{name}", names, config)
+        requests = [request for _, each in self._openings for request in each.to_scan]
         self._scans = LogScans(requests, opening.recovery_threads, self._progress)
         self._log_recovery_start(requests)
+
+    def _prepare_log(self, key: TopicPartition, path: str, names: list[str], config: LogConfig) -> None:
+        opening, only_copy = self._opening, self._opening.only_copy
+        if log_notes.COPYING_FILE in names:
+            self.loaded.copying.add(key)
+        if any(name.endswith(quarantine.SUFFIX) for name in names):
+            self.loaded.quarantined.add(key)
+        expected = opening.topic_id_for(key.topic)
+        log_opening = OpeningLog(
+            directory=self._directory, path=path, topic=key.topic, partition=key.partition, config=config,
+            clock=opening.clock, cache=opening.cache, deletions=opening.deletions, names=names,
+            random_below=opening.random_below, producer_expiration_ms=opening.producer_expiration_ms,
+            evidence=self._evidence.of(key, config), expected_topic_id=expected,
+            last_run=only_copy.last_run if only_copy else None, run=only_copy.run if only_copy else None,
+        )  # fmt: skip
+        try:
+            log_opening.prepare()
+        except UnsupportedLogError as error:
+            self._mark_unopened(key, error)
+            return
+        stored = log_opening.stored_topic_id
+        if (
+            only_copy is not None
+            and stored is not None
+            and stored != expected
+            and stored not in only_copy.deleted_topic_ids
+            and only_copy.had_log(key)
+            and log_opening.has_offsets
+        ):
+            reason = (
+                f"{path} has the topic id {uuid_text(stored)}, which is not that of {key.topic}; put the "
+                f"right directory there, or {repair_advice(self._directory.path)}"
+            )
+            self._mark_unopened(key, CorruptLogError(reason))
+            return
+        self._openings.append((key, log_opening))
+        self._progress.add_log(self._directory.path, log_opening.to_scan)
+
+    def find_missing(
+        self, seen: Collection[TopicPartition], all_loadings: Sequence["DirectoryLoading"]
+    ) -> None:
+        """Keep offline the only copies that had synced records and are in none of the directories."""
+        only_copy, root = self._opening.only_copy, self._directory.path
+        for key, point in (self._evidence.recovery_points or {}).items() if only_copy else ():
+            is_renamed = any(key in other._renamed for other in all_loadings)
+            if point > 0 and key not in seen and not is_renamed and only_copy and only_copy.had_log(key):
+                reason = (
+                    f"{root}/{key} is missing, although it was synced up to offset {point}; put it back, or "
+                    f"stop the broker and run `barnabas doctor {root} --repair drop-batches` to do without it"
+                )
+                self._mark_unopened(key, CorruptLogError(reason))
 
     def _log_recovery_start(self, requests: Sequence[ScanRequest]) -> None:
         to_check = sum(request.size for request in requests)
         if to_check:
             log.info(
-                "%s had an unclean shutdown: recovering %d of its %d logs from their recovery points, "
-                "%d segments, %.0f MB",
-                self._directory.path, sum(bool(each.to_scan) for _, each, _ in self._openings),
+                "%s %s: recovering %d of its %d logs from their recovery points, %d segments, %.0f MB",
+                self._directory.path, "needs a check" if self.was_clean else "had an unclean shutdown",
+                sum(bool(each.to_scan) for _, each in self._openings),
                 len(self._openings), len(requests), to_check / 1e6,
             )  # fmt: skip
 
@@ -231,23 +277,27 @@ class DirectoryLoading:
         scans = self._scans
         assert scans is not None, "not prepared"
         cut_logs = cut_bytes = 0
-        for key, log_opening, recovery_point in self._openings:
+        evidence = self._evidence
+        for key, log_opening in self._openings:
             try:
                 opened, truncated_bytes, _ = log_opening.finish(scans.scan)
             except UnsupportedLogError as error:
-                self._mark_unopened(key, error, recovery_point)
+                self._mark_unopened(key, error)
                 continue
             finally:
                 self._progress.log_done(root, log_opening.to_scan)
             loaded.logs[key] = opened
-            if key in self._high_watermarks:
-                loaded.high_watermarks[key] = self._high_watermarks[key]
-            if recovery_point and opened.recovery_point != recovery_point:
+            if key in evidence.high_watermarks:
+                loaded.high_watermarks[key] = evidence.high_watermarks[key]
+            recovery_point = (evidence.recovery_points or {}).get(key, 0)
+            if recovery_point and self.was_clean and opened.log_end_offset != recovery_point:
                 loaded.misfits.add(key)
             if opened.recovery_point < recovery_point:
                 loaded.recovery_points_lowered = True
-            if opened.log_start_offset < self._starts.get(key, 0):
+            if opened.log_start_offset < evidence.log_starts.get(key, 0):
                 loaded.log_starts_lowered = True
+            if truncated_bytes:
+                loaded.quarantined.add(key)
             cut_logs += truncated_bytes > 0
             cut_bytes += truncated_bytes
         if cut_logs:
@@ -257,13 +307,15 @@ class DirectoryLoading:
         if self._scans is not None:
             self._scans.close()
 
-    def _mark_unopened(self, key: TopicPartition, error: UnsupportedLogError, recovery_point: int) -> None:
+    def _mark_unopened(self, key: TopicPartition, error: UnsupportedLogError) -> None:
         # The log is left untouched, and its partition returns KAFKA_STORAGE_ERROR.
         log.error("%s cannot be opened: %s", key, error)
         self.loaded.unopened[key] = str(error)
-        self.loaded.unopened_starts[key] = self._starts.get(key)
-        if recovery_point:
+        self.loaded.unopened_starts[key] = self._evidence.log_starts.get(key)
+        if recovery_point := (self._evidence.recovery_points or {}).get(key):
             self.loaded.unopened_points[key] = recovery_point
+        if key in self._evidence.high_watermarks:
+            self.loaded.unopened_marks[key] = self._evidence.high_watermarks[key]
         if isinstance(error, CorruptLogError):
             self.loaded.misfits.add(key)
 

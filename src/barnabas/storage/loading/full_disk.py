@@ -11,10 +11,10 @@ from contextlib import closing, suppress
 
 from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
-from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.deletions import PendingDeletions, remove_tree
 from barnabas.storage.loading.directory_check import partitions_in
 from barnabas.storage.loading.directory_loading import LogOpening
+from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.recovery import OpeningLog, open_log
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log import Log
@@ -38,10 +38,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
     disk, root = directory.disk, directory.path
     _log.warning("%s is full; applying retention before startup", root)
     _remove_all(disk, root, DELETE_SUFFIX)
-    was_clean = disk.exists(f"{root}/{directory_checkpoints.CLEAN_SHUTDOWN_FILE}")
-    points = directory_checkpoints.read_if_there(directory, checkpoint_file.RECOVERY_POINT_FILE)
-    cleaned = directory_checkpoints.read(directory, checkpoint_file.CLEANER_OFFSET_FILE)
-    starts = directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE)
+    evidence = DirectoryEvidence.read(directory, logs_move=opening.logs_move)
     rules = RetentionRules(now_ms=opening.clock.wall_ms(), trusts_future=trusts_future_timestamps)
     for key in partitions_in(disk, root):
         path, topic_id = f"{root}/{key}", opening.topic_id_for(key.topic)
@@ -51,12 +48,11 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
         config = opening.config_for(key.topic)
         if config.remote_storage_enable or not config.delete:
             continue
-        overlay, point = OverlayDisk(disk), (points or {}).get(key, 0)
+        overlay = OverlayDisk(disk)
         on_overlay = OpeningLog(
             directory=LogDirectory(overlay, root), path=path, topic=key.topic, partition=key.partition,
             config=config, clock=opening.clock, cache=SegmentCache(), deletions=PendingDeletions(overlay),
-            random_below=lambda _: 0, clean=was_clean, recovery_point=point, synced_to=point,
-            log_start_offset=starts.get(key, 0), gapless_from=opening.gapless_from(key, points, cleaned),
+            random_below=lambda _: 0, evidence=evidence.of(key, config),
             producer_expiration_ms=opening.producer_expiration_ms,
         )  # fmt: skip
         with suppress(ApiError, UnsupportedLogError):  # reported when the log is really opened
@@ -88,7 +84,8 @@ def _repeat_deletions(trial: Log, disk: Disk) -> None:
         if stem == expired[-1]:  # the name of the next segment must be durable, or offsets could be reused
             disk.open(first + LOG_SUFFIX, create=True).close()
             disk.sync_dir(path)
-        for suffix in (*SEGMENT_SUFFIXES, BATCHES_SUFFIX, SNAPSHOT_SUFFIX):
+        # The log file goes last: indexes without it would look like a lost segment.
+        for suffix in (BATCHES_SUFFIX, SNAPSHOT_SUFFIX, *reversed(SEGMENT_SUFFIXES)):
             with suppress(FileNotFoundError):
                 disk.unlink(stem + suffix)
     overlay = trial.directory.disk

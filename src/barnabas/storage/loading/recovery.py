@@ -1,31 +1,31 @@
 """Opens one log, and recovers it after a crash.
 
-After a clean shutdown everything is trusted, and only the last segment's tail is read to find the log end.
-Otherwise each segment from the recovery point on is scanned (`segment_check.py`): checksums and offset order
-are verified, and indexes, leader epochs and producer state are rebuilt. The log is truncated at the first
-corrupt batch, and later segments are deleted. If that batch was synced, no crash explains it, and opening
-fails instead.
+`trust.py` picks the segments that need a scan: those from the recovery point on after a crash, and those from
+the first doubt on. The scan (`segment_check.py`) verifies checksums and offset order, and rebuilds indexes,
+leader epochs and producer state. `verdict.py` then judges the log. A torn end is quarantined; a damaged log
+does not open, and none of its records is touched.
 
 `prepare` lists the segments to scan and `finish` applies the results, so that startup can scan many logs in
 parallel in between (`scans.py`).
 
-A message of format 0 or 1 with a valid checksum is data, not corruption. It makes opening fail instead of
-being truncated.
+A message of format 0 or 1 with a valid checksum is data, not corruption. It makes opening fail too.
 """
 
+import errno
 import logging
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from dataclasses import replace
 from typing import NamedTuple
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
-from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.storage.batch_scan import parse_head, read_heads
+from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.durability import Durability
 from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.loading.evidence import lost_segments, mark_suspect, with_own_evidence
 from barnabas.storage.loading.segment_check import (
     ScanRequest,
     SegmentScan,
@@ -33,7 +33,10 @@ from barnabas.storage.loading.segment_check import (
     apply_scan,
     scan_request,
     scan_segment,
+    segment_end,
 )
+from barnabas.storage.loading.trust import Trust
+from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, State, Verdict, judge, lost_start
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -46,11 +49,11 @@ from barnabas.storage.partition_metadata import (
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.replay import rebuild_producers
 from barnabas.storage.producer_state.states import ProducerStates
+from barnabas.storage.quarantine import quarantine
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
     SEGMENT_SUFFIXES,
-    TIME_INDEX_SUFFIX,
     LogSegment,
 )
 from barnabas.storage.segment_cache import SegmentCache
@@ -58,7 +61,6 @@ from barnabas.storage.segment_factory import SegmentFactory
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import (
     LEFT_BY_SWAPS,
-    OFFSET_DIGITS,
     finish_swaps,
     is_left_by_restore,
     is_offset,
@@ -74,14 +76,18 @@ Scan = Callable[[ScanRequest], SegmentScan]
 
 
 class CorruptLogError(UnsupportedLogError):
-    """Recovery found corruption in synced data, and left the segments as they are."""
+    """The log is damaged. Its segments are left as they are. The message adds any `advice` to `reason`."""
+
+    def __init__(self, reason: str, advice: str = "") -> None:
+        super().__init__(f"{reason}; {advice}" if advice else reason)
+        self.reason = reason
 
 
 class OpenResult(NamedTuple):
     """An opened log.
 
     Attributes:
-        truncated_bytes: removed as corrupt, including later segments.
+        truncated_bytes: removed from a torn log and quarantined, including later segments.
         checked_bytes: scanned and found valid.
     """
 
@@ -96,17 +102,17 @@ class OpeningLog:
     Args:
         path: the partition's directory.
         random_below: draws the segment jitter.
-        clean: the last shutdown was clean, so nothing is scanned.
-        recovery_point, log_start_offset: as checkpointed.
-        synced_to: corruption before this offset is reported instead of truncated.
+        evidence: what is known about the log. By default it is made of `clean`, `recovery_point`,
+            `synced_to` (the known end), `log_start_offset` and `gapless_from`.
+        last_run, run: of a log that is never truncated; see `log_notes.write_synced`.
         topic_id: for a new log; an existing one has it in partition.metadata.
         names: the directory's listing, if already known.
-        gapless_from: compaction never reached this offset, so a later gap is data loss. With None, a gap is
-            data loss unless the topic is compacted.
         expected_topic_id: of the topic with this name. The checkpoints do not apply to another topic's log.
 
     Attributes:
         to_scan: the segments to scan, in order; set by `prepare`.
+        evidence: completed by `prepare`.
+        stored_topic_id: from partition.metadata; set by `prepare`.
     """
 
     def __init__(
@@ -130,6 +136,9 @@ class OpeningLog:
         gapless_from: int | None = None,
         expected_topic_id: bytes | None = None,
         synced_to: int = 0,
+        evidence: Evidence | None = None,
+        last_run: int | None = None,
+        run: int | None = None,
     ) -> None:
         self.name = f"{topic}-{partition}"
         self.to_scan: list[ScanRequest] = []
@@ -143,22 +152,27 @@ class OpeningLog:
         )  # fmt: skip
         self._disk = directory.disk
         self._deletions = deletions
-        self._clean = clean
-        self._recovery_point = max(recovery_point, 0)
-        self._synced_to = synced_to
-        self._checkpointed_start = log_start_offset
+        self.evidence = evidence or Evidence(
+            clean=clean, scan_from=max(recovery_point, 0), known_end=synced_to or None,
+            log_start=log_start_offset, compacted=config.compact, tiered=config.remote_storage_enable,
+            gapless_from=0 if gapless_from is None and not config.compact else gapless_from,
+        )  # fmt: skip
+        self._last_run, self._run = last_run, run
         self._topic_id = topic_id
         self._expected_topic_id = expected_topic_id
-        self._stored_topic_id: bytes | None = None
+        self.stored_topic_id: bytes | None = None
         self._names = names
-        self._gapless_from = 0 if gapless_from is None and not config.compact else gapless_from
         self._fresh = False
         self._segments = Segments()
         self._unflushed: list[LogSegment] = []
-        self._indexless: list[LogSegment] = []
+        self._is_rebuilt = False  # synced segments are scanned too
+        self._orphans: list[str] = []
+        self._lost_segments: list[int] = []
+        self._later_snapshots: set[int] = set()  # hidden from the scan, and kept if the log is damaged
+        self._trust: Trust
+        self._unapplied: tuple[LogSegment, SegmentScan] | None = None
         self._epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
         self._producers = ProducerStates(self._disk, path, producer_expiration_ms)
-        self._scanned_end: int | None = None  # the log end offset, once the last segment is scanned
         self._truncated_bytes = 0
         self._checked_bytes = 0
 
@@ -172,50 +186,73 @@ class OpeningLog:
             UnsupportedLogError: partition.metadata is invalid.
         """
         with self._translating_errors():
-            names = self._names
-            if names is None and self._disk.is_dir(self._path):
-                names = self._disk.list_dir(self._path)
-            self._fresh = names is None
-            if names is None:
+            listed = self._names
+            if listed is None and self._disk.is_dir(self._path):
+                listed = self._disk.list_dir(self._path)
+            self._fresh = listed is None
+            if listed is None:
                 self._disk.make_dir(self._path)
-            left = [name for name in names or () if name.endswith(LEFT_BY_SWAPS)]
-            names = finish_swaps(self._disk, self._path, names or [], self._discard)
-            self._producers.found_snapshots(_snapshot_offsets(names))
-            self._find_segments(names)
-            if left:
-                self._allow_swap_gaps(left)
-            if PARTITION_METADATA_FILE in names:
+            listed = listed or []
+            names = finish_swaps(self._disk, self._path, listed, self._discard)
+            present = set(names)
+            self._producers.found_snapshots(snapshots.offsets_in(names))
+            self._find_segments(names, present)
+            if self._orphans:
+                self._lost_segments = lost_segments(self._disk, self._path, listed)
+            if PARTITION_METADATA_FILE in present:
                 self._read_topic_id()
-            if self._expected_topic_id and self._stored_topic_id not in (None, self._expected_topic_id):
-                self._checkpointed_start, self._synced_to, self._gapless_from = 0, 0, None
-            if not self._load_epochs(names):
-                self._clean, self._recovery_point = False, 0
-            if not self._clean and len(self._segments):
-                self._unflushed = self._segments.from_floor(self._recovery_point)
-                self.to_scan = [
-                    scan_request(self._disk, segment, self._next_base(segment)) for segment in self._unflushed
-                ]
+            self.evidence = with_own_evidence(self.evidence, self._disk, self._path, listed, self._last_run)
+            if self._expected_topic_id and self.stored_topic_id not in (None, self._expected_topic_id):
+                self.evidence = Evidence(scan_from=self.evidence.scan_from, compacted=True)
+            elif self._expected_topic_id and self.stored_topic_id is None and self._segments.size:
+                # The id is synced before any record, so this may be another log.
+                is_reached = self.evidence.log_start <= (self.evidence.known_end or 0)
+                self.evidence = replace(self.evidence, log_start=self.evidence.log_start * is_reached)
+            self._choose_scans(present)
 
     def finish(self, scan: Scan) -> OpenResult:
-        """Rebuild the log's state from the scans, truncate it at any corruption, and return it.
+        """Judge the log, rebuild its state from the scans, quarantine a torn end, and return it.
 
         Args:
             scan: called for each of `to_scan` in order, until one finds corruption.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR; the directory is then offline.
-            UnsupportedLogError: an old message format or corrupt synced data; no record was removed.
+            UnsupportedLogError: an old message format or damage; no record was removed.
         """
         with self._translating_errors():
-            self._apply_scans(scan)
-            start, end = self._resolve_offsets()
+            evidence, entries = self.evidence, self._epochs.entries
+            self._renew_note()
+            if self._is_rebuilt:
+                self._mark_suspect()
+            first = self._segments.first.base_offset if len(self._segments) else None
+            epochs_start = entries[0].start_offset if entries else None
+            files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start)
+            verdict = judge(files, evidence)
+            if verdict.state is State.DAMAGED:
+                self._mark_suspect()
+                raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
+            start, end = self._carry_out(verdict)
+            self._trust.save([segment for segment in self._unflushed if segment in self._segments])
+            for offset in self._later_snapshots - self._producers.snapshot_offsets:
+                self._producers.drop_snapshot(offset)
             self._producers.drop_stray_snapshots(self._segments.base_offsets)
             rebuild_producers(
                 self._producers, self._segments, start, end, self._factory.clock.wall_ms(),
-                clean=self._clean and not self._fresh,
+                clean=evidence.clean and not self._fresh and not self._segments.size,
             )  # fmt: skip
-            return self._result(start, end)
-        raise AssertionError("an error was reported")
+            result = self._result(start, end)
+            if first and lost_start(files, replace(evidence, clean=True)) is not None:
+                result.log.may_lack_start = not any(
+                    name.endswith(LEFT_BY_SWAPS) for name in self._names or ()
+                )
+        if self._is_rebuilt:
+            # The checkpoint must not fall back to where the scan began.
+            result.log.flush()
+            with self._translating_errors(), suppress(FileNotFoundError):
+                self._disk.unlink(f"{self._path}/{log_notes.SUSPECT_FILE}")
+                self._disk.sync_dir(self._path)
+        return result
 
     @contextmanager
     def _translating_errors(self) -> Iterator[None]:
@@ -225,51 +262,60 @@ class OpeningLog:
         except OSError as error:
             raise self._directory.failed(error, f"opening {self._path}") from error
         except PartitionMetadataError as error:
-            raise UnsupportedLogError(str(error)) from error
+            is_torn = isinstance(error, TornPartitionMetadataError)
+            kind = CorruptLogError if is_torn else UnsupportedLogError
+            raise kind(f"{error}; {repair_advice(self._directory.path)}") from error
         except ApiError as error:
-            raise UnsupportedLogError(
-                f"{self._path} was shut down cleanly or synced, but is corrupt: {error}"
+            raise CorruptLogError(
+                f"{self._path} was shut down cleanly or synced, but is corrupt: {error}",
+                repair_advice(self._directory.path),
             ) from error
 
     def _discard(self, path: str) -> None:
         self._deletions.add(path, self._factory.clock.monotonic_ms())
 
+    def _renew_note(self) -> None:
+        """Repeat what only the last run's note says, because the next startup will not believe that one."""
+        evidence = self.evidence
+        start, end = max(evidence.noted_start or 0, evidence.log_start), evidence.known_end or 0
+        is_newer = start > evidence.log_start or end > evidence.scan_from
+        if self._run is not None and evidence.noted_start is not None and is_newer:
+            with suppress(OSError):
+                log_notes.write_synced(self._disk, self._path, self._run, log_notes.Synced(start, end))
+
+    def _mark_suspect(self) -> None:
+        with suppress(OSError):  # on a full disk, the next startup finds the same files anyway
+            mark_suspect(self._disk, self._path, self.evidence)
+
     # Finding -----------------------------------------------------------------------------------
 
-    def _allow_swap_gaps(self, names: Sequence[str]) -> None:
-        """Keep recovery from taking gaps for data loss in segments that an interrupted compaction swapped."""
-        if self._config.compact and self._gapless_from is not None:
-            for name in names:
-                stem = name[:OFFSET_DIGITS]
-                # The last segment is never cleaned, so what has no successor was left by a truncation.
-                if is_offset(stem) and (beyond := self._segments.higher(int(stem))) is not None:
-                    self._gapless_from = max(self._gapless_from, beyond.base_offset)
+    @property
+    def has_offsets(self) -> bool:
+        """Whether the log has or had records. Valid after `prepare`."""
+        return any(segment.size or segment.base_offset for segment in self._segments)
 
     def _read_topic_id(self) -> None:
         """Read the topic id. A torn file is tolerated for an empty log, which writes it unsynced."""
         try:
-            self._stored_topic_id = read_topic_id(self._disk, self._path)
+            self.stored_topic_id = read_topic_id(self._disk, self._path)
         except TornPartitionMetadataError as error:
             if self._segments.size:
                 raise
             log.warning("%s; the log is empty, so it is rewritten", error)
 
-    def _load_epochs(self, names: Sequence[str]) -> bool:
+    def _load_epochs(self, names: set[str]) -> bool:
         """Read the leader epochs. Return False if they are corrupt and must be rebuilt from the batches."""
         try:
             if LEADER_EPOCH_FILE in names:
                 self._epochs.load(self._disk)
-                if not self._epochs.entries and self._segments.size:
-                    raise CheckpointError(f"{self._path}/{LEADER_EPOCH_FILE} has no epochs")
         except CheckpointError as error:
             log.warning("%s: %s; scanning all batches to rebuild it", self.name, error)
             self._epochs.clear()
             return False
         return True
 
-    def _find_segments(self, names: Sequence[str]) -> None:
-        """Register the segments; delete orphaned indexes and the leftovers of a tiered storage restore."""
-        present = set(names)
+    def _find_segments(self, names: Sequence[str], present: set[str]) -> None:
+        """Register the segments and orphaned indexes; delete the leftovers of a tiered storage restore."""
         for name in names:
             stem, dot, suffix = name.partition(".")
             suffix = dot + suffix
@@ -285,170 +331,156 @@ class OpeningLog:
                 continue
             if suffix != LOG_SUFFIX:
                 if stem + LOG_SUFFIX not in present:
-                    log.warning("%s: %s belongs to no segment and is deleted", self.name, name)
-                    self._disk.unlink(f"{self._path}/{name}")
+                    self._orphans.append(name)
                 continue
-            segment = self._factory.existing(int(stem), self._config)
-            self._segments.add(segment)
-            if stem + INDEX_SUFFIX not in present or stem + TIME_INDEX_SUFFIX not in present:
-                self._indexless.append(segment)
+            self._segments.add(self._factory.existing(int(stem), self._config))
             if len(self._segments) > 1:
                 # The listing is sorted, so the previous segment is not the last.
                 self._segments.before_active.mark_sealed()
+
+    def _choose_scans(self, names: set[str]) -> None:
+        evidence, segments = self.evidence, list(self._segments)
+        self._trust = Trust(self._disk, self._path, names, self._lost_segments)
+        synced = len(segments)
+        if segments and not evidence.clean:
+            synced -= len(self._segments.from_floor(evidence.scan_from))
+        is_suspect = not self._load_epochs(names) or log_notes.SUSPECT_FILE in names
+        trusted = 0 if is_suspect else self._trust.count(segments, synced, self._epochs, evidence)
+        if trusted < synced and evidence.clean and evidence.known_end is not None:
+            # The marker may be an old one, so scan as after a crash too.
+            trusted = min(trusted, len(segments) - len(self._segments.from_floor(evidence.scan_from)))
+            del self._trust.notes[trusted:]
+        self._is_rebuilt = is_suspect or trusted < synced
+        self._unflushed = segments[trusted:]
+        self.to_scan = [scan_request(self._disk, one, self._next_base(one)) for one in self._unflushed]
+        for segment in segments[:trusted]:
+            if not segment.size and f"{segment.base_offset:020d}{INDEX_SUFFIX}" not in names:
+                segment.reset_indexes()
+                segment.write_indexes(even_if_empty=True)
 
     def _next_base(self, segment: LogSegment) -> int | None:
         higher = self._segments.higher(segment.base_offset)
         return higher.base_offset if higher is not None else None
 
-    # Checking ----------------------------------------------------------------------------------
+    # Scanning ----------------------------------------------------------------------------------
 
-    def _apply_scans(self, scan: Scan) -> None:
-        """Recover the segments from the recovery point on, and rebuild missing indexes of earlier ones."""
-        unflushed = self._unflushed
-        if unflushed:
-            # The file may list epochs whose batches were lost. The scan restores the others.
-            self._epochs.truncate_from_end(unflushed[0].base_offset)
-        for segment in self._indexless:
-            if segment not in unflushed:
-                self._rebuild_indexes(segment)
-        for segment, request in zip(unflushed, self.to_scan, strict=True):
-            base_offset = segment.base_offset
-            if self._producers.map_end_offset != base_offset:
-                rebuild_producers(
-                    self._producers, self._segments_below(base_offset),
-                    min(self._checkpointed_start, base_offset), base_offset,
-                    self._factory.clock.wall_ms(), snapshot=False,
-                )  # fmt: skip
-                # The snapshot loaded may be older and get deleted, and another crash would start here again.
-                self._producers.take_snapshot()
+    def _ends(self, scan: Scan) -> Iterator[SegmentEnd]:
+        """Yield the ends to judge. A scan is applied once the judge asks for the next, or has passed it."""
+        if not self._unflushed:
+            yield from filter(None, [self._trust.last])
+        for segment, request in zip(self._unflushed, self.to_scan, strict=True):
+            self._apply_scan()
             checked = scan(request)
-            if checked.damage is not None and _corrupt_from(segment, checked) < self._synced_to:
-                raise CorruptLogError(
-                    f"{request.path} has {checked.damage} at byte {checked.valid_bytes}, although the log "
-                    f"was synced up to offset {self._synced_to}; "
-                    f"with the broker stopped, run `barnabas doctor {self._directory.path}`"
-                )
-            apply_scan(segment, checked, self._epochs, self._producers)
-            self._checked_bytes += checked.valid_bytes
-            self._scanned_end = checked.next_offset
-            self._producers.take_snapshot()
-            if checked.damage is not None:
-                self._truncate(segment, checked, checked.damage)
-                return
-            if self._has_gap_after(checked, request.before):
-                self._truncate(
-                    segment, checked, f"the segment ends before the next one's offset {request.before}"
-                )
-                return
+            self._unapplied = segment, checked
+            yield segment_end(request, checked, compacted=self.evidence.compacted)
 
-    def _has_gap_after(self, checked: SegmentScan, next_base: int | None) -> bool:
-        """Whether a power failure lost the end of a segment but kept the next one.
+    def _apply_scan(self) -> None:
+        if self._unapplied is None:
+            return
+        (segment, checked), self._unapplied = self._unapplied, None
+        if segment is self._unflushed[0]:
+            # The file may list epochs whose batches were lost. The scan restores the others.
+            self._epochs.truncate_from_end(segment.base_offset)
+            self._restore_producers(segment.base_offset)
+        self._producers.map_end_offset = max(self._producers.map_end_offset, segment.base_offset)
+        self._producers.take_snapshot()
+        apply_scan(segment, checked, self._epochs, self._producers)
+        self._checked_bytes += checked.valid_bytes
 
-        Only compaction leaves gaps on purpose, and only in synced data. Kafka serves such a log with its gap.
-        Here it is truncated at the gap, so that what remains is a prefix of what was written.
-        """
-        gapless_from = self._gapless_from
-        return (
-            next_base is not None
-            and checked.next_offset < next_base
-            and checked.contiguous
-            and gapless_from is not None
-            and next_base > gapless_from
-        )
-
-    def _rebuild_indexes(self, segment: LogSegment) -> None:
-        if segment.size:  # Kafka creates a segment's index only with its first entry
-            log.warning("%s: segment %d lacks an index; rebuilding it", self.name, segment.base_offset)
-        try:
-            segment.rebuild_indexes()
-        except ApiError as error:
-            # Synced data is never truncated. Reads work up to the corruption and fail after it.
-            log.error("%s", error)
-        segment.write_indexes(even_if_empty=True)
-
-    def _segments_below(self, offset: int) -> Segments:
+    def _restore_producers(self, offset: int) -> None:
+        """Load the producer state as of the base offset at which the scan begins."""
+        producers, now_ms = self._producers, self._factory.clock.wall_ms()
+        first = self._segments.first.base_offset
+        self._later_snapshots = {one for one in producers.snapshot_offsets if one > offset}
+        producers.found_snapshots(producers.snapshot_offsets - self._later_snapshots)
         below = Segments()
         for segment in self._segments:
             if segment.base_offset < offset:
                 below.add(segment)
-        return below
-
-    def _truncate(self, segment: LogSegment, checked: SegmentScan, reason: str) -> None:
-        """Truncate a corrupt segment after deleting later ones, newest first, so a crash leaves no gap."""
-        later = [other for other in self._segments if other.base_offset > segment.base_offset]
-        cut_bytes = segment.size - checked.valid_bytes
-        self._truncated_bytes = cut_bytes + sum(other.size for other in later)
-        log.warning(
-            "%s: %s at byte %d of %s: the log ends at offset %d; %d bytes of that segment are truncated%s",
-            self.name, reason, checked.valid_bytes, segment.path(LOG_SUFFIX), checked.next_offset, cut_bytes,
-            _later_text(later),
-        )  # fmt: skip
-        for other in reversed(later):
-            self._drop(other)
-        if segment.sealed:
-            segment.unseal()
-        # As in LogTruncation: sync the deletions first, and the truncation before any append.
-        self._disk.sync_dir(self._path)
-        segment.leased.file.truncate(checked.valid_bytes)
-        segment.leased.file.sync()
-        segment.size = checked.valid_bytes
-
-    def _drop(self, segment: LogSegment) -> None:
-        self._segments.remove(segment.base_offset)
-        segment.abandon()
-        for suffix in SEGMENT_SUFFIXES:
-            if self._disk.exists(segment.path(suffix)):
-                self._disk.unlink(segment.path(suffix))
+        rebuild_producers(
+            producers, below, min(self.evidence.log_start, offset), offset, now_ms, snapshot=False
+        )
+        if first and not producers.snapshot_offsets:
+            known_end = self.evidence.known_end or 0
+            producers.adopt_idle((one for one in self._later_snapshots if one <= known_end), first, now_ms)
 
     # The log -----------------------------------------------------------------------------------
 
-    def _resolve_offsets(self) -> tuple[int, int]:
-        """Return the log start and end offsets, after fitting the segments and leader epochs to them."""
-        if len(self._segments):
-            end = self._scanned_end if self._scanned_end is not None else self._segments.active.next_offset()
-            lacks_id = self._expected_topic_id and self._stored_topic_id is None and self._segments.size
-            if lacks_id and end < self._checkpointed_start:
-                self._checkpointed_start = 0  # the id is synced before any record, so this is another log
-            self._drop_segments_below(self._checkpointed_start, end)
+    def _carry_out(self, verdict: Verdict) -> tuple[int, int]:
+        """Fit the segments and leader epochs to the verdict; return the log start and end offsets."""
+        start, end = verdict.start, verdict.end
+        self._apply_scan()
+        if verdict.warning:
+            log.warning("%s: %s", self.name, verdict.warning)
+        for name in self._orphans:
+            log.warning("%s: %s belongs to no segment and is deleted", self.name, name)
+            self._disk.unlink(f"{self._path}/{name}")
+        if verdict.last is not None:
+            last = next(one for one in self._unflushed if one.path(LOG_SUFFIX) == verdict.last.path)
+            self._cut(last, verdict.last.valid_bytes, f"{verdict.reason}: the log ends at offset {end}")
+        if end < start:
+            # As in Kafka, the checkpoint keeps deleted records deleted.
+            self._cut(None, 0, f"the log ends at {end} and restarts at its log start offset {start}")
+            end = start
+        elif self._unflushed:
+            self._producers.take_snapshot()
         if not len(self._segments):
-            end = self._checkpointed_start
             self._segments.add(self._factory.new(end, self._config))
         self._segments.active.remember_from(end)
-        start = self._checkpointed_start
-        if not self._config.remote_storage_enable:
-            start = max(start, self._segments.first.base_offset)
         self._epochs.truncate_from_end(end)
         if start:
             self._epochs.truncate_from_start(start)
         return start, end
 
-    def _drop_segments_below(self, log_start_offset: int, end: int) -> None:
-        """If the log ends before its checkpointed start offset, empty it.
-
-        Kafka does the same: the checkpoint keeps deleted records deleted.
-        """
-        if end < log_start_offset:
-            log.warning(
-                "%s ends at %d, before the start %d of log-start-offset-checkpoint; it restarts there, "
-                "and its %d bytes of records are dropped",
-                self.name, end, log_start_offset, self._segments.size,
-            )  # fmt: skip
-            for segment in list(self._segments):
-                self._drop(segment)
+    def _cut(self, last: LogSegment | None, position: int, reason: str) -> None:
+        """Quarantine all that follows `position` in `last`, newest first, so that a crash leaves no gap."""
+        later = [one for one in self._segments if last is None or one.base_offset > last.base_offset]
+        cut_bytes = last.size - position if last else 0
+        try:
+            kept = [quarantine(self._disk, last.path(LOG_SUFFIX), position)] if last else []
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            raise UnsupportedLogError(f"{reason}; free space to quarantine the rest, and restart") from error
+        for segment in reversed(later):
+            self._segments.remove(segment.base_offset)
+            segment.abandon()
+            for path in filter(self._disk.exists, segment.index_paths()):
+                self._disk.unlink(path)
+            kept.insert(int(last is not None), quarantine(self._disk, segment.path(LOG_SUFFIX)))
+        self._truncated_bytes += cut_bytes + sum(one.size for one in later)
+        where = ", ".join(filter(None, kept))
+        log.warning(
+            "%s: %s; %d bytes of that segment are truncated%s; %s", self.name, reason, cut_bytes,
+            _later_text(later), f"they are kept in {where}" if where else "they held no records",
+        )  # fmt: skip
+        # As in LogTruncation: sync the deletions first, and the truncation before any append.
+        self._disk.sync_dir(self._path)
+        if last is not None:
+            if last.sealed:
+                last.unseal()
+            last.leased.file.truncate(position)
+            last.leased.file.sync()
+            last.size = position
 
     def _result(self, start: int, end: int) -> OpenResult:
-        clean, fresh, stored = self._clean, self._fresh, self._stored_topic_id
+        fresh, stored = self._fresh, self.stored_topic_id
+        clean = self.evidence.clean and not self._unflushed
+        point = self.evidence.scan_from
+        if self._is_rebuilt and self._unflushed:
+            point = min(point, self._unflushed[0].base_offset)
         # Shutdown syncs neither the names nor the topic id of an empty log, so its first append must.
         unsynced = fresh or not clean or not self._segments.size
         durability = Durability(
             factory=self._factory,
             segments=self._segments,
             root=self._directory.path,
-            recovery_point=end if clean else min(self._recovery_point, end),
+            recovery_point=end if clean else min(point, end),
             end_offset=end,
             names_unsynced=unsynced,
             root_unsynced=unsynced,
         )
+        durability.checkpointed_point = max(durability.checkpointed_point, min(self.evidence.scan_from, end))
         opened = Log(
             directory=self._directory,
             topic=self._topic,
@@ -464,8 +496,9 @@ class OpeningLog:
             topic_id=stored or self._topic_id,
             topic_id_stored=stored is not None,
             topic_id_durable=stored is not None and bool(self._segments.size),
-            as_closed=fresh or (clean and not self._indexless),
+            as_closed=fresh or clean,
         )
+        opened.run = self._run
         return OpenResult(opened, self._truncated_bytes, self._checked_bytes)
 
 
@@ -475,20 +508,11 @@ def open_log(opening: OpeningLog) -> OpenResult:
     return opening.finish(lambda request: scan_segment(request, _ignore_progress))
 
 
-def _corrupt_from(segment: LogSegment, checked: SegmentScan) -> int:
-    """Return the first offset that the corruption which ended a scan may affect.
-
-    No CRC covers a base offset. One that is too high passes for a gap, and the next batch looks misordered.
-    """
-    if checked.contiguous or checked.valid_bytes + HEADER_BYTES > segment.size:
-        return checked.next_offset
-    file = segment.leased.file
-    gap_start = end = segment.base_offset  # of a gap before the last valid batch; without one, its end
-    for head in read_heads(file, 0, checked.valid_bytes):
-        gap_start = end if head.base_offset > end else head.last_offset + 1
-        end = head.last_offset + 1
-    rejected = parse_head(file.read_at(checked.valid_bytes, HEADER_BYTES), 0, checked.valid_bytes)
-    return gap_start if rejected is not None and gap_start < rejected.base_offset < end else end
+def repair_advice(root: str) -> str:
+    return (
+        f"stop the broker and run `barnabas doctor {root} --repair lossless` on all its log directories, "
+        "or `--repair drop-batches` to give up what that cannot restore"
+    )
 
 
 def _ignore_progress(_: int) -> None:
@@ -502,8 +526,3 @@ def _later_text(later: Sequence[LogSegment]) -> str:
     if len(later) > 1:
         names = f"{len(later)} segments from {later[0].base_offset} to {later[-1].base_offset}"
     return f", and all of {names} ({sum(other.size for other in later)} bytes)"
-
-
-def _snapshot_offsets(names: Sequence[str]) -> list[int]:
-    suffix = snapshots.SUFFIX
-    return [int(n[: -len(suffix)]) for n in names if n.endswith(suffix) and is_offset(n[: -len(suffix)])]

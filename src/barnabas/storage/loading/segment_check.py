@@ -11,6 +11,7 @@ import zlib
 from array import array
 from collections import deque
 from collections.abc import Callable
+from contextlib import closing, suppress
 from struct import Struct
 from typing import NamedTuple
 
@@ -24,14 +25,15 @@ from barnabas.protocol.record_batch import (
     MAGIC,
     TRANSACTIONAL_BIT,
 )
-from barnabas.storage.batch_scan import BatchHead
+from barnabas.storage.batch_scan import BatchHead, crc_matches_at, parse_head, read_heads
 from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.loading.verdict import Flaw, SegmentEnd
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED
 from barnabas.storage.producer_state.replay import apply_head
 from barnabas.storage.producer_state.states import EndTransactionMarker, ProducerStates, parse_marker
-from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, LogSegment
+from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, TIME_INDEX_SUFFIX, LogSegment
 from barnabas.system.disk import Buffer, Disk, DiskFile
 
 _PIECE_BYTES = 1024 * 1024
@@ -305,6 +307,48 @@ class _ProducerBatches:
         self, position: int, header: Buffer, marker: int = _NO_MARKER, coordinator_epoch: int = 0
     ) -> None:
         self.packed += _KEPT_BATCH.pack(position, bytes(header), marker, coordinator_epoch)
+
+
+def segment_end(request: ScanRequest, scan: SegmentScan, *, compacted: bool) -> SegmentEnd:
+    """Describe a scanned segment for `verdict.judge`, with a closer look at any flaw. Raises OSError."""
+    end = SegmentEnd(request.path, scan.valid_bytes, scan.next_offset, request.before, scan.contiguous)
+    end = with_indexed_to(request.disk, end, request.base_offset)
+    if scan.damage is None and (scan.contiguous or compacted or request.before is not None):
+        return end
+    from barnabas.storage.batch_repair import has_flipped_bit, is_flip  # noqa: PLC0415 - rarely needed
+
+    with closing(request.disk.open_readonly(request.path)) as file:
+        # No CRC covers a base offset. One that is too high passes for a gap, and the next batch is rejected.
+        jump, jumps, due = None, 0, request.base_offset
+        for head in () if scan.contiguous else read_heads(file, 0, scan.valid_bytes):
+            jump = (due, head.base_offset) if head.base_offset > due else None
+            jumps += jump is not None
+            due = head.last_offset + 1
+        header = file.read_at(scan.valid_bytes, HEADER_BYTES)
+        rejected = parse_head(header, 0, scan.valid_bytes) if len(header) == HEADER_BYTES else None
+        if jump is not None and scan.damage is None and jumps == 1 and is_flip(jump[1], jump[0]):
+            return end._replace(flaw=Flaw(f"a batch of offset {jump[1]} that ends", jump[0], True))
+        if scan.damage is None:
+            return end
+        if jump is not None and rejected is not None and jump[0] < rejected.base_offset < scan.next_offset:
+            return end._replace(flaw=Flaw(scan.damage, jump[0], is_flip(jump[1], jump[0])))
+        is_flipped = has_flipped_bit(file, scan.valid_bytes) or (
+            len(header) == HEADER_BYTES
+            and is_flip(int.from_bytes(header[:8]), scan.next_offset)
+            and crc_matches_at(file, scan.valid_bytes, int.from_bytes(header[8:12]) + LOG_OVERHEAD_BYTES)
+        )
+    return end._replace(flaw=Flaw(scan.damage, scan.next_offset, is_flipped))
+
+
+def with_indexed_to(disk: Disk, end: SegmentEnd, base_offset: int) -> SegmentEnd:
+    """If a gap follows a segment, add what its time index shows of the offsets that it held."""
+    if end.next_base is None or end.next_offset >= end.next_base:
+        return end
+    with suppress(FileNotFoundError):
+        path = end.path.removesuffix(LOG_SUFFIX) + TIME_INDEX_SUFFIX
+        if entry := TimeIndex.load_last(disk, path, base_offset):
+            return end._replace(indexed_to=entry[1])
+    return end
 
 
 def apply_scan(

@@ -13,9 +13,12 @@ from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_moves.copy_step import CopyStep, SourceReadError
+from barnabas.storage.log_notes import COPYING_FILE, SUSPECT_FILE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import write_topic_id
+from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, LogSegment, file_stem
+from barnabas.system.region import LeasedFile
 
 STEP_BYTES = 1024 * 1024
 """The most bytes copied per step."""
@@ -112,6 +115,8 @@ class FutureLog:
     def _fill(self, step: CopyStep, bytes_max: int) -> bool:
         """Add the next removals, copies or syncs to `step`. Return False if only the final switch is left."""
         self._remove_stale_copies(step)
+        if self._copy_quarantine(step):
+            return True
         if self._unsynced_bytes >= SYNC_EVERY_BYTES:
             self._sync(step)
         elif self._is_much_left() or not step.is_empty:
@@ -225,6 +230,19 @@ class FutureLog:
             step.write(target, b"")
             self._unsynced[target] = None
         self._copied[segment] = end
+
+    def _copy_quarantine(self, step: CopyStep) -> bool:
+        """Add the next quarantine file or marker that the copy lacks; return whether there was one."""
+        disk = self.directory.disk
+        for name in disk.list_dir(self.source.path):
+            target = f"{self.path}/{name}"
+            if name.endswith((QUARANTINE_SUFFIX, SUSPECT_FILE, COPYING_FILE)) and not disk.exists(target):
+                leased = LeasedFile(disk.open_readonly(f"{self.source.path}/{name}"))
+                step.copy_range(leased, 0, leased.file.size(), target)
+                leased.release()
+                step.sync([target])
+                return True
+        return False
 
     def _copy_indexes(self, step: CopyStep, segment: LogSegment) -> None:
         sources = segment.index_paths()

@@ -21,6 +21,7 @@ _HEADER = Struct(">hI")
 _COUNT = Struct(">i")
 _ENTRY = Struct(">qhiqiqiq")
 _CRC_FROM = _HEADER.size
+_OFFSET_DIGITS = 20
 NO_OFFSET = -1
 
 
@@ -46,6 +47,12 @@ class SnapshotEntry(NamedTuple):
 
 class SnapshotError(ValueError):
     """The producer snapshot is corrupt."""
+
+
+def offsets_in(names: Iterable[str]) -> list[int]:
+    """Return the offsets of the snapshots in a directory listing."""
+    stems = (name.removesuffix(SUFFIX) for name in names if name.endswith(SUFFIX))
+    return [int(stem) for stem in stems if len(stem) == _OFFSET_DIGITS and stem.isascii() and stem.isdigit()]
 
 
 def encode(entries: Iterable[SnapshotEntry]) -> bytes:

@@ -488,6 +488,24 @@ class ProducerStates:
         for _ in self._load(*self._read_newest(), now_ms):
             pass
 
+    def adopt_idle(self, offsets: Iterable[int], before_offset: int, now_ms: int) -> None:
+        """Add the unknown producers that have no batch from `before_offset` on, from later snapshots.
+
+        No replay could find them. The newest valid snapshot of `offsets` is used.
+        """
+        for offset in sorted(offsets, reverse=True):
+            with suppress(snapshots.SnapshotError):
+                entries = [
+                    entry
+                    for entry in self._read(self.path(offset))
+                    if entry.last_offset < before_offset and entry.producer_id not in self._producers
+                ]
+                idle = {entry.producer_id for entry in entries}
+                batches = (one for one in self._read_batches(offset) if one.producer_id in idle)
+                for _ in self._load(entries, batches, now_ms):
+                    pass
+                return
+
     def _read_newest(self) -> tuple[Iterable[SnapshotEntry], Iterable[SnapshotEntry]]:
         """Return the newest valid snapshot's entries and recent batches, and set `map_end_offset` to it.
 

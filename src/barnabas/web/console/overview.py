@@ -71,8 +71,8 @@ def _local_problems(visit: Visit) -> Iterator[str]:
     found = visit.ask("statistics", partitions=False)
     if (open_ms := (found["transactions"] or {}).get("oldest_open_ms", 0)) > _LONG_TRANSACTION_MS:
         yield f"A transaction has been open for {duration(open_ms)} and blocks read_committed consumers."
-    if (found["fetch_verification"] or {}).get("damaged"):
-        yield "Fetches have found corrupt records. Run barnabas doctor."
+    if kept := found["logs"].get("quarantined_bytes"):
+        yield f"Recovery has removed {kept:,} bytes from logs. Inspect and delete the .quarantine files."
     if (tiered := found["tiered"]) and any(one.get("error") for one in (tiered, *tiered["partitions"])):
         yield "Tiered storage is failing, so local disks may fill up. The broker's log has the cause."
     if found["reactor"]["accept_failures"]:

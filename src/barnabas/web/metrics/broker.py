@@ -150,6 +150,8 @@ BROKER_ROWS: Final = (
     MetricInfo("barnabas_group_commit_files", "counter", "Files and directories synced by those flushes."),
     MetricInfo("barnabas_group_commit_waiting", "gauge", "Logs with a flush running or due."),
     MetricInfo("barnabas_logs", "gauge", "Log manager statistics: logs, open files, deletions, moves."),
+    MetricInfo("barnabas_damaged_logs", "gauge", "Logs that are corrupt or could not be opened."),
+    MetricInfo("barnabas_quarantined_bytes", "gauge", "Size of the files that recovery removed from logs."),
     MetricInfo("barnabas_metadata_log", "gauge", "Metadata log statistics."),
     MetricInfo("barnabas_request_log_lines", "counter", "Lines written to the request log."),
     MetricInfo("barnabas_request_log_dropped", "counter", "Request log lines that could not be written."),
@@ -361,6 +363,9 @@ def _logs(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     directories = {(path,): int(not online) for path, online in statistics["log_directories"]}
     yield single("kafka_log_logmanager_offlinelogdirectorycount", sum(directories.values()))
     yield labelled("kafka_log_logmanager_logdirectoryoffline", directories, "logDirectory")
+    yield single("barnabas_damaged_logs", statistics["logs"].get("damaged_logs", 0))
+    kept = (statistics[of].get("quarantined_bytes", 0) for of in ("logs", "metadata_log"))
+    yield single("barnabas_quarantined_bytes", sum(kept))
     for name, stats in (
         ("barnabas_logs", statistics["logs"]),
         ("barnabas_metadata_log", statistics["metadata_log"]),

@@ -22,7 +22,7 @@ from barnabas.offline.doctor.rewriting import empty_batch
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
-from barnabas.storage.loading.recovery import open_log
+from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
@@ -361,9 +361,12 @@ def assert_startup_changes_no_segment(data: Path) -> None:
     with started(data) as manager:
         for folder in data.glob("*-0"):
             bodies = segment_files(folder)
+            reasons = manager.registry.unopened.get((folder.name.removesuffix("-0"), 0), "")
             batches = [(name, *each) for name, body in bodies.items() for each in iter_batches(body)]
             if all(crc_matches(bodies[name], position, header) for name, position, header in batches):
                 log = manager.get(folder.name.removesuffix("-0"), 0)
+                if log is None and "was synced up to" in reasons:
+                    continue  # a lost segment or end keeps it offline
                 for name, position, header in batches:
                     assert log.offset_metadata(header.base_offset)[1:] == (int(Path(name).stem), position)
     assert segment_files(data.parent) == before
@@ -401,7 +404,10 @@ def repair_until(data: Path, mode: str, step: int) -> bool:
 @pytest.mark.parametrize("mode", ["lossless", "drop-batches", "truncate"])
 def test_a_repair_interrupted_at_any_step_loses_no_more_than_a_whole_one(data: Path, mode: str) -> None:
     add_log_with_a_missing_segment(data)
+    shutil.copytree(data / "t-0", data / "v-0")
     wreck(data, 3, segment=1)
+    assert_startup_changes_no_segment(data)  # only the broker knows that the gap is no compaction's
+    max((data / "v-0").glob("*.index")).unlink()  # something for a lossless repair to do
     whole = shutil.copytree(data, data.parent / "whole/data")
     doctor(whole, "--repair", mode)
     left = found(doctor(whole)[1])
@@ -514,13 +520,12 @@ def test_startup_keeps_compaction_gaps_after_a_repair_writes_a_lost_checkpoint(
 
 
 def test_an_unfinished_rebuild_is_reported_until_a_repair_finishes_it(data: Path, monkeypatch) -> None:
-    def fails_at_the_end(opening) -> None:
-        open_log(opening).log.close()
+    def fails_at_the_end(_) -> None:
         raise OSError(5, "input/output error")
 
     wreck(data, 3, segment=1)
     with monkeypatch.context() as patched:
-        patched.setattr(repairing, "open_log", fails_at_the_end)
+        patched.setattr(Log, "flush", fails_at_the_end)
         assert doctor(data, "--repair", "drop-batches")[0] == 2
     assert found(doctor(data)[1]) == ["leftover"]
     assert doctor(data, "--repair", "lossless")[0] == 0
@@ -565,6 +570,55 @@ def test_repair_moves_unknown_files_away_and_fixes_corrupt_checkpoints_and_snaps
     assert checkpoint_file.read_offsets(OsDisk(), f"{data}/{checkpoint_file.HIGH_WATERMARK_FILE}") == {
         KEY: 2 * BATCHES
     }
+
+
+@pytest.mark.parametrize("mode", ["lossless", "drop-batches", "truncate"])
+def test_only_a_truncation_lowers_the_recovery_point_of_a_log_that_lost_its_end(
+    data: Path, mode: str
+) -> None:
+    max((data / "t-0").glob("*.log")).unlink()
+    for _ in range(2):
+        code, rows = doctor(data, "--repair", mode)
+        assert (code, recovery_point(data)) == (
+            mode == "lossless",
+            80 if mode == "truncate" else 2 * BATCHES,
+        ), rows
+    with started(data) as manager:
+        assert (manager.get(*KEY) is None) == (mode == "lossless")
+
+
+def test_what_a_repair_removes_is_in_the_quarantine_and_dump_log_reads_it(data: Path) -> None:
+    first, _ = wreck(data, 5, segment=1)
+    path = sorted((data / "t-0").glob("*.log"))[1]
+    position = list(iter_batches(path.read_bytes()))[5][0]
+    with path.open("r+b") as file:
+        file.seek(position + 8)
+        file.write(bytes(9))
+    assert doctor(data, "--repair", "truncate")[0] == 0
+    kept = sorted(map(str, (data / "t-0").glob("*.quarantine")))
+    rows = map(json.loads, CliRunner().invoke(root, ["dump-log", "-o", "json", *kept]).stdout.splitlines())
+    assert [row["base_offset"] for row in rows if row["kind"] == "batch"] == [
+        *range(first + 2, 2 * BATCHES, 2)
+    ]
+
+
+def test_a_repair_after_a_power_failure_ends_the_log_where_startup_would(data: Path) -> None:
+    (data / CLEAN_SHUTDOWN_FILE).unlink()
+    checkpoint_file.write_offsets(OsDisk(), f"{data}/{checkpoint_file.RECOVERY_POINT_FILE}", {KEY: 10})
+    path = sorted((data / "t-0").glob("*.log"))[1]
+    position, header = list(iter_batches(path.read_bytes()))[-2]
+    os.truncate(path, position)
+    assert doctor(data, "--repair", "drop-batches")[0] == 0
+    assert (offsets(data), recovery_point(data)) == ([*range(header.base_offset)], header.base_offset)
+
+
+def test_truncating_the_schema_registrys_topic_keeps_its_end_offset(data: Path) -> None:
+    first, _ = wreck(data, 5)
+    (data / "t-0").rename(data / "_schemas-0")
+    assert doctor(data, "--repair", "truncate")[0] == 0
+    (segment,) = (data / "_schemas-0").glob("*.log")
+    *_, (_, last) = iter_batches(segment.read_bytes())
+    assert (last.base_offset, last.next_offset, last.records_count) == (first, 2 * BATCHES, 0)
 
 
 def test_a_missing_tail_of_a_synced_log_is_reported_as_data_loss(data: Path) -> None:
@@ -663,7 +717,7 @@ def test_a_log_start_checkpoint_beyond_the_log_end_is_removed_without_losing_rec
     code, rows = doctor(data)
     (finding,) = (row for row in rows if row["kind"] == "finding" and row["file"] == path)
     assert code == 1
-    assert finding["cause"] == f"t-0 starts at 1000, but ends at {2 * BATCHES}: startup drops all its records"
+    assert finding["cause"] == f"t-0 starts at 1000, but ends at {2 * BATCHES}"
     doctor(data, "--repair", "lossless")
     assert checkpoint_file.read_offsets(OsDisk(), path) == {}
     assert doctor(data)[0] == 0

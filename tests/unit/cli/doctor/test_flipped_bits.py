@@ -10,6 +10,7 @@ snapshots, the small files. Then
 
 import random
 from collections.abc import Iterator
+from contextlib import suppress
 from types import SimpleNamespace
 from typing import Any
 
@@ -24,6 +25,7 @@ from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.replica.fetch import FetchIsolation, FetchParams, FetchPartition, FetchPartitionResult
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
@@ -204,9 +206,10 @@ def test_random_bit_flips_are_reported_and_verified_fetches_return_no_wrong_reco
         except UnsupportedLogError:
             continue  # it is not served at all
         if kind not in NOT_COVERED:
-            recovered = LogHarness(disk_with(damaged), config=CONFIG).open(recovery_point=0)
-            left = read_all(recovered, verified=False)
-            assert all(records.get(offset) == record for offset, record in left.items()), where
+            with suppress(CorruptLogError):  # no power failure flips a bit
+                recovered = LogHarness(disk_with(damaged), config=CONFIG).open(recovery_point=0)
+                left = read_all(recovered, verified=False)
+                assert all(records.get(offset) == record for offset, record in left.items()), where
 
         served = read_all(log, verified=True, end=end + 3)
         wrong = {offset for offset, record in served.items() if records.get(offset) != record}

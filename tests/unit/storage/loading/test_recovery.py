@@ -24,6 +24,7 @@ def filled(batches: int = 10, config: LogConfig = CONFIG) -> tuple[LogHarness, L
 
 
 def killed(harness: LogHarness, log: Log, **options: int) -> OpenResult:
+    log.leader_epochs.persist(harness.disk, options.get("recovery_point", 0))  # as its checkpoint does
     log.abandon()
     return harness.open_result(**options)
 
@@ -54,15 +55,17 @@ def test_only_segments_from_the_recovery_point_on_are_checked() -> None:
 
 
 @pytest.mark.parametrize("position", [0, 8, 16, 17, 23, 60, SIZE - 1])
-def test_crash_recovery_truncates_at_a_corrupt_batch_and_deletes_later_segments(position: int) -> None:
+def test_crash_recovery_quarantines_a_corrupt_batch_and_all_that_follows(position: int) -> None:
     harness, log = filled()
     damage(harness, name(4), SIZE + position, b"\x7f")
+    removed = harness.content(name(4))[SIZE:], harness.content(name(8))
     result = killed(harness, log)
     assert result.log.log_end_offset == 5
     assert result.log.segments.base_offsets == [0, 4]
     assert result.truncated_bytes == 3 * SIZE + 2 * SIZE
     assert result.log.leader_epochs.entries == [(0, 0), (1, 4)]
-    assert not [n for n in harness.names() if n.startswith(f"{8:020d}") and not n.endswith("snapshot")]
+    assert [n for n in harness.names() if n.startswith(f"{8:020d}")] == [name(8, "log.1.quarantine")]
+    assert tuple(harness.content(name(offset, "log.1.quarantine")) for offset in (4, 8)) == removed
     assert result.log.append([batch()], leader_epoch=7).first_offset == 5
 
 
@@ -206,6 +209,7 @@ def test_a_segment_with_a_lost_tail_truncates_the_log_there_unless_the_topic_is_
         harness, log = filled(config=LogConfig(
             segment_bytes=4 * SIZE, retention_ms=-1, cleanup_policy=frozenset({policy})))  # fmt: skip
         harness.disk.open(f"{harness.path}/{name(4)}").truncate(3 * SIZE)
+        harness.disk.open(f"{harness.path}/{name(4, 'timeindex')}").truncate(0)  # or it shows the loss
         assert killed(harness, log).log.log_end_offset == end
 
 

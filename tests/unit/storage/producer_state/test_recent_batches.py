@@ -75,8 +75,11 @@ def test_the_batches_file_is_unused_if_its_snapshot_was_replaced_or_deleted():
     write_file_durably(harness.disk, f"{harness.path}/{STEM}.snapshot", replaced)
     assert len(harness.open(clean=True).producers.producers[1].recent) == 1
     harness.disk.unlink(f"{harness.path}/{STEM}.snapshot")
-    harness.open(clean=True)
-    assert f"{STEM}.batches" not in harness.names()
+    forged = snapshots.encode([entry._replace(last_sequence=99)])
+    write_file_durably(harness.disk, f"{harness.path}/{STEM}.batches", forged)
+    rebuilt = harness.open(clean=True).producers.producers[1]
+    assert (rebuilt.epoch, rebuilt.last_sequence) == (entry.producer_epoch, entry.last_sequence)
+    assert harness.content(f"{STEM}.batches") != forged
 
 
 def test_the_entry_for_a_run_that_release_0_4_wrote_never_passes_for_a_batch():

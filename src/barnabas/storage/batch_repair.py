@@ -6,10 +6,10 @@ be located, because a CRC is linear and each position has its own syndrome. Othe
 matches such a syndrome once in 30,000 cases, so the repaired records must also parse.
 """
 
+from dataclasses import dataclass
 from struct import Struct
 
 from barnabas.base.errors import DecodeError
-from barnabas.offline.doctor.findings import Patch
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import DecompressedTooLargeError
 from barnabas.protocol.record_batch import (
@@ -23,6 +23,7 @@ from barnabas.protocol.record_batch import (
     records_section,
 )
 from barnabas.protocol.record_walk import summarize_records
+from barnabas.system.disk import DiskFile
 
 ONE_BIT_BYTES_MAX = 1024 * 1024 + 4096
 """The largest batch searched for a flipped bit, which takes a second. Covers Kafka's default limit."""
@@ -32,10 +33,43 @@ LENGTH_POSITION = 8
 _LENGTH = Struct(">i")
 _CRC = Struct(">I")
 _POLYNOMIAL = 0x82F63B78
+_ZERO_SECTOR = bytes(512)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Patch:
+    """The correct bytes for a file position."""
+
+    position: int
+    content: bytes
 
 
 def one_bit(value: int) -> bool:
     return value != 0 and value & (value - 1) == 0
+
+
+def is_flip(wrong: int, right: int) -> bool:
+    """Whether a field differs in one bit, and not because a lost write left that byte zero."""
+    bit = (wrong ^ right) & (2**64 - 1)
+    return one_bit(bit) and bool(wrong >> ((bit.bit_length() - 1) // 8 * 8) & 0xFF)
+
+
+def has_flipped_bit(file: DiskFile, position: int) -> bool:
+    """Whether one flipped bit explains the corrupt batch at `position`, and a power failure does not."""
+    data = file.read_at(position, ONE_BIT_BYTES_MAX)
+    if len(data) < HEADER_BYTES:
+        return False
+    header = BatchHeader._make(HEADER.unpack_from(data, 0))
+    for length in (header.batch_length & 0xFFFFFFFF ^ 1 << bit for bit in range(32)):
+        size = length + LOG_OVERHEAD_BYTES
+        if HEADER_BYTES <= size <= len(data) and crc32c(data[ATTRIBUTES_POSITION:size], 0) == header.crc:
+            return is_flip(header.batch_length & 0xFFFFFFFF, length)
+    if _ZERO_SECTOR in data[: max(0, header.size_bytes)]:
+        return False
+    return any(
+        is_flip(int.from_bytes(data[one.position :][: len(one.content)]), int.from_bytes(one.content))
+        for one in restore_batch(data, header.size_bytes, 0)
+    )
 
 
 def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:

@@ -1,0 +1,211 @@
+"""Decides what a repair does to one partition, from its findings and the mode that the operator chose.
+
+Only `drop-batches` and `truncate` give up records, and only `truncate` lets an offset be used again.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+
+from barnabas.metadata.snapshots import list_snapshots
+from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
+from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
+from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
+from barnabas.offline.doctor.rewriting import SegmentRewrite
+from barnabas.storage.loading.verdict import State
+from barnabas.storage.producer_state import snapshots
+from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, file_stem
+from barnabas.storage.swap_files import is_offset
+from barnabas.system.disk import Disk
+
+_SCHEMAS_TOPIC = "_schemas"
+
+Batches = Mapping[int, Sequence[tuple[str, int, int]]]
+"""See `SegmentRewrite.batches`."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Plan:
+    """The repair of one partition.
+
+    Attributes:
+        removed: the segments to quarantine, in this order.
+        known_end: the offset that the log is then known to reach, if the operator has agreed to lower it.
+        log_start: the log start offset to checkpoint, if it changes.
+        rebuild: no damage remains, so log recovery can rebuild the derived files.
+        is_older_copy: a complete older copy took the log's place. Its missing offsets are skipped.
+    """
+
+    target: PartitionToExamine
+    report: PartitionReport
+    rewrites: list[SegmentRewrite] = field(default_factory=list)
+    removed: list[str] = field(default_factory=list)
+    known_end: int | None = None
+    log_start: int | None = None
+    set_aside: list[str] = field(default_factory=list)
+    rebuild: bool = True
+    topic_id: bytes | None = None
+    is_older_copy: bool = False
+
+
+def plan_repair(
+    disk: Disk,
+    target: PartitionToExamine,
+    report: PartitionReport,
+    mode: str,
+    *,
+    recover: bool = False,
+    batches: Batches | None = None,
+) -> Plan | None:
+    """Return the repairs for a partition, or None if it needs none. Raises OSError.
+
+    Args:
+        recover: also rebuild an intact log.
+        batches: from another copy, for ranges that this one has lost.
+    """
+    verdict, findings = report.verdict, report.findings
+    is_foreign = (
+        any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
+    )
+    if verdict is None or is_foreign or not target.path.endswith(f"/{target.name}"):
+        return None  # an unfinished move between directories starts over
+    fixable = [finding for finding in findings if finding.fix is not Fix.NONE]
+    if (
+        not recover
+        and verdict.state is not State.DAMAGED
+        and all(f.severity is Severity.NOTE for f in fixable)
+    ):
+        return None
+    plan = Plan(target=target, report=report, set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE])
+    if any(finding.kind == "partition-metadata" for finding in fixable):
+        plan.topic_id = target.topic_id
+    is_noted = report.evidence is not None and (report.evidence.noted_start or 0) > target.log_start_offset
+    if is_noted or verdict.start < target.log_start_offset <= report.log_end_offset:
+        plan.log_start = verdict.start
+    segments = segments_in(disk, target.path)
+    changes = _Changes(disk, plan, segments, batches or {})
+    losses = [f for f in findings if f.kind in ("log-start", "log-end")]
+    losses += [finding for finding in report.damage if finding.severity is Severity.DAMAGE]
+    plan.is_older_copy = mode == "lossless" and _is_older_copy(disk, target, report)
+    if target.topic == METADATA_TOPIC:
+        losses = changes.restart_at_snapshot(losses)
+    if mode == "truncate":
+        changes.truncate(losses)
+    else:
+        may_drop = plan.is_older_copy or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
+        for loss in losses:
+            if not ((may_drop or loss.loss.first_offset in changes.batches) and changes.drop(loss)):
+                plan.rebuild = False
+    changes.finish(fixable)
+    return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None
+
+
+def _is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionReport) -> bool:
+    """Whether a standalone broker's log is as a clean shutdown left it, but shorter than its checkpoint."""
+    kinds = {f.kind for f in report.findings if f.severity is not Severity.NOTE} - {"leftover", "checkpoint"}
+    names = disk.list_dir(target.path)
+    ends_with_snapshot = max(snapshots.offsets_in(names), default=0) == report.log_end_offset
+    has_orphans = any(f.cause == "belongs to no segment" for f in report.findings)
+    is_clean = report.evidence is not None and report.evidence.clean and target.topic_id is not None
+    return (
+        kinds == {"log-end"} and is_clean and ends_with_snapshot and report.segments > 0 and not has_orphans
+    )
+
+
+def segments_in(disk: Disk, path: str) -> list[str]:
+    names = (name for name in disk.list_dir(path) if name.endswith(LOG_SUFFIX))
+    return [f"{path}/{name}" for name in names if is_offset(name.removesuffix(LOG_SUFFIX))]
+
+
+def base_offset_of(segment: str) -> int:
+    return int(os.path.basename(segment).removesuffix(LOG_SUFFIX))
+
+
+class _Changes:
+    """Collects a plan's changes to segments."""
+
+    def __init__(self, disk: Disk, plan: Plan, segments: list[str], batches: Batches) -> None:
+        self._disk = disk
+        self._plan = plan
+        self._segments = segments
+        self.batches = batches
+        self._ends: dict[str, int] = {}
+        self._dropped: dict[str, list[Finding]] = {}
+
+    def drop(self, loss: Finding) -> bool:
+        """Replace lost offsets without using them again; return whether that is possible."""
+        plan, last_offset = self._plan, loss.loss.last_offset
+        if loss.kind == "log-start" or not self._segments:
+            if loss.loss.first_offset in self.batches:
+                return False  # there is no segment to put them in
+            plan.log_start = last_offset + 1
+        elif loss.fix is Fix.CUT:
+            self._ends[loss.file] = loss.position or 0
+        else:
+            if loss.kind == "log-end":
+                size = self._disk.size(self._segments[-1])
+                loss = replace(loss, file=self._segments[-1], position=size, end=size)
+            if last_offset - base_offset_of(loss.file) >= RELATIVE_OFFSET_MAX:
+                return False
+            self._dropped.setdefault(loss.file, []).append(loss)
+        return True
+
+    def truncate(self, losses: Sequence[Finding]) -> None:
+        """End the log at its first loss. One before the first segment only moves the log start."""
+        plan = self._plan
+        for loss in sorted(losses, key=lambda one: one.offset or 0):
+            if loss.kind == "log-start":
+                plan.log_start = loss.loss.last_offset + 1
+                continue
+            if loss.kind != "log-end":
+                self._ends[loss.file] = loss.position or 0
+                plan.removed += [path for path in reversed(self._segments) if path > loss.file]
+            # The schema registry must see how many records are lost, or it issues their ids again.
+            last_offset = max(plan.report.written_end_offset - 1, *(one.loss.last_offset for one in losses))
+            rest = replace(
+                loss, fix=Fix.DROP, end=loss.position, loss=replace(loss.loss, last_offset=last_offset)
+            )
+            if plan.target.topic != _SCHEMAS_TOPIC or not self.drop(rest):
+                plan.known_end = loss.offset
+            return
+
+    def restart_at_snapshot(self, losses: list[Finding]) -> list[Finding]:
+        """Let the metadata log begin at its newest snapshot if that covers any loss; return the others."""
+        path = self._plan.target.path
+        corrupt = {
+            finding.file for finding in self._plan.report.findings if finding.kind.startswith("metadata-")
+        }
+        valid = (one for one in list_snapshots(self._disk, path) if f"{path}/{one.file_name}" not in corrupt)
+        covered = max((one.end_offset for one in valid), default=0)
+        others = [loss for loss in losses if not 0 <= loss.loss.last_offset < covered]
+        if others or not losses:
+            return others  # a second repair takes care of the rest
+        self._plan.removed = [one for one in self._segments if base_offset_of(one) < covered]
+        new_path = file_stem(path, covered) + LOG_SUFFIX
+        for segment in self._plan.removed[-1:] if new_path not in self._segments else ():
+            place = SegmentPlace(path=segment, base_offset=0, limit=None, gaps=True, synced_to=EVERYTHING)
+            with closing(self._disk.open_readonly(segment)) as file:
+                later = (
+                    one.position for one in SegmentScan(file, place, 0) if one.header.base_offset >= covered
+                )
+                start = next(later, file.size())
+            self._plan.rewrites.append(SegmentRewrite(path=segment, start=start, new_path=new_path))
+        return []
+
+    def finish(self, fixable: Sequence[Finding]) -> None:
+        plan = self._plan
+        patches: dict[str, list[Patch]] = {}
+        for finding in fixable:
+            if finding.fix is Fix.RESTORE:
+                patches.setdefault(finding.file, []).extend(finding.patches)
+        plan.rewrites = [replace(one, patches=patches.get(one.path, ())) for one in plan.rewrites]
+        # Recovery truncates a torn segment in place, so it must not stay a hard link to its backup.
+        torn = [f.file for f in plan.report.damage if f.severity is Severity.NOTE and plan.rebuild][:1]
+        plan.rewrites += [
+            SegmentRewrite(
+                path=path, patches=patches.get(path, ()), dropped=self._dropped.get(path, ()),
+                end=self._ends.get(path), batches=self.batches,
+            )
+            for path in sorted({*patches, *self._ends, *self._dropped, *torn} - set(plan.removed))
+        ]  # fmt: skip

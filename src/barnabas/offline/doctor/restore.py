@@ -1,0 +1,197 @@
+"""Uses a copy of a partition's directory: in place of the log, or for the batches that the log has lost.
+
+A copy must have the partition's name and topic id. Another cluster's records would bring producer ids that
+are assigned again here, and a new producer's records would then be discarded as duplicates.
+"""
+
+import os
+import shutil
+from contextlib import closing, suppress
+
+from barnabas.base.uuids import uuid_text
+from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
+from barnabas.offline.doctor.directory import RootReport
+from barnabas.offline.doctor.examination import Examination, examine_locked
+from barnabas.offline.doctor.findings import Loss, PartitionReport, Severity
+from barnabas.offline.doctor.partition import (
+    EVERYTHING,
+    METADATA_TOPIC,
+    PartitionToExamine,
+    examine_partition,
+)
+from barnabas.offline.doctor.planning import Batches, base_offset_of, segments_in
+from barnabas.offline.doctor.repair import (
+    CannotRepairError,
+    Repaired,
+    changing,
+    create_backup,
+    repair,
+    set_offset,
+)
+from barnabas.storage import log_notes
+from barnabas.storage.checkpoints import checkpoint_file
+from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
+from barnabas.storage.deletions import remove_tree
+from barnabas.storage.leader_epochs import LeaderEpochs
+from barnabas.storage.partition_directory import delete_name, parse_name, stray_name
+from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
+from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system import file_calls
+from barnabas.system.disk import Disk, OsDisk
+
+
+def restore_partition(found: Examination, copy: str, backup_to: str | None) -> Repaired:
+    """Put a copy in the place of a standalone broker's log. The offsets that it lacks are not used again.
+
+    Raises:
+        CannotRepairError, OSError: the copy is not that partition's, is damaged, or cannot be put there.
+    """
+    disk, done = OsDisk(), Repaired()
+    if found.cluster.image is None:
+        raise CannotRepairError(
+            "--restore needs a standalone broker's metadata: name all its log directories, and repair them "
+            "first. A broker in a cluster copies a damaged log from the leader; see also --copy-from"
+        )
+    key = _identify(disk, found, copy)
+    target = PartitionToExamine(
+        path=copy, topic=key.topic, partition=key.partition, topic_id=found.cluster.topic_id(key.topic),
+        compacted=True,
+    )  # fmt: skip
+    report = examine_partition(disk, target)
+    if damage := next((one for one in report.findings if one.severity is Severity.DAMAGE), None):
+        raise CannotRepairError(f"the copy is damaged too, so use --copy-from: {damage.file}: {damage.cause}")
+    root = _root_of(disk, found, key)
+    path = f"{root.path}/{key}"
+    with changing(root.path, backup_to, done) as backup:
+        create_backup(backup)
+        for name in root.offsets:
+            backup.keep(f"{root.path}/{name}")
+        backup.sync()
+        _replace_directory(disk, found, root, key, report, done)
+    examine_locked(found, jobs=1)
+    repaired = repair(found, mode="lossless", backup_to=backup_to, restored=path)
+    repaired.actions[:0], repaired.copies[:0] = done.actions, done.copies
+    return repaired
+
+
+def _identify(disk: Disk, found: Examination, copy: str) -> TopicPartition:
+    """Return the partition that `copy` is a copy of."""
+    name = os.path.basename(copy)
+    key = parse_name(name) or parse_name(name.rpartition(".")[0])
+    if key is None or key.topic == METADATA_TOPIC or not disk.is_dir(copy):
+        raise CannotRepairError(f"{copy} is not a directory with the name of a partition, such as orders-0")
+    if any(os.path.realpath(copy) == os.path.realpath(f"{root.path}/{key}") for root in found.roots):
+        raise CannotRepairError(f"{copy} is the partition itself; keep the copy outside the log directory")
+    image, own = found.cluster.image, (one.topic_id for t, one in found.partitions if t.name == str(key))
+    if image is not None and image.partition(*key) is None:
+        raise CannotRepairError(
+            f"there is no partition {key}; to copy records into a new topic, use a client"
+        )
+    expected, stored = found.cluster.topic_id(key.topic) or next(own, None), None
+    with suppress(PartitionMetadataError):
+        stored = read_topic_id(disk, copy)
+    if stored is None or stored != expected:
+        has = "no topic id" if stored is None else f"the topic id {uuid_text(stored)}"
+        raise CannotRepairError(
+            f"{copy} has {has}, so it is not known to be this {key}; copy its records with a client"
+        )
+    return key
+
+
+def _root_of(disk: Disk, found: Examination, key: TopicPartition) -> RootReport:
+    holds = (root for root in found.roots if disk.is_dir(f"{root.path}/{key}"))
+    names = (root for root in found.roots if root.recovery_point(key) is not None)
+    return next(holds, None) or next(names, found.roots[0])
+
+
+def _replace_directory(  # noqa: PLR0917 - called once
+    disk: Disk,
+    found: Examination,
+    root: RootReport,
+    key: TopicPartition,
+    copy: PartitionReport,
+    done: Repaired,
+) -> None:
+    """Copy under a name that startup would delete, then swap. After an interruption, restore again."""
+    path, unique = f"{root.path}/{key}", os.urandom(16).hex()
+    incoming = f"{root.path}/{delete_name(key, unique)}"
+    disk.make_dir(incoming)
+    try:
+        for name in disk.list_dir(copy.path):
+            if not name.startswith(log_notes.PREFIX):
+                shutil.copy2(
+                    file_calls.literal(f"{copy.path}/{name}"), file_calls.literal(f"{incoming}/{name}")
+                )
+                file_calls.sync_file(file_calls.literal(f"{incoming}/{name}"))
+        log_notes.mark(disk, incoming, log_notes.SUSPECT_FILE)
+    except OSError:
+        remove_tree(disk, incoming)
+        raise
+    target = PartitionToExamine(path=path, topic=key.topic, partition=key.partition)
+    ends = [root.offsets.get(name, {}).get(key, 0) for name in root.offsets]
+    ends += [report.written_end_offset for one, report in found.partitions if one.path == path]
+    set_offset(disk, root, checkpoint_file.CLEANER_OFFSET_FILE, target, None)
+    if disk.is_dir(path):
+        stray = f"{root.path}/{stray_name(key, unique)}"
+        disk.rename(path, stray)
+        done.record(path, f"renamed to {stray}, which you may delete")
+    epochs = _epochs(disk, copy.path).entries
+    start = max(copy.log_start_offset, epochs[0].start_offset if epochs else 0)
+    if found.cluster.log_config(key.topic, ()).remote_storage_enable:
+        start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
+    set_offset(disk, root, checkpoint_file.LOG_START_OFFSET_FILE, target, start)
+    set_offset(disk, root, checkpoint_file.RECOVERY_POINT_FILE, target, max([copy.written_end_offset, *ends]))
+    disk.rename(incoming, path)
+    disk.sync_dir(root.path)
+    done.record(path, f"restored from {copy.path}, with offsets {start} to {copy.written_end_offset - 1}")
+
+
+def _epochs(disk: Disk, path: str) -> LeaderEpochs:
+    epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
+    try:
+        epochs.load(disk)
+    except CheckpointError:
+        epochs.clear()
+    return epochs
+
+
+def batches_from(found: Examination, copy: str) -> dict[str, Batches]:
+    """Find in a copy the batches that its partition has lost, for `repair`. Raises as `restore_partition`."""
+    disk = OsDisk()
+    key = _identify(disk, found, copy)
+    batches: dict[str, Batches] = {}
+    for target, report in found.partitions:
+        if target.name == str(key):
+            epochs = _epochs(disk, target.path)
+            losses = (one.loss for one in report.findings if one.severity is Severity.DAMAGE)
+            places = {one.first_offset: _find(disk, copy, one, epochs) for one in losses if one.records > 0}
+            batches[target.path] = {offset: place for offset, place in places.items() if place}
+    return batches
+
+
+def _find(disk: Disk, copy: str, loss: Loss, epochs: LeaderEpochs) -> list[tuple[str, int, int]]:
+    """Return where the copy has every lost offset, intact and from the same leaders; otherwise nothing."""
+    places, due = [], loss.first_offset
+    segments = segments_in(disk, copy)
+    first = max((n for n, path in enumerate(segments) if base_offset_of(path) <= due), default=0)
+    for path in segments[first:]:
+        place = SegmentPlace(
+            path=path, base_offset=base_offset_of(path), limit=None, gaps=True, synced_to=EVERYTHING
+        )
+        with closing(disk.open_readonly(path)) as file:
+            for batch in SegmentScan(file, place, place.base_offset):
+                header = batch.header
+                if header.last_offset < due:
+                    continue
+                is_same = (
+                    epochs.epoch_for(due) in (-1, header.partition_leader_epoch) and header.records_count
+                )
+                is_intact = header.base_offset == due and file.read_at(batch.position, header.size_bytes) == (
+                    due.to_bytes(8) + batch.content[8:]
+                )
+                if not is_same or not is_intact or header.last_offset > loss.last_offset:
+                    return []
+                places.append((path, batch.position, batch.end))
+                if (due := header.next_offset) > loss.last_offset:
+                    return places
+    return []

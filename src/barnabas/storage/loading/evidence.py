@@ -1,0 +1,121 @@
+"""Collects the evidence for `verdict.judge`, from a log directory and from a partition's own files."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from barnabas.storage import log_notes
+from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
+from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.log_config import LogConfig
+from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.producer_state import snapshots
+from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX
+from barnabas.storage.segment_files import DELETED_SUFFIX
+from barnabas.storage.swap_files import LEFT_BY_SWAPS, OFFSET_DIGITS, SWAP_SUFFIX, is_offset
+from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.disk import Disk
+
+Offsets = Mapping[TopicPartition, int]
+
+
+class DirectoryEvidence(NamedTuple):
+    """A log directory's clean shutdown marker and checkpoints.
+
+    Attributes:
+        recovery_points: None if their checkpoint is missing or corrupt.
+        logs_move: there are other directories, from which a log may just have moved.
+    """
+
+    clean: bool
+    recovery_points: Offsets | None
+    log_starts: Offsets
+    high_watermarks: Offsets
+    cleaner_offsets: Offsets
+    logs_move: bool = False
+
+    @classmethod
+    def read(cls, directory: LogDirectory, *, logs_move: bool) -> "DirectoryEvidence":
+        """Read the files. Raises OSError."""
+        return cls(
+            directory.disk.exists(f"{directory.path}/{directory_checkpoints.CLEAN_SHUTDOWN_FILE}"),
+            directory_checkpoints.read_if_there(directory, checkpoint_file.RECOVERY_POINT_FILE),
+            directory_checkpoints.read(directory, checkpoint_file.LOG_START_OFFSET_FILE),
+            directory_checkpoints.read(directory, checkpoint_file.HIGH_WATERMARK_FILE),
+            directory_checkpoints.read(directory, checkpoint_file.CLEANER_OFFSET_FILE),
+            logs_move,
+        )
+
+    def of(self, key: TopicPartition, config: LogConfig) -> Evidence:
+        """Return the evidence about one log.
+
+        Compaction touches only offsets below a checkpointed recovery point, and its gaps outlast a change of
+        `cleanup.policy`.
+        """
+        point = (self.recovery_points or {}).get(key)
+        compacted = config.compact or key in self.cleaner_offsets
+        is_unbounded = self.recovery_points is None or (self.logs_move and point is None and compacted)
+        return Evidence(
+            clean=self.clean,
+            scan_from=max(point or 0, 0),
+            known_end=point,
+            log_start=self.log_starts.get(key, 0),
+            high_watermark=self.high_watermarks.get(key, 0),
+            compacted=compacted,
+            gapless_from=None if is_unbounded else max(point or 0, self.cleaner_offsets.get(key, 0)),
+            tiered=config.remote_storage_enable,
+            was_tiered=config.remote_log_delete_on_disable,
+        )
+
+
+def with_own_evidence(
+    evidence: Evidence, disk: Disk, path: str, names: Sequence[str], last_run: int | None
+) -> Evidence:
+    """Add to a log's evidence what the files in its directory show. Raises OSError."""
+    if log_notes.SUSPECT_FILE in names and log_notes.CLEAN in log_notes.suspect_facts(disk, path):
+        evidence = replace(evidence, clean=True)
+    if evidence.clean and evidence.known_end is None:
+        evidence = replace(evidence, known_end=max(snapshots.offsets_in(names), default=None))
+    if log_notes.SYNCED_FILE in names and last_run is not None:
+        synced = log_notes.read_synced(disk, path, last_run)
+        if synced is not None:
+            known_end = max(synced.end, evidence.known_end or 0) or evidence.known_end
+            evidence = replace(evidence, known_end=known_end, noted_start=synced.start)
+    if evidence.compacted and evidence.gapless_from is not None:
+        # An interrupted compaction may have left gaps up to the segment that follows its files.
+        left = [name[:OFFSET_DIGITS] for name in names if name.endswith(LEFT_BY_SWAPS)]
+        if swapped := max(filter(is_offset, left), default=None):
+            stems = [name[:OFFSET_DIGITS] for name in names if name[OFFSET_DIGITS:] == LOG_SUFFIX]
+            later = [int(stem) for stem in stems if stem > swapped and is_offset(stem) and stem not in left]
+            evidence = replace(evidence, gapless_from=max([evidence.gapless_from, *later[:1]]))
+    return evidence
+
+
+def lost_segments(disk: Disk, path: str, names: Sequence[str]) -> list[int]:
+    """Return the base offsets of closed segments whose log file is gone, and was not deleted by a broker."""
+    present, lost = set(names), []
+    for stem in (name.removesuffix(TIME_INDEX_SUFFIX) for name in names if name.endswith(TIME_INDEX_SUFFIX)):
+        log_file, index = stem + LOG_SUFFIX, f"{path}/{stem}{TIME_INDEX_SUFFIX}"
+        is_orphan = stem + INDEX_SUFFIX in present and present.isdisjoint([log_file, log_file + SWAP_SUFFIX])
+        if not is_offset(stem) or not is_orphan or not disk.exists(index) or not disk.size(index):
+            continue
+        if disk.exists(deleted := f"{path}/{log_file}{DELETED_SUFFIX}"):
+            # Its deletion was interrupted, unless that file is the segment's predecessor in a compaction.
+            notes = log_notes.read_segments(disk, path)
+            sizes = [one.size for one in notes if one.size and one.next_base > one.base_offset == int(stem)]
+            if disk.size(deleted) not in sizes[:-1] or disk.size(deleted) == sizes[-1]:
+                continue
+        elif log_file + DELETED_SUFFIX in present:
+            continue
+        lost.append(int(stem))
+    return lost
+
+
+def mark_suspect(disk: Disk, path: str, evidence: Evidence) -> None:
+    """Make the next startup scan all of a log, with the evidence that it would lack. Raises OSError."""
+    holds = {
+        log_notes.CLEAN: evidence.clean,
+        log_notes.UNCOMPACTED: not evidence.compacted,
+        log_notes.UNTIERED: not evidence.tiered and not evidence.was_tiered,
+    }
+    log_notes.mark(disk, path, log_notes.SUSPECT_FILE, [fact for fact in holds if holds[fact]])

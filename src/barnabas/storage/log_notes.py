@@ -1,0 +1,120 @@
+"""The `.barnabas-*` files in a partition's directory: what its other files cannot show.
+
+Apache Kafka and earlier releases ignore them and may change the log, so none is believed on its own. The
+synced offsets count only for the run that wrote them. The other files can only make startup scan more.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import closing, suppress
+from struct import Struct
+from typing import NamedTuple
+
+from barnabas.protocol.checksum import crc32c
+from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.segment import TRANSACTION_INDEX_SUFFIX, LogSegment
+from barnabas.system.disk import Disk, rewrite
+
+PREFIX = ".barnabas-"
+SYNCED_FILE = PREFIX + "synced"
+SEGMENTS_FILE = PREFIX + "segments"
+SUSPECT_FILE = PREFIX + "suspect"
+"""The log is damaged, or its derived files are being rebuilt, so startup must scan all of it."""
+COPYING_FILE = PREFIX + "copying"
+"""The replica was emptied to be copied again, and must not be elected before it has caught up."""
+CLEAN, UNCOMPACTED, UNTIERED = "clean", "uncompacted", "untiered"
+
+_SYNCED = Struct(">qqq")
+_SEGMENT = Struct(">qqqI")
+
+
+class Synced(NamedTuple):
+    """A log's start offset and recovery point, which are newer than its checkpoints."""
+
+    start: int
+    end: int
+
+
+def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
+    """Record, without a sync, the offsets of a log that is never truncated. Raises OSError.
+
+    Args:
+        run: a number that every startup raises, whichever broker makes it.
+    """
+    content = _SYNCED.pack(run, *offsets)
+    with closing(disk.open(f"{directory}/{SYNCED_FILE}", create=True)) as file:
+        file.write_at(0, [content + crc32c(content, 0).to_bytes(4)])
+
+
+def read_synced(disk: Disk, directory: str, last_run: int) -> Synced | None:
+    """Return the offsets that the last run recorded, or None. Raises OSError."""
+    content = _read(disk, f"{directory}/{SYNCED_FILE}")
+    if content[_SYNCED.size :] != crc32c(content[: _SYNCED.size], 0).to_bytes(4):
+        return None
+    run, *offsets = _SYNCED.unpack_from(content)
+    return Synced(*offsets) if run >= last_run else None
+
+
+class SegmentNote(NamedTuple):
+    """What a segment looked like when it was closed. It applies while the segment has that size.
+
+    Attributes:
+        next_base: the next segment's base offset; -1 for the last segment.
+        aborts_crc: of its transaction index, whose loss nothing else would show; 0 without one.
+    """
+
+    base_offset: int
+    size: int
+    next_base: int
+    aborts_crc: int
+
+
+def describe_segment(disk: Disk, segment: LogSegment, next_base: int, has_aborts: bool = True) -> SegmentNote:
+    """Return the note for a segment as its files are now. Raises OSError."""
+    aborts = _read(disk, segment.path(TRANSACTION_INDEX_SUFFIX)) if has_aborts else b""
+    return SegmentNote(segment.base_offset, segment.size, next_base, crc32c(aborts, 0))
+
+
+def add_segment(disk: Disk, segment: LogSegment, next_base: int) -> None:
+    """Append a segment's note, without a sync: losing it only costs a check. Raises OSError."""
+    note = describe_segment(disk, segment, next_base)
+    with closing(disk.open(f"{segment.directory}/{SEGMENTS_FILE}", create=True)) as file:
+        size = file.size()
+        file.write_at(size - size % _SEGMENT.size, [_SEGMENT.pack(*note)])
+
+
+def read_segments(disk: Disk, directory: str) -> list[SegmentNote]:
+    content = _read(disk, f"{directory}/{SEGMENTS_FILE}")
+    whole = content[: len(content) - len(content) % _SEGMENT.size]
+    return list(map(SegmentNote._make, _SEGMENT.iter_unpack(whole)))
+
+
+def write_segments(disk: Disk, directory: str, notes: Iterable[SegmentNote]) -> None:
+    """Replace the notes, unless that fails: startup must not need the space."""
+    with suppress(OSError), closing(disk.open(f"{directory}/{SEGMENTS_FILE}", create=True)) as file:
+        rewrite(file, b"".join([_SEGMENT.pack(*note) for note in notes]))
+
+
+def mark(disk: Disk, directory: str, name: str, facts: Sequence[str] = ()) -> None:
+    """Durably create SUSPECT_FILE or COPYING_FILE. Raises OSError.
+
+    Args:
+        facts: those of CLEAN, UNCOMPACTED and UNTIERED that hold. The next startup may not know the first,
+            and `doctor` does not know the others for a broker in a cluster.
+    """
+    with closing(disk.open(f"{directory}/{name}", create=True)) as file:
+        if facts:
+            rewrite(file, " ".join(facts).encode())
+            file.sync()
+    disk.sync_dir(directory)
+
+
+def suspect_facts(disk: Disk, directory: str) -> list[str]:
+    """Return the facts in SUSPECT_FILE; none if it is missing. Raises OSError."""
+    return _read(disk, f"{directory}/{SUSPECT_FILE}").decode("ascii", "replace").split()
+
+
+def _read(disk: Disk, path: str) -> bytes:
+    try:
+        return bytes(read_entries(disk, path))
+    except FileNotFoundError:
+        return b""

@@ -1,0 +1,127 @@
+"""The scrub finds what a consumer would stumble over, within its budget, and nothing else."""
+
+import errno
+import os
+from random import Random
+
+import pytest
+
+from barnabas.storage.log_manager_config import LogManagerConfig
+from barnabas.storage.scrub import Scrub
+from barnabas.system.disk import OsDisk, read_once
+from barnabas.system.worker import run_inline
+from tests.support.log_manager_setup import SIZE, LogManagerHarness
+from tests.support.storage_setup import FIRST_TIMESTAMP, batch
+
+
+def started(batches=10, **config):
+    machine = LogManagerHarness(index_interval_bytes=0, **config)
+    manager = machine.start()
+    log = machine.log(manager)
+    for number in range(batches):
+        log.append([batch(timestamp=FIRST_TIMESTAMP + number)], leader_epoch=0)
+    return machine, manager, log
+
+
+def whole_pass(scrub, budget=1 << 20):
+    steps, passes = 0, scrub.passes
+    scrub.begin()
+    while scrub.passes == passes:
+        scrub.step(budget)
+        steps += 1
+    return steps
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_any_flipped_bit_but_a_leader_epochs_is_found_and_outlasts_a_restart(seed):
+    chance = Random(seed)
+    machine, manager, log = started()
+    segment = chance.choice(list(log.segments))
+    position = chance.choice([at for at in range(segment.size) if not 12 <= at % SIZE < 16])
+    file = segment.leased.file
+    file.write_at(position, [bytes([file.read_at(position, 1)[0] ^ 1 << chance.randrange(8)])])
+    whole_pass(manager.scrub)
+    assert segment.path(".log") in manager.registry.damaged()["t", 0]
+    assert manager.statistics()["damaged_logs"] == 1
+    manager.shutdown()
+    assert list(machine.start().registry.unopened) == [("t", 0)]
+
+
+def test_a_sound_log_is_read_whole_and_nothing_is_written():
+    machine, manager, log = started(segment_bytes=2_000_000)
+    log.append([batch(value_bytes=900_000)], leader_epoch=0)
+    log.roll()
+    operations = set()
+    machine.disk.on_operation = lambda what, _: operations.add(what)
+    whole_pass(manager.scrub)
+    assert (manager.scrub.checked_bytes, log.damage, operations) == (log.size, None, {"read"})
+
+
+def test_small_batches_count_as_more_than_their_size():
+    _, manager, _ = started(20_000, segment_bytes=1 << 30)
+    assert whole_pass(manager.scrub, 8 << 20) > 3
+
+
+def test_it_starts_after_the_initial_delay_and_a_rate_of_zero_turns_it_off():
+    for rate, expected in ((0, 0), (1 << 20, 10 * SIZE)):
+        machine, manager, _ = started()
+        manager.registry.config = LogManagerConfig(scrub_bytes_per_second=rate)
+        for second in range(1, 40):
+            machine.clock.advance_ms(1000)
+            manager.handle_timer(machine.clock.monotonic_ms())
+            assert manager.statistics()["scrubbed_bytes"] == (expected if second >= 30 else 0)
+
+
+@pytest.mark.parametrize("change", ["truncate", "expire", "delete"])
+def test_a_segment_that_changes_while_it_is_read_is_no_finding(change):
+    machine, manager, log = started()
+    waiting = []
+    scrub = Scrub(machine.disk, manager.registry.logs, lambda *job: waiting.append(job), lambda _: 0)
+    scrub.begin()
+    scrub.step(1 << 20)
+    {
+        "truncate": lambda: log.truncation.truncate_to(4),
+        "expire": lambda: log.advance_log_start(6),
+        "delete": lambda: manager.registry.delete("t", 0),
+    }[change]()
+    run_inline(*waiting.pop())
+    assert log.damage is None
+
+
+@pytest.mark.parametrize("suffix", [".index", ".timeindex"])
+def test_a_wrong_index_entry_is_rebuilt(suffix):
+    machine, manager, log = started(segment_bytes=5 * SIZE)
+    file = machine.disk.open(log.segments.first.path(suffix))
+    right = file.read_at(0, 100)
+    file.write_at(7, [bytes([right[7] ^ 1])])
+    whole_pass(manager.scrub)
+    assert (file.read_at(0, 100), log.damage) == (right, None)
+
+
+def test_an_unreadable_segment_is_reported_but_takes_no_directory_offline():
+    machine, manager, log = started()
+
+    def refuse(what, path):
+        if what == "read" and path.endswith(f"{3:020d}.log"):
+            raise OSError(errno.EIO, "Input/output error", path)
+
+    machine.disk.on_operation = refuse
+    whole_pass(manager.scrub)
+    assert "Input/output error" in log.damage
+    assert manager.shutdown()
+    assert machine.start().registry.get("t", 0) is not None
+
+
+@pytest.mark.skipif(not hasattr(os, "posix_fadvise"), reason="the system cannot drop cached pages")
+def test_reading_leaves_the_page_cache_as_it_was(tmp_path):
+    disk, piece = OsDisk(), 1 << 18
+    file = disk.open(str(tmp_path / "file"), create=True)
+    file.write_at(0, [content := os.urandom(16 * piece)])
+    file.sync()
+    assert read_once(file, 0, piece) == content[:piece]
+    assert file.is_cached(0, piece)
+    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    if file.is_cached(0, piece):
+        pytest.skip("this file system keeps its files in memory")
+    assert b"".join(read_once(file, at, piece) for at in range(0, len(content), piece)) == content
+    assert not any(file.is_cached(at, 4096) for at in range(piece // 2, len(content), piece))
