@@ -4,6 +4,7 @@ Each broker appends to what the other left and reads all of it from the start; k
 the log files in between. Producers keep their ids and sequences over both changes.
 """
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,10 +12,13 @@ import pytest
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
+from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.kafka import ApacheKafka, running
 from harness.kafka_tools import dump_log
+from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.cluster import requests
 from tests.interop.takeover_writer import (
     JUDGED,
     PARTITIONS,
@@ -137,3 +141,54 @@ def test_kafka_and_barnabas_each_recover_the_directory_after_the_other_is_killed
     finally:
         theirs.kill()
         ours.kill()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_kafka_starts_beside_a_quarantine_and_what_it_changes_is_no_damage(tmp_path: Path, end: str) -> None:
+    def fill(port: int) -> None:
+        with Wire(port) as wire:
+            for topic in ("compacted", "deleted", "expired"):
+                for number in range(12):
+                    wire.append(
+                        topic, build_batch([bytes(300_000)], key=b"%d" % (number % 2), timestamp=now_ms)
+                    )
+
+    data, now_ms = tmp_path / "data", time.time_ns() // 1_000_000
+    overrides = {"node.id": "1", "log.cleaner.enable": "false", "log.flush.interval.messages": "1"}
+    with BarnabasBroker(tmp_path / "ours", data_dir=data, overrides=overrides) as ours:
+        with Wire(ours.port) as wire:
+            configs = {"segment_bytes": "1048576", "file_delete_delay_ms": "0"}
+            wire.make_topic("compacted", cleanup_policy="compact", min_cleanable_dirty_ratio="0", **configs)
+            wire.make_topic("deleted", **configs)
+            wire.make_topic("expired", retention_bytes="2000000", **configs)
+        fill(ours.port)
+        ours.kill()
+        with max((data / "deleted-0").glob("*.log")).open("ab") as segment:
+            segment.write(b"torn" * 30)
+        ours.start()
+        ours.kill()
+        (kept,) = data.glob("*/*.quarantine")
+        quick = {"log.initial.task.delay.ms": "0", "log.retention.check.interval.ms": "500"}
+        theirs = ApacheKafka(
+            tmp_path / "kafka", data_dir=data, overrides=quick | {"log.cleaner.backoff.ms": "200"}
+        )
+        theirs.start()
+        try:
+            with Wire(theirs.port) as wire:
+                for topic in ("compacted", "deleted", "expired"):
+                    wait_until(lambda topic=topic: not wire.fetch(topic, 12).error_code, "a leader")
+            fill(theirs.port)
+            with Wire(theirs.port) as wire:
+                assert not requests.result(wire.ask(requests.delete_records("deleted", 7), 2)).error_code
+            wait_until(lambda: not (data / f"expired-0/{0:020d}.log").exists(), "retention")
+            wait_until(lambda: len(list(data.glob("compacted-0/*.log"))) < 5, "compaction")
+            getattr(theirs, end)()
+        finally:
+            theirs.kill()
+        ours.start()
+        with Wire(ours.port) as wire:
+            assert [wire.end_offset(topic) for topic in ("compacted", "deleted", "expired")] == [24] * 3
+            assert wire.fetch("deleted", 7).log_start_offset == 7
+        assert "ERROR" not in ours.log_path.read_text()
+    assert kept.read_bytes() == b"torn" * 30

@@ -1,0 +1,1 @@
+"""One file at a time is damaged, on a standalone broker and in a cluster."""

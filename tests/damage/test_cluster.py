@@ -1,0 +1,83 @@
+"""A cluster heals a fault in one file of one broker by itself, and its consumers notice nothing."""
+
+from functools import cache
+from random import Random
+
+import pytest
+
+from barnabas.server.broker import StartError
+from barnabas.storage.deletions import remove_tree
+from tests.cluster.simulator import CONTROLLER
+from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
+from tests.damage.world import ROOT, World, files_of, resumed
+
+VICTIM = 1
+SAMPLE = 24
+KINDS = [kind for kind in FILES if not kind.startswith(METADATA)]
+
+
+@cache
+def history(stop):
+    """Return the victim's files after a first run, every node's after a second, and what clients saw."""
+    with World() as world:
+        world.create()
+        world.write()
+        world.delete_records(1)
+        world.stop(VICTIM)
+        earlier = files_of(world.disks[VICTIM])
+        world.start(VICTIM)
+        world.run_until(world.is_in_sync)
+        world.write()
+        world.delete_records(3)
+        world.run_for(1500)
+        seen = world.observe()
+        world.stop(VICTIM) if stop == "clean" else world.kill(VICTIM)
+        world.run_until(lambda: world.image.brokers[VICTIM].fenced)
+        world.stop(2), world.stop(3)
+        return earlier, {node: files_of(disk) for node, disk in world.disks.items()}, seen, world.saved()
+
+
+def try_to_start(world):
+    try:
+        return world.start(VICTIM)
+    except StartError as error:
+        return str(error)
+
+
+def run_case(case):
+    stop, kind, fault, _ = case
+    earlier, files, expected, saved = history(stop)
+    after = damaged(files[VICTIM], earlier, kind, fault, Random(str(case)))
+    if after is None:
+        return "no such fault"
+    with resumed(World, saved, files | {VICTIM: after}) as world:
+        for node_id in (CONTROLLER, 3, 2):
+            world.start(node_id)
+        if refusal := try_to_start(world):
+            assert kind == "meta.properties", refusal
+            assert "move the directory away" in refusal or "belong to cluster" in refusal
+            world.disks[VICTIM].crash(world.random, keep_all=True)
+            remove_tree(world.disks[VICTIM], ROOT)
+            world.start(VICTIM)
+            after = {}
+        logs = world.services(VICTIM).logs
+        world.run_until(lambda: logs.statistics()["scrub_passes"], every_ms=500)
+        world.run_until(
+            lambda: world.is_in_sync() and not logs.registry.damaged() and not logs.registry.copying
+        )
+        world.run_for(200)
+        assert world.observe() == expected
+        world.stop(2), world.stop(3)
+        assert world.leader("orders") == VICTIM
+        world.start(2)
+        world.run_until(lambda: len(world.image.partition("orders", 0).isr) == 2)
+        assert world.observe() == expected, "the victim serves something else"
+        world.check_producers(is_complete=True)
+        now = files_of(world.disks[VICTIM])
+        assert intact_batches(after, "orders") <= intact_batches(now, "orders"), "destroyed"
+    return "copied" if any(path.endswith(".quarantine") for path in now) else "served"
+
+
+@pytest.mark.parametrize("case", campaign(KINDS, SAMPLE), ids=name_of)
+def test_r26_a_cluster_heals_any_fault_in_one_file(case, record_property):
+    record_property("outcome", run_case(case))

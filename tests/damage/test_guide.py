@@ -1,0 +1,148 @@
+"""The commands of docs/guides/repair.md, on a real broker's directory."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from barnabas.protocol.record_batch import iter_batches
+from harness.batches import build_batch
+from harness.threaded_broker import ThreadedBroker
+from harness.wire import Wire
+from tests.cluster import requests
+from tests.cluster.stage import values_of
+
+PAGE = Path(__file__).parents[2] / "docs/guides/repair.md"
+CHECK, LOSSLESS, DROP, COPY_FROM, RESTORE, DUMP = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
+VALUES = [b"value %02d" % number for number in range(30)]
+CONFIGS = {"internal.segment.bytes": "800", "retention.ms": "-1"}
+
+
+def run(block, data):
+    script = block.replace("/var/lib/barnabas", str(data)).replace("/var/backups", f"{data.parent}/backups")
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    done = subprocess.run(
+        ["sh", "-ec", script], env=os.environ | {"PATH": path}, capture_output=True, text=True, check=False
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+def write(data, values, topics=("orders",)):
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        for topic in topics:
+            if topic not in broker.topic_ids():
+                wire.make_topic(topic, 1, **CONFIGS)
+            for value in values:
+                wire.append(topic, build_batch([value]))
+
+
+def read(data, topic="orders"):
+    """Return the values that a consumer gets, and the log end offset; None if the partition is offline."""
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        offset, values = broker.broker.services.logs.registry.get(topic, 0), []
+        if offset is None:
+            return None
+        offset = offset.log_start_offset
+        while records := wire.fetch(topic, offset).records:
+            values += values_of(records)
+            offset = [header.next_offset for _, header in iter_batches(records)][-1]
+        return values, wire.end_offset(topic)
+
+
+@pytest.fixture
+def data(tmp_path):
+    """A directory with 30 records in three segments, and a backup of the first 25."""
+    write(tmp_path / "data", VALUES[:25])
+    shutil.copytree(tmp_path / "data/orders-0", tmp_path / "backups/orders-0")
+    write(tmp_path / "data", VALUES[25:])
+    return tmp_path / "data"
+
+
+def overwrite(path, position, content):
+    with path.open("r+b") as file:
+        file.seek(position)
+        file.write(content)
+
+
+def test_a_flipped_bit_is_restored_and_a_lost_segment_is_taken_from_a_copy(data):
+    overwrite(data / f"orders-0/{20:020d}.log", 68, b"w")
+    (data / f"orders-0/{10:020d}.log").unlink()
+    assert read(data) is None
+    code, output = run(LOSSLESS, data)
+    assert (code, "not repaired" in output, "offsets 10 to 19 are missing" in output) == (1, True, True), (
+        output
+    )
+    assert run(COPY_FROM, data)[0] == 0
+    assert run(CHECK, data)[0] == 0
+    assert read(data) == (VALUES, 30)
+
+
+def test_dropped_batches_stay_in_the_quarantine(data):
+    overwrite(data / f"orders-0/{0:020d}.log", 76 + 60, b"corrupt")
+    assert run(DROP, data)[0] == 0
+    assert read(data) == ([VALUES[0], *VALUES[2:]], 30)
+    assert "CRC of the batch at offset 1 is wrong" in run(DUMP, data)[1]
+
+
+@pytest.mark.parametrize("before", ["deleted records", "no directory"])
+def test_a_restore_resets_the_log_start_and_cleaner_offsets_and_reuses_no_offset(data, before):
+    with ThreadedBroker(data) as broker:
+        assert not requests.result(broker.ask(requests.delete_records("orders", 27), 2)).error_code
+    (data / "cleaner-offset-checkpoint").write_text("0\n1\norders 0 20\n")
+    if before == "no directory":
+        shutil.rmtree(data / "orders-0")
+        assert read(data) is None
+    code, output = run(RESTORE, data)
+    assert code == 0, output
+    assert "orders" not in (data / "cleaner-offset-checkpoint").read_text()
+    assert read(data) == (VALUES[:25], 30)
+
+
+def test_a_copy_that_is_put_in_place_by_hand_is_accepted(data):
+    shutil.rmtree(data / "orders-0")
+    shutil.copytree(data.parent / "backups/orders-0", data / "orders-0")
+    (data / "cleaner-offset-checkpoint").write_text("0\n1\norders 0 20\n")
+    assert [run(LOSSLESS, data)[0] for _ in range(2)] == [1, 0]
+    assert "orders" not in (data / "cleaner-offset-checkpoint").read_text()
+    assert read(data) == (VALUES[:25], 30)
+
+
+def test_another_clusters_partition_is_never_adopted(data, tmp_path):
+    write(tmp_path / "other", [b"foreign"] * 30)
+    shutil.rmtree(tmp_path / "backups/orders-0")
+    shutil.copytree(tmp_path / "other/orders-0", tmp_path / "backups/orders-0")
+    for command in (RESTORE, COPY_FROM):
+        (data / f"orders-0/{0:020d}.index").unlink(missing_ok=True)
+        code, output = run(command, data)
+        assert (code, "not known to be this orders-0" in output) == (2, True), output
+    (data / "orders-0").rename(tmp_path / "own")
+    shutil.copytree(tmp_path / "other/orders-0", data / "orders-0")
+    assert (run(DROP, data)[0], read(data)) == (1, None)
+
+
+def test_two_swapped_topics_stay_offline_until_they_are_swapped_back(tmp_path):
+    def swap():
+        for source, target in (("a-0", "c"), ("b-0", "a-0"), ("c", "b-0")):
+            (tmp_path / "data" / source).rename(tmp_path / "data" / target)
+
+    write(tmp_path / "data", [b"a"], ["a"])
+    write(tmp_path / "data", [b"b"], ["b"])
+    swap()
+    assert (run(LOSSLESS, tmp_path / "data")[0], read(tmp_path / "data", "a")) == (1, None)
+    swap()
+    assert [read(tmp_path / "data", topic) for topic in "ab"] == [([b"a"], 1), ([b"b"], 1)]
+
+
+def test_damage_that_the_metadata_snapshot_covers_is_repaired_without_loss(data):
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        wire.make_topic("large", 1500)  # so that shutdown writes a snapshot
+        wire.delete_topic("large")
+    write(data, [b"later"], ["later"])
+    overwrite(data / f"__cluster_metadata-0/{0:020d}.log", 300, bytes(200))
+    code, output = run(LOSSLESS, data)
+    assert code == 0, output
+    assert (read(data), read(data, "later")) == ((VALUES, 30), ([b"later"], 1))
