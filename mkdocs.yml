@@ -79,6 +79,7 @@ nav:
       - docs/internals/architecture.md
       - docs/internals/fast-path.md
       - docs/internals/replication.md
+      - docs/internals/recovery.md
       - docs/internals/data-safety.md
       - docs/internals/bundle-cache.md
       - docs/internals/testing.md
