@@ -92,7 +92,8 @@ def test_startup_on_a_full_disk_expires_known_logs_and_keeps_stray_ones(disk):
     take_the_rest(disk)
     with ThreadedBroker(disk / "data", "log.retention.ms=1") as broker, Wire(broker.port) as wire:
         assert wire.produce("t", build_batch([b"v"])).base_offset == 1
-    assert [path.stat().st_size > 500_000 for path in disk.glob("data/*-stray/*.log")] == [True, True]
+    kept = [*disk.glob("data/unknown-0.*-stray/*.log"), *disk.glob("data/other-0/*.log")]
+    assert [path.stat().st_size > 500_000 for path in kept] == [True, True]
 
 
 def test_startup_on_a_full_disk_fails_instead_of_expiring_a_tiered_log(disk, tmp_path_factory):

@@ -161,12 +161,6 @@ class MetadataLog:
             self._known_end = known_end(self._directory.disk, self._path)
         except OSError as error:
             raise self._directory.failed(error, f"reading {self._path}") from error
-        if not replay.is_whole or replay.end_offset < self._known_end:
-            # Nothing may act on metadata that damage has rolled back, so try the recovery in memory now.
-            from barnabas.system.overlay_disk import OverlayDisk  # noqa: PLC0415 - rarely needed
-
-            trial = LogDirectory(OverlayDisk(self._directory.disk), self._directory.path)
-            self._open_log(replay, trial, PendingDeletions(trial.disk)).abandon()
         self.bootstrap_records = replay.bootstrap_records or list(bootstrap)
         try:
             check_quorum(replay.quorum, replay.elected_voters, self.node_id)
@@ -180,6 +174,12 @@ class MetadataLog:
                 check_features(image.features.items())
         except MetadataError as error:
             raise MetadataError(f"{self._directory.path}: {error}") from error
+        if not replay.is_whole or replay.end_offset < self._known_end:
+            # Nothing may act on metadata that damage has rolled back, so try the recovery in memory now.
+            from barnabas.system.overlay_disk import OverlayDisk  # noqa: PLC0415 - rarely needed
+
+            trial = LogDirectory(OverlayDisk(self._directory.disk), self._directory.path)
+            self._open_log(replay, trial, PendingDeletions(trial.disk)).abandon()
         self._loaded = replay
         self._quorum = replay.quorum
         self._snapshots = list(replay.snapshots)

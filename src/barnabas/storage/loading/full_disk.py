@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 
 from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
+from barnabas.storage.checkpoints.directory_checkpoints import take_clean_marker
 from barnabas.storage.deletions import PendingDeletions, remove_tree
 from barnabas.storage.loading.directory_check import partitions_in
 from barnabas.storage.loading.directory_loading import LogOpening
@@ -59,6 +60,7 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
             trial = open_log(on_overlay).log
             try:
                 if trial.topic_id == topic_id and delete_expired(trial, trial.log_end_offset, rules):
+                    take_clean_marker(directory)  # it vouches that the first segments are all there
                     _repeat_deletions(trial, disk)
             finally:
                 trial.abandon()

@@ -9,32 +9,14 @@ from barnabas.storage.loading.recovery import OpenResult
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
-from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, LogHarness, batch
-
-SIZE = len(batch())
-CONFIG = LogConfig(segment_bytes=4 * SIZE, index_interval_bytes=0, retention_ms=-1)
-
-
-def filled(batches: int = 10, config: LogConfig = CONFIG) -> tuple[LogHarness, Log]:
-    harness = LogHarness(config=config)
-    log = harness.open()
-    for number in range(batches):
-        log.append([batch(timestamp=FIRST_TIMESTAMP + number)], leader_epoch=number // 4)
-    return harness, log
+from tests.support.recovery_setup import CONFIG, SIZE, damage, filled, name
+from tests.support.storage_setup import TOPIC_ID, LogHarness, batch
 
 
 def killed(harness: LogHarness, log: Log, **options: int) -> OpenResult:
     log.leader_epochs.persist(harness.disk, options.get("recovery_point", 0))  # as its checkpoint does
     log.abandon()
     return harness.open_result(**options)
-
-
-def name(offset: int, suffix: str = "log") -> str:
-    return f"{offset:020d}.{suffix}"
-
-
-def damage(harness: LogHarness, file_name: str, position: int, content: bytes) -> None:
-    harness.disk.open(f"{harness.path}/{file_name}").write_at(position, [content])
 
 
 def test_a_clean_startup_reads_only_the_last_segment() -> None:

@@ -12,8 +12,8 @@ from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.loading.verdict import Evidence, Flaw, LogFiles, SegmentEnd, State, judge
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.quarantine import find_batches
+from tests.support.recovery_setup import CONFIG, SIZE, damage, filled, name
 from tests.support.storage_setup import LogHarness, batch, marker
-from tests.unit.storage.loading.test_recovery import CONFIG, SIZE, damage, filled, name
 
 SOUND, TORN, DAMAGED = State
 WHOLE, GAP = SegmentEnd("a", 9, 10, None), SegmentEnd("a", 9, 4, 8)
