@@ -352,9 +352,9 @@ def test_a_second_crash_right_after_a_recovery_finds_the_same_producers() -> Non
     log.roll()
     log.append([batch(producer_id=2, producer_epoch=0, base_sequence=2)], leader_epoch=0)
     log.abandon()
-    for name in harness.names():
-        if name.startswith("00000000000000000000."):
-            harness.disk.unlink(f"{harness.path}/{name}")
+    for file_name in harness.names():
+        if file_name.startswith("00000000000000000000."):
+            harness.disk.unlink(f"{harness.path}/{file_name}")
     torn = harness.disk.open(f"{harness.path}/00000000000000000003.snapshot")
     torn.truncate(0)
     torn.close()
