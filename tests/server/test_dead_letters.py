@@ -242,6 +242,7 @@ def test_a_reset_takes_effect_while_records_wait(broker):
         assert take(wire, join(wire, "reset", member.topic_id, "")) == [(0, 1, 1)]
 
 
+@pytest.mark.slow
 def test_records_are_copied_from_remote_storage(tmp_path):
     with tiered_broker(tmp_path, overrides=CREATING) as broker, connect(broker) as wire:
         member = jobs(wire, "tiered", [b"first"], **TIERED)
