@@ -168,7 +168,7 @@ class GroupHost:
         self.dispatcher.services = self._services()
         self._start()
         self._replay_metadata(messages.FeatureLevelRecord(name="group.version", feature_level=1))
-        self._replay_metadata(messages.FeatureLevelRecord(name="streams.version", feature_level=1))
+        self.image.features["streams.version"] = 1
         for name, partitions in topics.items():
             self.make_topic(name, partitions)
 
