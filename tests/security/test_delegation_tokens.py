@@ -230,9 +230,11 @@ def test_a_token_whose_owner_is_not_a_user_admits_nobody(ours):
 def test_tokens_are_limited_and_expired_ones_are_removed(tmp_path, monkeypatch):
     for name, value in ("TOKENS_MAX", 3), ("TOKENS_PER_OWNER_MAX", 2):
         monkeypatch.setattr(f"barnabas.handlers.api.api_38_create_delegation_token.{name}", value)
-    with Secured(tmp_path, KEY) as broker:
+    # The skipped hour would otherwise close the idle connection that wakes the broker.
+    with Secured(tmp_path, KEY | {"connections.max.idle.ms": str(DAY_MS)}) as broker:
         alice, bob, full = broker.connect("alice"), broker.connect("bob"), ErrorCode.POLICY_VIOLATION
         assert create(alice, "User:" + "x" * 4096).error_code == full
+        assert create(alice, *["User:"] * 51).error_code == full
         first = create(alice)
         assert [create(wire).error_code for wire in (alice, alice, bob, bob)] == [0, full, 0, full]
         for removed in "for room", "periodically":
@@ -356,6 +358,8 @@ def test_a_token_from_one_broker_works_on_another_until_it_is_expired(tmp_path, 
     for node in cluster.brokers.values():
         ports.append((node.port, cluster.reserve_port()))
         node.properties["listeners"] += f",SASL_PLAINTEXT://127.0.0.1:{ports[-1][1]}"
+    requests = tmp_path / "requests.jsonl"
+    cluster.brokers[1].properties["request.log.file"] = str(requests)
     with cluster, Broker(*ports[0]) as one, Broker(*ports[1]) as two:
         alice = one.connect("alice")
         token = create(alice)
@@ -370,3 +374,6 @@ def test_a_token_from_one_broker_works_on_another_until_it_is_expired(tmp_path, 
         eventually(lambda: not described(alice), "the removal")
         with pytest.raises(AuthenticationError):
             one.connect(credentials(token))
+        wait_until(lambda: "EXPIRE_DELEGATION_TOKEN" in requests.read_text(), "the request log")
+    logged = "".join(path.read_text() for path in (requests, *tmp_path.glob("node-*/node.log")))
+    assert [one for one in (b64encode(token.hmac).decode(), token.hmac.hex()) if one[:12] in logged] == []

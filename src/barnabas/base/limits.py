@@ -85,8 +85,9 @@ SHARE_SESSION_PARTITIONS_MAX = 500_000
 
 TOKENS_MAX = 20_000
 TOKENS_PER_OWNER_MAX = 5000
+TOKEN_RENEWERS_MAX = 50
 TOKEN_PRINCIPAL_CHARS_MAX = 4096
-"""Delegation tokens, and the names of one's owner and renewers. Creating them needs no permission."""
+"""Delegation tokens, and one's renewers and principal names. Creating them needs no permission."""
 
 DEAD_LETTER_RANGES_MAX = 10_000
 """Offset ranges that a share partition may finish after a record that waits for the dead letter queue.

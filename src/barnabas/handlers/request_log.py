@@ -236,7 +236,7 @@ class RequestLogEntry:
         if len(body) > 4 * INLINE_RESPONSE_BYTES_MAX:
             self._response = {"sizeInBytes": len(body)}
             return
-        self._response = self._as_json(response.decode(body, self._version), self._version)
+        self.answered(response.decode(body, self._version))
 
     def fetched(self, outcome: FetchOutcome) -> None:
         """Record why a fetch completed and what it read, including partitions implied by its session."""

@@ -15,7 +15,12 @@ from __future__ import annotations
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import TOKEN_PRINCIPAL_CHARS_MAX, TOKENS_MAX, TOKENS_PER_OWNER_MAX
+from barnabas.base.limits import (
+    TOKEN_PRINCIPAL_CHARS_MAX,
+    TOKEN_RENEWERS_MAX,
+    TOKENS_MAX,
+    TOKENS_PER_OWNER_MAX,
+)
 from barnabas.base.uuids import uuid_text
 from barnabas.handlers.api.token_requests import ANONYMOUS, check_login, secret_key
 from barnabas.handlers.request import RequestContext
@@ -91,7 +96,7 @@ def _check_room(context: RequestContext, owner: str, renewers: list[str]) -> Non
         owners = [one.owner for one in tokens.values()]
         return len(owners) >= TOKENS_MAX or owners.count(owner) >= TOKENS_PER_OWNER_MAX
 
-    if sum(map(len, (owner, *renewers))) > TOKEN_PRINCIPAL_CHARS_MAX:
+    if len(renewers) > TOKEN_RENEWERS_MAX or sum(map(len, (owner, *renewers))) > TOKEN_PRINCIPAL_CHARS_MAX:
         raise ApiError(ErrorCode.POLICY_VIOLATION)
     if is_full():
         context.services.controller.remove_expired_tokens()
