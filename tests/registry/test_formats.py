@@ -7,6 +7,7 @@ import io
 import json
 import random
 import socket
+import tracemalloc
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
@@ -661,3 +662,27 @@ def test_a_property_can_be_added_beside_any_java_pattern_unless_it_narrows_it(pa
     assert schema(y=INT).problems(schema())
     is_decided = not any(part in pattern for part in (r"\1", "Greek", "(?x)"))
     assert not (is_decided and schema(b=INT).problems(schema()))
+
+
+def test_the_patterns_of_a_new_schema_are_limited_together_and_a_stored_one_still_opens():
+    def defects(*patterns):
+        return parse("JSON", {"allOf": [{"pattern": one} for one in patterns]}).defects
+
+    assert not defects(*["a" * 150_000] * 2)
+    for patterns in ["a" * 150_000, "b" * 150_000], ["." * 1_000_000]:
+        assert "more than 200,000 characters" in str(defects(*patterns))
+
+
+def test_nested_groups_do_not_multiply_the_memory_for_a_pattern():
+    def nested(count):
+        return "(" * 150 + "$" * count + ")" * 150
+
+    tracemalloc.start()
+    try:
+        assert json_patterns.defect(nested(3000)) is None
+        assert tracemalloc.get_traced_memory()[1] < 2_000_000
+    finally:
+        tracemalloc.stop()
+    assert json_patterns.Search(Budget("it")).finds(nested(3000), "") is None
+    with pytest.raises(InvalidSchemaError, match="steps"):
+        json_patterns.Search(Budget("it", 20_000)).finds("a" + nested(500), "")

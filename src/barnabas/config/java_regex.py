@@ -37,6 +37,9 @@ _CATEGORY_NAMES: Final = {"IsLetter": "L", "IsPunctuation": "P", "IsControl": "C
 _CATEGORIES_MAX: Final = 100
 """In one pattern. Each becomes up to 15 KB of ranges."""
 
+_CHARS_MAX: Final = 8_000_000
+"""In the translations of all groups of one pattern. Each repeats those of the groups inside it."""
+
 _REPEAT_MAX: Final = 2**31 - 1
 
 
@@ -76,7 +79,7 @@ def translate(pattern: str) -> Part:
 
 
 def syntax_error(pattern: str) -> str | None:
-    """Return why Java would reject a pattern, or None. It takes linear time, so any pattern is safe.
+    """Return why Java would reject a pattern, or None. It takes up to 10 microseconds a character.
 
     The names of Unicode properties, the length of lookbehinds and whatever follows `(?x)` are not checked.
     """
@@ -113,6 +116,7 @@ class _Translator:
         self._groups = 0
         self._names: set[str] = set()
         self._categories_left = categories_max
+        self._chars_left = _CHARS_MAX if categories_max else 0
         self.unsupported = ""
 
     def whole(self) -> Part:
@@ -150,6 +154,9 @@ class _Translator:
                 self._set_flags(flags)
             else:
                 branches[-1].append(self._repeated(self._atom()))
+        self._chars_left -= sum([len(one.text) for some in branches for one in some])
+        if self._chars_left < 0:
+            return Part(self._skip("the pattern is too large"))
         parts = tuple(Part("".join([one.text for one in some]), "sequence", tuple(some)) for some in branches)
         return parts[0] if len(parts) == 1 else Part("|".join([one.text for one in parts]), "|", parts)
 

@@ -17,6 +17,9 @@ NESTING_MAX: Final = 100
 ITEMS_MAX: Final = 10_000
 """Items in one JSON array or object. The Avro parser takes quadratic time in the fields of a record."""
 
+PATTERN_CHARS_MAX: Final = 200_000
+"""The distinct patterns of a new JSON Schema and its references. Checking them takes a second or two."""
+
 REFERENCE_DEPTH_MAX: Final = 32
 REFERENCES_MAX: Final = 200
 """References of one schema, direct and indirect."""

@@ -5,7 +5,7 @@ an empty `required` in draft 4 or anything in a definition that is never used.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
 from referencing.exceptions import Unresolvable
@@ -95,7 +95,9 @@ def is_recent(draft: Any) -> bool:
     return "dependentRequired" in draft.VALIDATORS
 
 
-def repair(schema: dict[str, Any], draft: Any) -> Iterator[str]:
+def repair(
+    schema: dict[str, Any], draft: Any, pattern_defect: Callable[[str], str | None] = json_patterns.defect
+) -> Iterator[str]:
     """Fix a subschema in place for the validator class `draft`, and yield its defects.
 
     Keywords with invalid values are removed.
@@ -120,7 +122,7 @@ def repair(schema: dict[str, Any], draft: Any) -> Iterator[str]:
         table |= {name: {} if one else {"not": {}} for name, one in table.items() if isinstance(one, bool)}
     yield from _repair_id(schema, "id" if is_draft_4 else "$id", draft)
     for pattern in (*schema.get("patternProperties", ()), schema.get("pattern")):
-        if pattern and (defect := json_patterns.defect(pattern)):
+        if pattern and (defect := pattern_defect(pattern)):
             yield defect
 
 

@@ -10,13 +10,29 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from barnabas.config.java_regex import Part, compile_java, syntax_error, translate
-from barnabas.registry.limits import Budget
+from barnabas.registry.limits import PATTERN_CHARS_MAX, Budget
 
 
 def defect(pattern: str) -> str | None:
     """Return a pattern's syntax error, if any. It is never run, so untrusted patterns are safe."""
     error = syntax_error(pattern)
     return error and f"the pattern {pattern[:80]!r} is no regular expression: {error[:200]}"
+
+
+class Defects:
+    """Finds the defects of one schema's patterns, checking at most `PATTERN_CHARS_MAX` of them."""
+
+    def __init__(self) -> None:
+        self._known: dict[str, str | None] = {}
+        self._chars = 0
+
+    def __call__(self, pattern: str) -> str | None:
+        if pattern not in self._known:
+            if self._chars + len(pattern) > PATTERN_CHARS_MAX:
+                return f"the patterns have more than {PATTERN_CHARS_MAX:,} characters"
+            self._chars += len(pattern)
+            self._known[pattern] = defect(pattern)
+        return self._known[pattern]
 
 
 @functools.lru_cache(maxsize=1000)
@@ -45,6 +61,10 @@ class Search:
             self._patterns[pattern] = None
             with suppress(ValueError):
                 self._patterns[pattern] = translate(pattern)
+            parts = list(filter(None, [self._patterns[pattern]]))
+            for part in parts:  # their texts stay in memory
+                parts += part.parts
+            self._budget.spend(sum([len(part.text) for part in parts]) // 100)
         self._text, self._known = text, {}
         if (whole := self._patterns[pattern]) is not None:
             with suppress(NotImplementedError):

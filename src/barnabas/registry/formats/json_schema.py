@@ -25,6 +25,7 @@ from barnabas.registry.formats import (
     json_compatibility,
     json_data,
     json_keywords,
+    json_patterns,
 )
 from barnabas.registry.formats.json_keywords import DEFINITIONS, Node
 from barnabas.registry.limits import NESTING_MAX, Budget
@@ -39,6 +40,7 @@ class JsonSchema(Parsed):
     def __init__(self, bundle: Bundle) -> None:
         self._budget = Budget("checking it")
         self._defects: dict[int, tuple[Any, list[str]]] = {}
+        self._pattern_defects = json_patterns.Defects()
         root = self._resource(bundle.schema.text)
         self._draft, base = _draft(root.contents), root.id() or ""
         resources = {name: self._resource(one.text) for name, one in bundle.imports.items()}
@@ -50,6 +52,7 @@ class JsonSchema(Parsed):
         except (TypeError, AttributeError, LookupError) as error:
             raise ValueError(f"a $ref or $id leads to something that is no schema: {error}") from None
         self._defects.clear()
+        del self._pattern_defects
         canonical = outline(bundle.schema.text)
         super().__init__(
             text=json_text.compact(bundle.schema.text),
@@ -73,7 +76,10 @@ class JsonSchema(Parsed):
     def _repair(self, schema: Any, draft: Any) -> None:
         if isinstance(schema, dict) and id(schema) not in self._defects:
             self._budget.spend(5)
-            self._defects[id(schema)] = schema, list(json_keywords.repair(schema, draft))
+            self._defects[id(schema)] = (
+                schema,
+                list(json_keywords.repair(schema, draft, self._pattern_defects)),
+            )
             for one in json_keywords.children(schema, *DEFINITIONS):
                 self._repair(one, draft)
 
