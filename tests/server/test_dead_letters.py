@@ -2,22 +2,26 @@
 
 import json
 import random
+import tracemalloc
 from contextlib import closing
 
 import pytest
 from click.testing import CliRunner
 from confluent_kafka import AcknowledgeType, ShareConsumer
+from crc32c import crc32c
 
 from barnabas.cli.root import root
+from barnabas.fetch.share.dead_letter_batch import Letter, build_letters
 from barnabas.net.local_client import ask, socket_path
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
-from barnabas.protocol.record_batch import iter_batches, parse_records
+from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches, parse_records
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.web.metrics.shares import share_families
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.kafka import ApacheKafka
+from harness.security import AUTHORIZER, add_acls
 from harness.share import (
     ACCEPT,
     GAP,
@@ -34,6 +38,7 @@ from harness.share import (
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
 from tests.scenarios.share.suite import prepare
+from tests.security.secured import Secured
 from tests.support.recording_client import RecordingClient
 
 SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
@@ -47,6 +52,15 @@ def broker(tmp_path_factory):
     with BarnabasBroker(tmp_path_factory.mktemp("letters"), overrides=CREATING) as running:
         yield running
     assert "Traceback" not in running.log_path.read_text()
+
+
+@pytest.fixture(scope="module")
+def strict(tmp_path_factory):
+    overrides = CREATING | {"compatibility.strict": "true"}
+    with BarnabasBroker(tmp_path_factory.mktemp("strict"), overrides=overrides) as running:
+        with closing(RecordingClient(running.port)) as asker:
+            prepare(asker)
+        yield running
 
 
 @pytest.fixture(scope="module", params=["barnabas", pytest.param("kafka", marks=pytest.mark.slow)])
@@ -167,8 +181,10 @@ def test_a_missing_queue_is_created(either):
 
 
 @pytest.mark.parametrize(("queue", "configs"), [("dlq.plain", {}), ("no-prefix", ENABLED), ("dlq. ", None)])
-def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived(either, queue, configs):
-    name = f"for-{queue.strip()}"
+def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived(
+    either, strict, queue, configs
+):
+    name, either = f"for-{queue.strip()}", strict if isinstance(either, BarnabasBroker) else either
     with connect(either) as wire:
         if configs is not None:
             wire.make_topic(queue, **configs)
@@ -180,6 +196,86 @@ def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived
     if isinstance(either, BarnabasBroker):
         assert metrics(either, name)["s_dropped_total"] == 2
         assert f"share group {name!r}" in either.log_path.read_text()
+
+
+def test_records_wait_a_minute_for_a_queue_that_fails_the_checks(tmp_path, caplog):
+    def counts():
+        found = ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["late"]
+        return [found.get(name, 0) for name in ("written", "waiting", "dropped")]
+
+    def reject(offset):
+        settle(wire, member, (offset, offset, REJECT))
+        wait_until(lambda: "does not exist" in secured.cli("explain share late late 0"), "the refusal")
+
+    settings = SMALL | {"group.share.record.lock.duration.ms": "600000"}
+    settings |= {"group.share.max.record.lock.duration.ms": "600000"}
+    with Secured(tmp_path, settings) as secured, connect(secured.running) as wire:
+        member = jobs(wire, "late", [b"v"] * 4)
+        take(wire, member)
+        for offset in 0, 1:  # the minute begins again
+            reject(offset)
+            secured.skip(35_000)
+            wire.make_topic("dlq.late", **ENABLED)
+            assert offsets(letters(wire, "dlq.late", 1)) == [offset]
+            wait_until(lambda written=offset + 1: counts() == [written, 0, 0], "the archiving")
+            wire.ask(m.DeleteTopicsRequest(topic_names=["dlq.late"], timeout_ms=30_000), 5)
+        reject(2)
+        secured.skip(60_000)
+        wait_until(lambda: counts() == [2, 0, 1], "the end of the minute")
+        settle(wire, member, (3, 3, REJECT))
+        wait_until(lambda: counts() == [2, 0, 2], "the next record, which does not wait", 30)
+    assert "archived without a dead letter" in caplog.text
+
+
+def test_copying_a_record_decodes_no_headers_and_keeps_no_neighbours():
+    builder = BatchBuilder(codec=Codec.GZIP)
+    builder.append(timestamp=0, key=b"k", value=b"v", headers=[("", None)] * 50_000)
+    for _ in range(20_000):
+        builder.append(timestamp=0, key=None, value=b"last")
+    source, wanted = builder.build(), [Letter(offset, 1, True) for offset in (0, 20_000)]
+    tracemalloc.start()
+    try:
+        built, _ = build_letters(("t", 0, "g"), wanted, source, bytes_max=1000, now_ms=0)
+        peak_bytes = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    found = parse_records(built, *next(iter_batches(built)))
+    assert [(one.key, one.value) for one in found] == [(b"k", b"v"), (None, b"last")]
+    assert peak_bytes < 3_000_000
+
+
+def test_damaged_records_cost_only_their_copies():
+    rng, wanted = random.Random(1), [Letter(offset, 1, True) for offset in (0, 2, 3)]
+    for _ in range(1000):
+        source = bytearray(batch([b"a", b"b", None, b"d" * 100]))
+        for _ in range(rng.randint(1, 3)):
+            source[rng.randrange(HEADER_BYTES, len(source))] = rng.choice((0, 1, 127, 255))
+        source[17:21] = crc32c(source[21:]).to_bytes(4)
+        assert build_letters(("t", 0, "g"), wanted, bytes(source), bytes_max=9999, now_ms=0)[1] == 3
+
+
+@pytest.mark.slow
+def test_a_queue_whose_leader_has_a_lower_limit_or_denies_the_write_gets_every_copy_that_fits(tmp_path):
+    overrides = SMALL | AUTHORIZER | {"super.users": "", "allow.everyone.if.no.acl.found": "true"}
+    cluster = Cluster(tmp_path, (BARNABAS, BARNABAS), overrides=overrides)
+    one, two = cluster.brokers.values()
+    one.properties["message.max.bytes"], two.properties["message.max.bytes"] = "50000", "15000"
+    values = [b"0", *[b"x" * 14_000] * 3, b"y" * 20_000, b"x" * 14_000]
+    with cluster, connect(one) as wire, connect(two) as queue:
+        for internal in ("__consumer_offsets", "__share_group_state"):
+            cluster.create_topic(internal, [(1,)])
+        topic_id = cluster.create_topic("denied", [(1,)], max_message_bytes="1000000")
+        cluster.create_topic("dlq.denied", [(2,)], **ENABLED)
+        add_acls(queue, "ANONYMOUS allow read topic dlq.denied")
+        eventually(lambda: queue.produce("dlq.denied", b"").error_code == 29, "the ACL")
+        eventually(lambda: wire.produce("denied", batch(values)).error_code == 0, "a leader")
+        member = join(wire, "denied", topic_id, "dlq.denied")
+        take(wire, member)
+        settle(wire, member, (0, 5, REJECT))
+        wait_until(lambda: "TOPIC_AUTHORIZATION_FAILED" in explain(one, "denied"), "the error")
+        add_acls(queue, "ANONYMOUS allow write topic dlq.denied")
+        found = letters(queue, "dlq.denied", 6)
+    assert [len(record.value or b"") for record in found] == [1, 14_000, 14_000, 14_000, 0, 14_000]
 
 
 def test_batches_fit_the_queue_and_a_record_that_cannot_loses_only_its_copy(either):

@@ -9,7 +9,7 @@ keys that are not UTF-8 survive a round trip as lone surrogates; replacing them,
 what a rewrite stores.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from barnabas.base.errors import DecodeError
@@ -107,6 +107,25 @@ def decode_records(  # noqa: PLR0912 - one-byte varints are inlined: a batch hol
     if position != end:
         raise DecodeError(f"{end - position} bytes are left after {records_count} records")
     return records
+
+
+def iter_keys_and_values(
+    section: Buffer, base_offset: int
+) -> Iterator[tuple[int, bytes | None, bytes | None]]:
+    """Yield each record's offset, key and value, or raise DecodeError. Headers are skipped unread."""
+    data, end = bytes(section), 0
+    while end < len(data):
+        size, position = decode_varint(data, end, len(data))
+        if size < RECORD_BYTES_MIN - 1 or (end := position + size) > len(data):
+            raise DecodeError(f"record of {size} bytes at byte {position}")
+        _, position = decode_varlong(data, position + 1, end)
+        offset_delta, position = decode_varint(data, position, end)
+        try:
+            key, position = _decode_bytes(data, position, end)
+            value, _ = _decode_bytes(data, position, end)
+        except IndexError:
+            raise DecodeError(f"record is truncated at byte {end}") from None
+        yield base_offset + offset_delta, key, value
 
 
 def _decode_bytes(data: bytes, position: int, end: int) -> tuple[bytes | None, int]:

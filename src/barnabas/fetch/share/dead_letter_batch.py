@@ -5,14 +5,21 @@ It touches no broker state, so it can run on a worker thread.
 
 # Header names and messages are compared with Apache Kafka's in tests/server/test_dead_letters.py.
 
+from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from barnabas.base.errors import DecodeError
-from barnabas.protocol.record_batch import HEADER_BYTES, crc_matches, iter_batches, parse_records
+from barnabas.protocol.record_batch import (
+    HEADER_BYTES,
+    BatchHeader,
+    crc_matches,
+    iter_batches,
+    records_section,
+)
 from barnabas.protocol.record_batch_builder import BatchBuilder
-from barnabas.protocol.records import Record, encode_record
+from barnabas.protocol.records import encode_record, iter_keys_and_values
 
 BATCH_BYTES: Final = 1024 * 1024
 """Limits a read of the source, and a batch of several records."""
@@ -45,7 +52,7 @@ def build_letters(
     topic, partition, group_id = origin
     builder = BatchBuilder()
     names = [f"__dlq.errors.{name}" for name in _HEADERS]
-    for letter, record in _with_records(letters, source):
+    for letter, key, value in _with_records(letters, source):
         fields = (
             topic,
             partition,
@@ -55,7 +62,6 @@ def build_letters(
             _REASONS[letter.is_rejected],
         )
         headers = [(name, str(field).encode()) for name, field in zip(names, fields, strict=True)]
-        key, value = (record.key, record.value) if record else (None, None)
         if HEADER_BYTES + len(encode_record(0, 0, key, value, headers)) > bytes_max:
             key = value = None
         size = builder.size_bytes + len(encode_record(0, len(builder), key, value, headers))
@@ -65,21 +71,31 @@ def build_letters(
     return builder.build(), len(builder)
 
 
-def _with_records(letters: Sequence[Letter], source: bytes) -> Iterator[tuple[Letter, Record | None]]:
-    """Yield the letters that `source` reaches, each with its record; all of them if it is empty."""
-    count = 0
+def _with_records(
+    letters: Sequence[Letter], source: bytes
+) -> Iterator[tuple[Letter, bytes | None, bytes | None]]:
+    """Yield the letters that `source` reaches, each with its key and value; all of them if it is empty."""
+    left = deque(letters)
     with suppress(DecodeError):
         for position, header in iter_batches(source, allow_partial_tail=True):
-            records: dict[int, Record] = {}
-            if letters[count].offset <= header.last_offset and not header.is_control:
-                with suppress(DecodeError):
-                    if crc_matches(source, position, header):
-                        records = {one.offset: one for one in parse_records(source, position, header)}
-            while letters[count].offset <= header.last_offset:
-                yield letters[count], records.get(letters[count].offset)
-                count += 1
-                if count == len(letters):
+            records = iter(()) if header.is_control else _records(source, position, header)
+            record = None
+            while left[0].offset <= header.last_offset:
+                letter = left.popleft()
+                if record is None or record[0] < letter.offset:
+                    record = next((one for one in records if one[0] >= letter.offset), None)
+                yield (letter, *record[1:]) if record and record[0] == letter.offset else (letter, None, None)
+                if not left:
                     return
-    if not count:
+    if len(left) == len(letters):
         for letter in letters[:1] if source else letters:
-            yield letter, None
+            yield letter, None, None
+
+
+def _records(
+    source: bytes, position: int, header: BatchHeader
+) -> Iterator[tuple[int, bytes | None, bytes | None]]:
+    """Yield a batch's intact records one by one: as objects, those of a small batch can take gigabytes."""
+    with suppress(DecodeError):
+        if crc_matches(source, position, header):
+            yield from iter_keys_and_values(records_section(source, position, header), header.base_offset)

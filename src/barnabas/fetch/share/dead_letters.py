@@ -2,8 +2,8 @@
 
 A record is first stored as ARCHIVING, then produced with acks=all, and only then stored as ARCHIVED. After a
 crash in between it is produced again. Each share partition with such records has one task, which retries for
-as long as the queue is unavailable. A queue that fails Kafka's topic checks gets nothing, and its records are
-archived.
+as long as the queue is unavailable. A queue that fails Kafka's topic checks gets nothing, and if that lasts,
+its records are archived.
 """
 
 import logging
@@ -33,9 +33,13 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 _log = logging.getLogger(__name__)
 
 _ENABLE: Final = "errors.deadletterqueue.group.enable"
+_NAME: Final = "errors.deadletterqueue.topic.name"
 _RECORDS_MAX: Final = 1000
 _WRITES_PER_QUEUE_MAX: Final = 4
 """Limits memory, and leaves connections to the queue's leader free for other queues."""
+
+_GRACE_MS: Final = 60_000
+"""How long records wait for a queue that fails the checks: it may be on its way, or being made anew."""
 
 _TIMEOUT_MS: Final = 15_000
 _POLL_MS: Final = 50
@@ -52,6 +56,14 @@ class _Turns:
     waiting: deque[Callable[[None], None]] = field(default_factory=deque)
 
 
+@dataclass(slots=True)
+class _Fit:
+    """What a task has learned from a queue's leader, whose size limit may be lower than this broker's."""
+
+    records_max: int = _RECORDS_MAX
+    too_large_offset: int = -1
+
+
 class DeadLetterQueues:
     """A broker's writer to dead letter queues."""
 
@@ -63,7 +75,8 @@ class DeadLetterQueues:
         self._send = send
         self._running: set[SharePartition] = set()
         self._turns: defaultdict[str, _Turns] = defaultdict(_Turns)
-        self._logged_ms: dict[str, int] = {}
+        self._logged_ms: dict[tuple[str, bool], int] = {}
+        self._refused: dict[str, tuple[str, int]] = {}  # group -> its queue, and since when that is refused
         self._counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.configs_changed()
 
@@ -87,12 +100,16 @@ class DeadLetterQueues:
         self._prefix = str(brokers.value("errors.deadletterqueue.topic.name.prefix")[0] or "")
         self._may_create = bool(brokers.value("errors.deadletterqueue.auto.create.topics.enable")[0])
         self._logged_ms.clear()
+        for group_id, (topic, _) in list(self._refused.items()):
+            named = self._image.config(ConfigResourceType.GROUP, group_id).get(_NAME, "")
+            if named.strip() != topic or not self._refusal(topic):
+                del self._refused[group_id]
         for group_id in list(self._counts):
             if not self._image.config(ConfigResourceType.GROUP, group_id):
                 del self._counts[group_id]
 
     def _drain(self, share: SharePartition) -> Steps[None]:
-        backoff_ms, halvings = _POLL_MS, 0
+        backoff_ms, fit = _POLL_MS, _Fit()
         while _next_letters(share, 1):
             topic = share.context.config_of(share.group_id).dead_letter_topic
             turns = self._turns[topic]
@@ -100,11 +117,9 @@ class DeadLetterQueues:
             if turns.count > _WRITES_PER_QUEUE_MAX:
                 yield from wait_for(turns.waiting.append)
             try:
-                yield from self._advance(share, topic, halvings)
+                yield from self._advance(share, topic, fit)
                 share.queue_error, backoff_ms = None, _POLL_MS
             except ApiError as error:
-                # The queue's leader may have a lower limit than this broker.
-                halvings = halvings + 1 if error.code in _TOO_LARGE and halvings < 31 else 0
                 share.queue_error = error.code.name + (f": {error.message}" if error.message else "")
             except OSError as error:
                 share.queue_error = f"cannot read the record: {error}"
@@ -125,19 +140,24 @@ class DeadLetterQueues:
         share.queue_error = None
         self._running.remove(share)
 
-    def _advance(self, share: SharePartition, topic: str, halvings: int) -> Steps[None]:
+    def _advance(self, share: SharePartition, topic: str, fit: _Fit) -> Steps[None]:
         """Archive the next records. After a failure that is only one, so that retries cost little."""
         config = share.context.config_of(share.group_id)
-        letters = _next_letters(share, 1 if share.queue_error else _RECORDS_MAX)
+        letters = _next_letters(share, 1 if share.queue_error else fit.records_max)
         if not letters or topic != config.dead_letter_topic:
             return
         if refusal := self._refusal(topic):
-            self._report(share, f"{refusal}, so records are archived without a dead letter")
+            if topic and not config.is_strict:
+                now_ms = share.context.clock.monotonic_ms()
+                if now_ms < self._refused.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS:
+                    raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
+            self._report(share, f"{refusal}, so records are archived without a dead letter", is_loss=True)
             self._counts[share.group_id]["dropped"] += len(letters)
             share.archive([letter.offset for letter in letters])
         else:
-            bytes_max = self._bytes_max(topic) >> halvings
-            yield from self._write(share, topic, letters, bytes_max, config.dead_letter_copies)
+            is_bare = letters[0].offset == fit.too_large_offset
+            copies = config.dead_letter_copies and not is_bare
+            yield from self._write(share, topic, letters[:1] if is_bare else letters, fit, copies)
 
     def _refusal(self, topic: str) -> str | None:
         """Return why a topic may not be a dead letter queue, or None if it may."""
@@ -161,7 +181,7 @@ class DeadLetterQueues:
         return int(own or str(self._controller.broker_configs().value("message.max.bytes")[0]))
 
     def _write(
-        self, share: SharePartition, topic: str, letters: list[Letter], bytes_max: int, copies: bool
+        self, share: SharePartition, topic: str, letters: list[Letter], fit: _Fit, copies: bool
     ) -> Steps[None]:
         """Produce one batch with the first of `letters` and archive them, or raise ApiError or OSError."""
         if topic not in self._image.topics:
@@ -182,7 +202,7 @@ class DeadLetterQueues:
                 (partition.topic, partition.partition, share.group_id),
                 deleted or letters,
                 source,
-                bytes_max=bytes_max,
+                bytes_max=self._bytes_max(topic),
                 now_ms=share.context.clock.wall_ms(),
             )
         )
@@ -192,8 +212,12 @@ class DeadLetterQueues:
         counts["requests"] += 1
         try:
             yield from self._produce(share, leader, AppendPartition(topic, queue.topic_id, number, batch))
-        except ApiError:
+        except ApiError as error:
             counts["failures"] += 1
+            if error.code in _TOO_LARGE and count > 1:
+                fit.records_max = count // 2
+            elif error.code in _TOO_LARGE:
+                fit.too_large_offset = letters[0].offset
             raise
         counts["written"] += count
         share.archive([letter.offset for letter in letters[:count]])
@@ -247,10 +271,10 @@ class DeadLetterQueues:
         if result.error_code:
             raise ApiError(ErrorCode(result.error_code), result.error_message)
 
-    def _report(self, share: SharePartition, problem: str) -> None:
-        now_ms = share.context.clock.monotonic_ms()
-        if now_ms >= self._logged_ms.get(share.group_id, now_ms - _LOG_INTERVAL_MS) + _LOG_INTERVAL_MS:
-            self._logged_ms[share.group_id] = now_ms
+    def _report(self, share: SharePartition, problem: str, *, is_loss: bool = False) -> None:
+        now_ms, key = share.context.clock.monotonic_ms(), (share.group_id, is_loss)
+        if now_ms >= self._logged_ms.get(key, now_ms - _LOG_INTERVAL_MS) + _LOG_INTERVAL_MS:
+            self._logged_ms[key] = now_ms
             _log.error("dead letter queue of share group %r: %s", share.group_id, problem)
 
 
