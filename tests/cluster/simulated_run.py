@@ -235,6 +235,8 @@ class Run:
                 return
             self.world.run_for(500)
         self.world.start(victim)
+        if victim != CONTROLLER:
+            assert not self.world.services(victim).logs.registry.misfits, f"a {kind} was taken for damage"
 
     def mistake(self):
         """Kill every node and bring one back with the wrong data; undo that if a broker refuses to start."""

@@ -1,5 +1,6 @@
 """The commands of docs/guides/repair.md, on a real broker's directory."""
 
+import json
 import os
 import re
 import shutil
@@ -11,7 +12,9 @@ import pytest
 
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
+from harness.console import Visitor, console_broker, reserved_port
 from harness.threaded_broker import ThreadedBroker
+from harness.waiting import retry, wait_until
 from harness.wire import Wire
 from tests.cluster import requests
 from tests.cluster.stage import values_of
@@ -146,3 +149,29 @@ def test_damage_that_the_metadata_snapshot_covers_is_repaired_without_loss(data)
     code, output = run(LOSSLESS, data)
     assert code == 0, output
     assert (read(data), read(data, "later")) == ((VALUES, 30), ([b"later"], 1))
+
+
+def test_what_the_scrub_finds_shows_in_the_log_the_metrics_the_health_check_and_the_console(data):
+    overwrite(data / f"orders-0/{0:020d}.log", 76 + 60, b"corrupt")
+    with (data / f"orders-0/{20:020d}.log").open("ab") as segment:
+        segment.write(b"torn" * 25)
+    with reserved_port() as port:
+        overrides = {
+            "log.dirs": str(data),
+            "log.initial.task.delay.ms": "0",
+            "metrics.listener": f"127.0.0.1:{port}",
+        }
+        with console_broker(data.parent / "broker", overrides) as broker, Wire(broker.port) as wire:
+            wait_until(lambda: "orders-0 is corrupt" in broker.log_path.read_text(), "the scrub")
+            assert (values_of(wire.fetch("orders", 0).records), wire.fetch("orders", 1).error_code) == (
+                VALUES[:1],
+                2,
+            )
+            metrics, console = Visitor(f"http://127.0.0.1:{port}"), Visitor(broker.url)
+            status, health = retry(lambda: metrics("/health/ready"), ConnectionError)
+            assert (status, json.loads(health)["damaged_partitions"]) == (200, 1)
+            samples = metrics("/metrics")[1].splitlines()
+            assert {"barnabas_damaged_logs 1.0", "barnabas_quarantined_bytes 100.0"} <= set(samples)
+            page = retry(lambda: console("/"), ConnectionError)[1]
+            assert ("Partition orders-0 is damaged" in page, "removed 100 bytes" in page) == (True, True)
+            broker.kill()
