@@ -101,7 +101,7 @@ def test_a_restore_resets_the_log_start_and_cleaner_offsets_and_reuses_no_offset
         assert read(data) is None
     code, output = run(RESTORE, data)
     assert code == 0, output
-    assert "orders" not in (data / "cleaner-offset-checkpoint").read_text()
+    assert "orders 0 20" not in (data / "cleaner-offset-checkpoint").read_text()
     assert read(data) == (VALUES[:25], 30)
 
 
@@ -110,7 +110,7 @@ def test_a_copy_that_is_put_in_place_by_hand_is_accepted(data):
     shutil.copytree(data.parent / "backups/orders-0", data / "orders-0")
     (data / "cleaner-offset-checkpoint").write_text("0\n1\norders 0 20\n")
     assert [run(LOSSLESS, data)[0] for _ in range(2)] == [1, 0]
-    assert "orders" not in (data / "cleaner-offset-checkpoint").read_text()
+    assert "orders 0 20" not in (data / "cleaner-offset-checkpoint").read_text()
     assert read(data) == (VALUES[:25], 30)
 
 
@@ -175,3 +175,33 @@ def test_what_the_scrub_finds_shows_in_the_log_the_metrics_the_health_check_and_
             page = retry(lambda: console("/"), ConnectionError)[1]
             assert ("Partition orders-0 is damaged" in page, "removed 100 bytes" in page) == (True, True)
             broker.kill()
+
+
+@pytest.mark.parametrize("lost", ["00000000000000000000.*", "*.log"])
+def test_a_lost_first_segment_is_taken_from_a_copy(data, lost):
+    shutil.rmtree(data.parent / "backups/orders-0")
+    shutil.copytree(data / "orders-0", data.parent / "backups/orders-0")
+    for path in (data / "orders-0").glob(lost):
+        path.unlink()
+    assert read(data) is None
+    code, output = run(COPY_FROM, data)
+    assert (code, read(data)) == (0, (VALUES, 30)), output
+
+
+def test_the_lost_directory_of_a_recreated_topic_is_noticed(data):
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        wire.delete_topic("orders")
+        wire.make_topic("orders", 1)
+        wire.append("orders", build_batch([b"new"]))
+    for path in data.glob("orders-0*"):
+        shutil.rmtree(path)
+    assert (run(CHECK, data)[0], read(data)) == (1, None)
+
+
+def test_the_log_of_a_topic_that_the_metadata_forgot_is_used_again(data, tmp_path):
+    write(tmp_path / "new", [])
+    shutil.rmtree(tmp_path / "new/orders-0")
+    shutil.copytree(data / "orders-0", tmp_path / "new/orders-0")
+    (tmp_path / "new/orders-0/partition.metadata").unlink()
+    code, output = run(LOSSLESS, tmp_path / "new")
+    assert (code, read(tmp_path / "new")) == (0, (VALUES, 30)), output

@@ -188,3 +188,43 @@ def test_r26_recover_elects_another_replica_if_the_only_eligible_one_comes_back_
         assert (stage.state.leader, quarantined_in(stage.disks[1], PATH)) == (-1, [])
         stage.recover(without=[1])
         wait_until_healed(stage)
+
+
+def test_r21_a_damaged_replica_is_not_emptied_if_the_leader_lacks_its_committed_records(caplog):
+    with filled((1, 2), min_insync_replicas=2) as stage:
+        stage.run_for(6000)  # the high watermark is checkpointed
+        for node_id in (2, 1):
+            stage.kill(node_id)
+            stage.run_for(10_000)
+        for name in stage.disks[1].list_dir(PATH):
+            if name.startswith(f"{20:020d}"):
+                stage.disks[1].unlink(f"{PATH}/{name}")
+        for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
+            stage.disks[1].open(f"/data/{name}").truncate(0)
+        file = stage.disks[2].open(f"{PATH}/{10:020d}.log")
+        file.write_at(68, [bytes([file.read_at(68, 1)[0] ^ 1])])
+        stage.start(1), stage.start(2)
+        stage.run_for(5000)
+        assert (stage.state.isr, quarantined_in(stage.disks[2], PATH)) == ((1,), [])
+        assert caplog.text.count("broker 1 lacks its committed offsets 20 to 29") == 1
+        stage.ask(1, requests.set_config(2, TOPIC, "unclean.leader.election.enable", "true"))
+        stage.wait_for_isr(1, 2)
+        assert stage.values(2) == VALUES[:20]
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_r26_a_copy_waits_for_room_beside_the_quarantine(is_open, caplog, monkeypatch):
+    with filled() as stage:
+        with monkeypatch.context() as patch:
+            patch.setattr(type(stage.disks[2]), "space", lambda *_: (4000, 1500))
+            if is_open:
+                corrupt(stage, 2, 4)
+                scrub(stage, 2)
+            else:
+                stage.stop(2)
+                stage.disks[2].unlink(f"{PATH}/{10:020d}.log")
+                stage.start(2)
+            stage.run_for(4000)
+        assert (2 in stage.state.isr, quarantined_in(stage.disks[2], PATH)) == (False, [])
+        assert caplog.text.count("has no room for a second") == 1
+        wait_until_healed(stage)

@@ -107,3 +107,20 @@ def test_startup_on_a_full_disk_fails_instead_of_expiring_a_tiered_log(disk, tmp
     with pytest.raises(StartError, match="No space left"):
         ThreadedBroker(disk / "data", "log.retention.ms=1", *tiering)
     assert (disk / "data" / "t-0" / f"{0:020}.log").stat().st_size > 500_000
+
+
+def test_retention_on_a_full_disk_deletes_no_records_that_follow_a_torn_batch(disk):
+    with ThreadedBroker(disk / "data", FOR_EVER, NO_RESERVE) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", segment_bytes=str(1 << 20))
+        for sequence in range(50):
+            assert not wire.produce("t", batch(sequence)).error_code
+    for name in (".kafka_cleanshutdown", "recovery-point-offset-checkpoint", "t-0/.barnabas-synced"):
+        (disk / "data" / name).unlink(missing_ok=True)
+    last = max(disk.glob("data/t-0/*.log"))
+    intact = last.read_bytes()[-len(batch(0)) :]
+    with last.open("r+b") as file:
+        file.seek(len(intact))
+        file.write(bytes(4096))
+    take_the_rest(disk)
+    with ThreadedBroker(disk / "data", FOR_EVER, "log.retention.ms=1"):
+        assert any(intact in path.read_bytes() for path in disk.glob("data/t-0/*.quarantine"))

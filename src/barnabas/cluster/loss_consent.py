@@ -24,6 +24,7 @@ from barnabas.metadata.recovery_configs import ACCEPTED_LOSS, AcceptedLoss, Part
 from barnabas.protocol import messages as m
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.partition import Partition
+from barnabas.storage.log_config import LogConfig
 
 _log = logging.getLogger(__name__)
 
@@ -49,9 +50,18 @@ class LossConsent:
 
     def accepts_any_loss(self, partition: Partition) -> bool:
         """Return whether unclean elections are on, or this broker or the leader has --accept-data-loss."""
-        return partition.log.config.unclean_leader_election_enable or any(
-            self._has_feature(one, ACCEPTS_DATA_LOSS) for one in (partition.leader_id, self._node_id)
+        return self._accepts_any_loss(partition.log.config, partition.leader_id)
+
+    def _accepts_any_loss(self, config: LogConfig, leader_id: int) -> bool:
+        return config.unclean_leader_election_enable or any(
+            self._has_feature(one, ACCEPTS_DATA_LOSS) for one in (leader_id, self._node_id)
         )
+
+    def covers_unopened(self, topic: str, partition: int, leader_id: int, last_epoch: int) -> bool:
+        """Return whether a log that does not open may lose committed records, up to those of an epoch."""
+        key = self._image.topics[topic].topic_id, partition
+        config = self._partitions.log_config_for(topic)
+        return self._accepts_any_loss(config, leader_id) or bool(self._covering(key, last_epoch))
 
     def accepted_loss(self, partition: Partition) -> AcceptedLoss | None:
         """Return the accepted data loss that lets this follower truncate committed records.
@@ -59,16 +69,18 @@ class LossConsent:
         Without one, return None and ask the controller whether the topic allows unclean elections.
         """
         key = partition.topic_id, partition.partition
-        last_epoch = partition.log.leader_epochs.epoch_for(partition.high_watermark - 1)
-        known = recovery_configs.accepted_loss(self._image, key), self._elections.latest.get(key)
-        covering = [
-            one for one in known if one and self._node_id in one.replicas and last_epoch < one.leader_epoch
-        ]
+        covering = self._covering(key, partition.log.leader_epochs.epoch_for(partition.high_watermark - 1))
         if not covering:
             self._to_query[partition] = None
             if not self._is_querying:
                 self._query_controller()
         return max(covering, key=lambda one: (one.leader_epoch, one.end_offset), default=None)
+
+    def _covering(self, key: PartitionId, last_epoch: int) -> list[AcceptedLoss]:
+        known = recovery_configs.accepted_loss(self._image, key), self._elections.latest.get(key)
+        return [
+            one for one in known if one and self._node_id in one.replicas and last_epoch < one.leader_epoch
+        ]
 
     def _query_controller(self) -> None:
         """Ask the controller which topics allow unclean elections; only it knows its static config."""

@@ -149,8 +149,8 @@ class MetadataObserver:
         if not response.error_code and self.cluster_id not in (None, response.cluster_id):
             raise MetadataError(
                 f"wrong cluster id: this broker has {self.cluster_id}, but the controller at {where} has "
-                f"{response.cluster_id}; use an empty directory, "
-                "or `barnabas cluster convert` for a standalone one"
+                f"{response.cluster_id}; move the directory away to start empty, "
+                "or use `barnabas cluster convert` for a standalone one"
             )
         for node in response.brokers:
             self._quorum.voters.setdefault(node.broker_id, (node.host, node.port))

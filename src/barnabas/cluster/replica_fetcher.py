@@ -328,7 +328,7 @@ class ReplicaFetcher:
         """
         log = one.partition.log
         end, disk = log.log_end_offset, log.directory.disk
-        if one.salvage_tried_at == end:
+        if one.salvage_tried_at == end or (log.topic, log.partition) not in self._replicas.logs.copying:
             return
         one.salvage_tried_at = end
         with suppress(OSError, ApiError):

@@ -10,27 +10,32 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from barnabas.base.errors import ApiError
+from barnabas.cluster.loss_consent import LossConsent
+from barnabas.cluster.peers import Peers
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
 from barnabas.controller.directory_changes import directory_of
 from barnabas.metadata.features import ACCEPTS_DATA_LOSS
 from barnabas.metadata.image import NO_LEADER, PartitionImage
 from barnabas.metadata.recovery_configs import PartitionId, chosen_replica
+from barnabas.protocol import messages as m
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.storage.loading.remains import Remains, remains_of
+from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_registry import LogRegistry
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.timing.steps import Steps, wait_for
+from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
 
 _INTERVAL_MS: Final = 100
+_RETRY_MS: Final = 1000
 _OPENED_PER_STEP: Final = 4
 COPIES_MAX: Final = 3
 """Per partition and run. Each keeps a quarantine, and a fault that every replica has would never end."""
@@ -50,6 +55,9 @@ class ReplicaRepair:
         replicas: ReplicaManager,
         logs: LogRegistry,
         fetchers: ReplicaFetchers,
+        *,
+        peers: Peers,
+        consent: LossConsent,
     ) -> None:
         self._controller = controller
         self._image = controller.image
@@ -57,8 +65,12 @@ class ReplicaRepair:
         self._node_id = replicas.local_id
         self._logs = logs
         self._fetchers = fetchers
+        self._peers = peers
+        self._consent = consent
         self._is_running = False
         self._emptying: set[TopicPartition] = set()
+        self._remains: dict[TopicPartition, Remains] = {}  # of logs that are or were being replaced
+        self._obstacles: dict[TopicPartition, str] = {}
         self._returning: set[TopicPartition] = set()  # no longer withheld, and may have to be elected
         self._copies: Counter[TopicPartition] = Counter()
         self.withheld: set[TopicPartition] = set(logs.copying)
@@ -77,8 +89,11 @@ class ReplicaRepair:
             if state is None or self._node_id not in state.replicas:
                 self.withheld.discard(key)
                 self._returning.discard(key)
+                self._remains.pop(key, None)
             elif key in logs.unopened:
-                room -= room > 0 and self._reopen_empty(key, state)
+                if room and key in logs.misfits and key not in self._emptying and self._may_empty(key, state):
+                    room -= 1
+                    self._run(key, self._reopen_empty(key, state))
             elif partition := self._replicas.partitions.by_name.get(key):
                 self._advance(key, partition, state)
         self._is_running = bool(keys)
@@ -99,15 +114,77 @@ class ReplicaRepair:
         is_up = broker is not None and (not broker.fenced or broker_id == self._node_id)
         return is_up and broker is not None and directory_of(state, broker_id) in (None, *broker.log_dirs)
 
-    def _reopen_empty(self, key: TopicPartition, state: PartitionImage) -> bool:
-        if key not in self._logs.misfits or not self._may_empty(key, state):
-            return False
+    def _run(self, key: TopicPartition, emptying: Steps[str | None]) -> None:
+        """Run the steps that empty a log. If they return an obstacle, report it and pause."""
+
+        def steps() -> Steps[None]:
+            obstacle: str | None = "an unexpected error"
+            try:
+                obstacle = yield from emptying
+            except (ApiError, OSError) as error:
+                obstacle = str(error)
+            finally:
+                if obstacle and obstacle != self._obstacles.get(key):
+                    _log.error("%s is damaged, but is not copied again: %s", key, obstacle)
+                self._obstacles[key] = obstacle or ""
+                release = partial(self._emptying.discard, key)
+                self._peers.connector.call_later(_RETRY_MS if obstacle else 0, release)
+
+        self._emptying.add(key)
+        self._replicas.steps.run(steps())
+
+    def _reopen_empty(self, key: TopicPartition, state: PartitionImage) -> Steps[str | None]:
+        logs = self._logs
+        directory = logs.directory_of_unopened(key)
+        if key not in self._remains:
+            high_watermark = logs.checkpoints.unopened_marks.get(key, 0)
+            read = partial(remains_of, directory.disk, f"{directory.path}/{key}", high_watermark)
+            self._remains[key] = yield from in_thread(read)
+        _, end, epoch = self._remains[key]
+        leader_end = (yield from self._leader_end(key, state, epoch)) if end else 0
+        now = self._image.partition(*key)
+        is_current = now is not None and now.leader_epoch == state.leader_epoch and key in logs.unopened
+        if leader_end is None or not is_current or not self._may_empty(key, now):
+            return None
+        if leader_end < end and not self._consent.covers_unopened(*key, state.leader, epoch):
+            return (  # R21
+                f"broker {state.leader} lacks its committed offsets {leader_end} to {end - 1}; "
+                "repair it with `barnabas doctor`, and then run `barnabas cluster recover`"
+            )
+        if obstacle := self._lack_of_room(key, directory):
+            return obstacle
         self._copies[key] += 1
         self.withheld.add(key)
-        with suppress(ApiError):  # its directory has failed
-            self._announce(key, state, self._logs.empty_unopened(key))
-            self._replicas.partitions.reopen(key)
-        return True
+        self._announce(key, state, logs.empty_unopened(key))
+        self._replicas.partitions.reopen(key)
+        return None
+
+    def _leader_end(self, key: TopicPartition, state: PartitionImage, epoch: int) -> Steps[int | None]:
+        """Return where an epoch ends in the leader's log; None if the leader does not say."""
+        partition = m.OffsetForLeaderEpochRequestOffsetForLeaderPartition(
+            partition=key.partition,
+            current_leader_epoch=state.leader_epoch,
+            leader_epoch=epoch if 0 <= epoch <= state.leader_epoch else state.leader_epoch,
+        )
+        topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=key.topic, partitions=[partition])
+        request = m.OffsetForLeaderEpochRequest(replica_id=self._node_id, topics=[topic])
+        response = yield from wait_for(partial(self._peers.send, state.leader, request))
+        result = response and response.topics[0].partitions[0]
+        return None if result is None or result.error_code else max(int(result.end_offset), 0)
+
+    def _lack_of_room(self, key: TopicPartition, directory: LogDirectory) -> str | None:
+        """A copy beside the quarantine must not fill the disk, which would stop all its partitions."""
+        size = needed = self._remains[key].size
+        for other in self._logs.copying - {key}:
+            log = self._logs.logs.get(other)
+            if log is not None and log.directory is directory and other in self._remains:
+                needed += max(0, self._remains[other].size - log.size)
+        if directory.disk.space(directory.path)[1] > needed + needed // 10:
+            return None
+        return (
+            f"{directory.path} has no room for a second {size} bytes; make room, "
+            "or stop the broker and move the partition's directory to another disk"
+        )
 
     def _announce(self, key: TopicPartition, state: PartitionImage, kept: list[str]) -> None:
         _log.warning(
@@ -135,8 +212,7 @@ class ReplicaRepair:
             if state.leader == NO_LEADER:
                 self._controller.assignments.repeat(identity)  # the first report elects nobody
         elif is_leaving and self._may_empty(key, state):
-            self._emptying.add(key)
-            self._replicas.steps.run(self._empty(key, partition))
+            self._run(key, self._empty(key, partition))
         elif is_leaving and own in state.isr and not self._is_usable(state, own):
             self._controller.assignments.repeat(identity)
 
@@ -160,8 +236,11 @@ class ReplicaRepair:
         following = self._fetchers.following(partition)
         return self._node_id in state.isr and bool(following and following.has_fetched and not following.lag)
 
-    def _empty(self, key: TopicPartition, partition: Partition) -> Steps[None]:
+    def _empty(self, key: TopicPartition, partition: Partition) -> Steps[str | None]:
         log, logs = partition.log, self._logs
+        self._remains[key] = Remains(log.size)
+        if obstacle := self._lack_of_room(key, log.directory):
+            return obstacle
         try:
             yield from wait_for(partial(logs.lower_recovery_point, log, 0))
             state = self._image.partition(*key)
@@ -171,8 +250,6 @@ class ReplicaRepair:
                 partition.restart_step(0)
                 self._replicas.bounds_moved(partition)
                 yield from wait_for(partial(logs.sync_cut, log))
-        except ApiError as error:
-            _log.error("%s cannot be repaired: %s", key, error)
         finally:
-            self._emptying.discard(key)
             self._fetchers.suspend(partition, partition.log.damage is not None)
+        return None

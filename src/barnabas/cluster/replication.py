@@ -33,6 +33,7 @@ class Replication:
     ) -> None:
         self.controller = controller
         self._replicas = replicas
+        self._peers = peers
         self.leader_throttle = ReplicationThrottle("leader", controller, settings, clock)
         throttle = ReplicationThrottle("follower", controller, settings, clock)
         self._consent = LossConsent(controller, replicas.partitions, replicas.local_id)
@@ -59,7 +60,10 @@ class Replication:
 
     def repair_damaged(self, logs: LogManager, report: Callable[[Iterable[PartitionId]], None]) -> None:
         """From now on, copy damaged replicas again. `report` tells the controller their directories."""
-        repair = ReplicaRepair(self.controller, self._replicas, logs.registry, self.fetchers)
+        repair = ReplicaRepair(
+            self.controller, self._replicas, logs.registry, self.fetchers,
+            peers=self._peers, consent=self._consent,
+        )  # fmt: skip
         repair.report, self._withheld = report, repair.withheld
         logs.registry.on_damage = lambda _: repair.start()
         self.isr_changes.on_no_progress = lambda partition, offset: logs.scrub.check_soon(

@@ -27,6 +27,7 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     ]
     problems += [
         f"the disk of {directory.path} is full and takes no records; delete a topic or lower a retention"
+        + ", or delete *.quarantine files" * bool(services.logs.registry.quarantined)
         for directory in services.logs.directories
         if directory.online and directory.is_full
     ]

@@ -351,6 +351,7 @@ class MetadataImage:
     def _replay_fence(self, message: Any, delta: MetadataDelta) -> None:
         broker = self._broker("FenceBrokerRecord", message.id, message.epoch)
         self._set_broker(replace(broker, fenced=True), delta)
+        delta.topic_names_deleted.clear()
 
     def _replay_unfence(self, message: Any, delta: MetadataDelta) -> None:
         broker = self._broker("UnfenceBrokerRecord", message.id, message.epoch)
@@ -361,6 +362,8 @@ class MetadataImage:
         changes: dict[str, Any] = {}
         if message.fenced:
             changes["fenced"] = message.fenced > 0
+        if message.fenced > 0:
+            delta.topic_names_deleted.clear()
         if message.in_controlled_shutdown:
             changes["in_controlled_shutdown"] = True
         if message.log_dirs:

@@ -61,6 +61,10 @@ class LogStore(Protocol):
     def logs(self) -> Mapping[TopicPartition, Log]:
         """All open logs."""
 
+    @property
+    def copying(self) -> Collection[TopicPartition]:
+        """The damaged logs that were emptied, and have not caught up."""
+
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes, config: LogConfig, *, is_new: bool
     ) -> Log:
@@ -134,7 +138,6 @@ class HostedPartitions:
         "_image",
         "_is_opening",
         "_local_id",
-        "_log_config_for",
         "_log_manager",
         "_now_ms",
         "_now_us",
@@ -147,6 +150,7 @@ class HostedPartitions:
         "by_name",
         "deleted_topic_ids",
         "directory_ids",
+        "log_config_for",
         "on_changed",
         "on_opened",
         "removals",
@@ -169,7 +173,7 @@ class HostedPartitions:
         self._local_id = local_id
         self._image = image
         self._log_manager = log_manager
-        self._log_config_for = log_config_for
+        self.log_config_for = log_config_for
         self._now_ms = now_ms
         self.by_name: dict[tuple[str, int], Partition] = {}
         self.removals = 0
@@ -295,7 +299,7 @@ class HostedPartitions:
         topic id, or the metadata log records the deletion of its topic, which a crash interrupted.
         """
         for topic in self._image.topics.values():
-            config = self._log_config_for(topic.name)
+            config = self.log_config_for(topic.name)
             for number, partition in topic.partitions.items():
                 self._apply_partition(topic, number, partition, config, is_new=False)
         deleted = 0
@@ -338,7 +342,7 @@ class HostedPartitions:
                     continue
             self._stop_waiting(topic_id, number)
             if config is None or config[0] != topic_now.name:
-                config = topic_now.name, self._log_config_for(topic_now.name)
+                config = topic_now.name, self.log_config_for(topic_now.name)
             changed = self._apply_partition(topic_now, number, partition_now, config[1], is_new=is_new)
             if changed is not None:
                 touched.append(changed)
@@ -372,7 +376,7 @@ class HostedPartitions:
         topic = self._image.topics_by_id.get(topic_id)
         if topic is None or number not in topic.partitions:
             return []
-        config = self._log_config_for(topic.name)
+        config = self.log_config_for(topic.name)
         self._apply_partition(topic, number, topic.partitions[number], config, is_new=True)
         return [(topic_id, number)]
 
@@ -408,7 +412,7 @@ class HostedPartitions:
     def reopen(self, name: tuple[str, int]) -> None:
         """Open a partition whose log could not be opened before, and has been emptied."""
         topic = self._image.topics[name[0]]
-        config = self._log_config_for(topic.name)
+        config = self.log_config_for(topic.name)
         self._apply_partition(topic, name[1], topic.partitions[name[1]], config, is_new=True)
 
     def high_watermark(self, name: tuple[str, int]) -> int | None:
@@ -589,7 +593,7 @@ class HostedPartitions:
         for topic_name, number in self._blocked.pop(_folded(name), ()):
             topic = self._image.topics.get(topic_name)
             if topic is not None and number in topic.partitions and (topic_name, number) in self._unopened:
-                config = self._log_config_for(topic_name)
+                config = self.log_config_for(topic_name)
                 self._apply_partition(topic, number, topic.partitions[number], config, is_new=False)
                 self._report_opened([(topic.topic_id, number)])
 
@@ -613,7 +617,7 @@ class HostedPartitions:
         topic = self._image.topics.get(name)
         if topic is None:
             return
-        config = self._log_config_for(name)
+        config = self.log_config_for(name)
         for number in topic.partitions:
             partition = self.by_name.get((name, number))
             if partition is not None:

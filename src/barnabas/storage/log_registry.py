@@ -368,13 +368,16 @@ class LogRegistry:
         """Unlink a marker, after any write of it. One that stays only costs a scan or a wait."""
         self._run_blocking(partial(self._disk.unlink, f"{of.path}/{name}"), lambda _: None)
 
+    def directory_of_unopened(self, key: TopicPartition) -> LogDirectory:
+        return next(one for one in self.directories if key in self.checkpoints.unopened_starts[one.path])
+
     def empty_unopened(self, key: TopicPartition) -> list[str]:
         """Quarantine the segments of a damaged log, so that it opens empty; return their new paths.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
-        (directory,) = (one for one in self.directories if key in self.checkpoints.unopened_starts[one.path])
+        directory = self.directory_of_unopened(key)
         directory.check()
         path = f"{directory.path}/{key}"
         try:

@@ -73,14 +73,16 @@ def find_batches(disk: Disk, directory: str, offset: int, *, may_skip: bool) -> 
     """Return the intact batches from `offset` on that a partition's quarantine has, if any. Raises OSError.
 
     Args:
-        may_skip: the log is compacted, so the first batch may begin after `offset`.
+        may_skip: the log is compacted, so the batch may begin after `offset`. Only one is returned,
+            because the leader may have removed later records.
     """
     for path in reversed(quarantined_in(disk, directory)):
         stem, _, rest = os.path.basename(path).partition(".")
         if rest.startswith("log.") and stem.isdigit() and int(stem) <= offset:
             with closing(disk.open_readonly(path)) as file:
                 position = _position_of(file, offset, may_skip)
-                if position is not None and (end := _end_of_run(file, position)) > position:
+                limit = 1 if may_skip else _PIECE_BYTES
+                if position is not None and (end := _end_of_run(file, position, limit)) > position:
                     return file.read_at(position, end - position)
     return b""
 
@@ -104,12 +106,12 @@ def _position_of(file: DiskFile, offset: int, may_skip: bool) -> int | None:
     return None
 
 
-def _end_of_run(file: DiskFile, start: int) -> int:
-    """Return where the intact batches with consecutive offsets end, after at most about a piece."""
+def _end_of_run(file: DiskFile, start: int, limit: int) -> int:
+    """Return where the intact batches with consecutive offsets end, or the one that reaches `limit` bytes."""
     end, due = start, None
     with suppress(ApiError):
         for head in read_heads(file, start, file.size()):
-            is_next = due in (None, head.base_offset) and end - start < _PIECE_BYTES
+            is_next = due in (None, head.base_offset) and end - start < limit
             if not is_next or not crc_matches_at(file, head.position, head.size):
                 break
             end, due = end + head.size, head.last_offset + 1

@@ -138,8 +138,10 @@ class _Changes:
         plan, last_offset = self._plan, loss.loss.last_offset
         if loss.kind == "log-start" or not self._segments:
             if loss.loss.first_offset in self.batches:
-                return False  # there is no segment to put them in
-            plan.log_start = last_offset + 1
+                path = file_stem(plan.target.path, loss.loss.first_offset) + LOG_SUFFIX
+                self._dropped[path] = [replace(loss, file=path, position=0, end=0)]
+            else:
+                plan.log_start = last_offset + 1
         elif loss.fix is Fix.CUT:
             self._ends[loss.file] = loss.position or 0
         else:

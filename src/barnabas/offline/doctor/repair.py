@@ -223,11 +223,8 @@ def _repair_root(  # noqa: PLR0917 - called once
         # The raised recovery points and the loss of the clean shutdown marker must hide nothing.
         if target.path in planned or (report.verdict and report.verdict.state is State.DAMAGED):
             _mark_rebuild(disk, target, report)
-    for plan in plans:
-        # A log that has changed is compacted again, or a deleted key could return.
-        set_offset(
-            disk, root, checkpoint_file.CLEANER_OFFSET_FILE, plan.target, None, only_if=_is_changed(plan)
-        )
+    for plan in filter(_is_changed, plans):
+        reset_cleaner(disk, root, plan.target)
     _write_recovery_points(disk, root, points)
     _remove_clean_marker(disk, root)
     for plan in plans:
@@ -276,20 +273,18 @@ def _apply(  # noqa: PLR0917 - two callers
             points[key] = end
 
 
-def set_offset(
-    disk: Disk,
-    root: RootReport,
-    name: str,
-    target: PartitionToExamine,
-    offset: int | None,
-    *,
-    only_if: bool = True,
-) -> None:
+def set_offset(disk: Disk, root: RootReport, name: str, target: PartitionToExamine, offset: int) -> None:
     offsets, key = root.offsets.get(name, {}), TopicPartition(target.topic, target.partition)
-    if only_if and offsets.get(key) != offset:
-        changed = {one: value for one, value in (offsets | {key: offset}).items() if value is not None}
-        checkpoint_file.write_offsets(disk, f"{root.path}/{name}", changed)
-        root.offsets[name] = changed
+    if offsets.get(key) != offset:
+        checkpoint_file.write_offsets(disk, f"{root.path}/{name}", offsets | {key: offset})
+        root.offsets[name] = offsets | {key: offset}
+
+
+def reset_cleaner(disk: Disk, root: RootReport, target: PartitionToExamine) -> None:
+    """Have a log compacted again, or a deleted key could return. The entry stays, as evidence of its gaps."""
+    name = checkpoint_file.CLEANER_OFFSET_FILE
+    if (target.topic, target.partition) in root.offsets.get(name, {}):
+        set_offset(disk, root, name, target, 0)
 
 
 def _back_up(
@@ -393,6 +388,8 @@ def _change_files(disk: Disk, plan: Plan, backup: Backup, done: Repaired) -> Non
                 disk.unlink(path.removesuffix(LOG_SUFFIX) + suffix)
         done.record(path, f"removed, and kept in {quarantine(disk, path) or 'the backup'}")
     for rewrite in [one for one in reversed(plan.rewrites) if not one.new_path]:
+        if not disk.exists(rewrite.path):  # a lost first segment, which a copy replaces
+            disk.open(rewrite.path, create=True).close()
         rewrite_segment(disk, rewrite)
         index = rewrite.path.removesuffix(LOG_SUFFIX) + INDEX_SUFFIX
         if rewrite.dropped and disk.exists(index):

@@ -26,6 +26,7 @@ from barnabas.offline.doctor.repair import (
     changing,
     create_backup,
     repair,
+    reset_cleaner,
     set_offset,
 )
 from barnabas.storage import log_notes
@@ -129,8 +130,9 @@ def _replace_directory(  # noqa: PLR0917 - called once
         raise
     target = PartitionToExamine(path=path, topic=key.topic, partition=key.partition)
     ends = [root.offsets.get(name, {}).get(key, 0) for name in root.offsets]
-    ends += [report.written_end_offset for one, report in found.partitions if one.path == path]
-    set_offset(disk, root, checkpoint_file.CLEANER_OFFSET_FILE, target, None)
+    for report in (report for one, report in found.partitions if one.path == path):
+        ends += [report.written_end_offset, (report.evidence and report.evidence.known_end) or 0]
+    reset_cleaner(disk, root, target)
     if disk.is_dir(path):
         stray = f"{root.path}/{stray_name(key, unique)}"
         disk.rename(path, stray)

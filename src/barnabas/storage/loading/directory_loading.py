@@ -235,8 +235,8 @@ class DirectoryLoading:
             and log_opening.has_offsets
         ):
             reason = (
-                f"{path} has the topic id {uuid_text(stored)}, which is not that of {key.topic}; put the "
-                f"right directory there, or {repair_advice(self._directory.path)}"
+                f"{path} has the topic id {uuid_text(stored)}, which is not that of {key.topic}; move it "
+                f"away, and put the right directory there or else {repair_advice(self._directory.path)}"
             )
             self._mark_unopened(key, CorruptLogError(reason))
             return

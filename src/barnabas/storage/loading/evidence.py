@@ -10,7 +10,7 @@ from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.producer_state import snapshots
-from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX
+from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, file_stem
 from barnabas.storage.segment_files import DELETED_SUFFIX
 from barnabas.storage.swap_files import LEFT_BY_SWAPS, OFFSET_DIGITS, SWAP_SUFFIX, is_offset
 from barnabas.storage.topic_partition import TopicPartition
@@ -81,6 +81,10 @@ def with_own_evidence(
         if synced is not None:
             known_end = max(synced.end, evidence.known_end or 0) or evidence.known_end
             evidence = replace(evidence, known_end=known_end, noted_start=synced.start)
+    if log_notes.SEGMENTS_FILE in names:
+        notes = log_notes.read_segments(disk, path)
+        closed = {(file_stem(path, one.base_offset) + LOG_SUFFIX, one.size, one.next_base) for one in notes}
+        evidence = replace(evidence, closed=closed)
     if evidence.compacted and evidence.gapless_from is not None:
         # An interrupted compaction may have left gaps up to the segment that follows its files.
         left = [name[:OFFSET_DIGITS] for name in names if name.endswith(LEFT_BY_SWAPS)]

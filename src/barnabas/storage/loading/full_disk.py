@@ -57,9 +57,11 @@ def free_space(directory: LogDirectory, opening: LogOpening, trusts_future_times
             producer_expiration_ms=opening.producer_expiration_ms,
         )  # fmt: skip
         with suppress(ApiError, UnsupportedLogError):  # reported when the log is really opened
-            trial = open_log(on_overlay).log
+            trial, torn_bytes, _ = open_log(on_overlay)
+            # A torn end is quarantined only on the overlay, so its segment must stay.
+            limit = trial.segments.active.base_offset if torn_bytes else trial.log_end_offset
             try:
-                if trial.topic_id == topic_id and delete_expired(trial, trial.log_end_offset, rules):
+                if trial.topic_id == topic_id and delete_expired(trial, limit, rules):
                     take_clean_marker(directory)  # it vouches that the first segments are all there
                     _repeat_deletions(trial, disk)
             finally:

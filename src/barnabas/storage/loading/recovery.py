@@ -71,6 +71,8 @@ log = logging.getLogger(__name__)
 PRODUCER_ID_EXPIRATION_MS = 86_400_000
 """The default of producer.id.expiration.ms."""
 
+_CHECKPOINT_INTERVAL_MS = 60_000
+
 Scan = Callable[[ScanRequest], SegmentScan]
 """Scans a segment, or waits for the thread that does."""
 
@@ -243,9 +245,10 @@ class OpeningLog:
             )  # fmt: skip
             result = self._result(start, end)
             if first and lost_start(files, replace(evidence, clean=True)) is not None:
-                result.log.may_lack_start = not any(
-                    name.endswith(LEFT_BY_SWAPS) for name in self._names or ()
-                )
+                is_explained = any(name.endswith(LEFT_BY_SWAPS) for name in self._names or ())
+                result.log.may_lack_start = not is_explained and self._keeps_deleted_files
+                if is_explained:  # those files go now, so the next startup could not tell
+                    self._epochs.persist(self._disk, end)
         if self._is_rebuilt:
             # The checkpoint must not fall back to where the scan began.
             result.log.flush()
@@ -270,6 +273,11 @@ class OpeningLog:
                 f"{self._path} was shut down cleanly or synced, but is corrupt: {error}",
                 repair_advice(self._directory.path),
             ) from error
+
+    @property
+    def _keeps_deleted_files(self) -> bool:
+        """Whether the files that retention deletes outlast the checkpoint interval."""
+        return self._config.file_delete_delay_ms >= _CHECKPOINT_INTERVAL_MS
 
     def _discard(self, path: str) -> None:
         self._deletions.add(path, self._factory.clock.monotonic_ms())
@@ -510,8 +518,9 @@ def open_log(opening: OpeningLog) -> OpenResult:
 
 def repair_advice(root: str) -> str:
     return (
-        f"stop the broker and run `barnabas doctor {root} --repair lossless` on all its log directories, "
-        "or `--repair drop-batches` to give up what that cannot restore"
+        f"stop the broker and run `barnabas doctor {root} --repair lossless`, naming any other log "
+        "directory of the broker after that one, or `--repair drop-batches` to give up "
+        "what that cannot restore"
     )
 
 

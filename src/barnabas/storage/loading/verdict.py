@@ -5,7 +5,7 @@ Startup, `doctor` and the trial on a full disk all decide here. A flaw that a po
 be left as it is.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
@@ -24,6 +24,7 @@ class Evidence:
         high_watermark: as checkpointed. Those offsets existed, but may not have been synced.
         compacted: it is or was compacted, so synced segments may have gaps between them.
         gapless_from: compaction never reached this offset; None if that is unknown.
+        closed: the path, size and next base offset of segments, as they were closed or last found sound.
         tiered: the log may start before its first segment.
         was_tiered: its first segments may have been deleted before its log start offset moved.
     """
@@ -36,6 +37,7 @@ class Evidence:
     high_watermark: int = 0
     compacted: bool = False
     gapless_from: int | None = None
+    closed: Collection[tuple[str, int, int]] = ()
     tiered: bool = False
     was_tiered: bool = False
 
@@ -157,7 +159,7 @@ def has_gap(segment: SegmentEnd, lost_segments: Sequence[int], evidence: Evidenc
         return False
     if any(end <= offset < next_base for offset in (segment.indexed_to, *lost_segments)):
         return True
-    if not segment.contiguous:
+    if not segment.contiguous or (segment.path, segment.valid_bytes, next_base) in evidence.closed:
         return False  # it was compacted, or copied from a leader that was
     if evidence.gapless_from is not None and next_base > evidence.gapless_from:
         return True

@@ -27,6 +27,8 @@ CUT = SegmentEnd("a", 9, 4, None, flaw=Flaw("zeros", 4))
         ([WHOLE], {"known_end": 11}, DAMAGED),
         ([WHOLE], {"known_end": 11, "log_start": 11}, SOUND),
         ([WHOLE], {"high_watermark": 11}, SOUND),
+        ([GAP, WHOLE], {"known_end": 10, "closed": {("a", 9, 8)}}, SOUND),
+        ([GAP, WHOLE], {"known_end": 10, "closed": {("b", 9, 8), ("a", 9, 4)}}, DAMAGED),
         ([CUT], {}, TORN),
         ([CUT], {"known_end": 4}, TORN),
         ([CUT], {"known_end": 5}, DAMAGED),
