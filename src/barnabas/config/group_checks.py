@@ -19,8 +19,13 @@ _KINDS: Final = ("consumer", "share", "streams")
 _DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 
 
-def validate_group_configs(values: Mapping[str, str], brokers: BrokerConfigs) -> None:
+def validate_group_configs(
+    values: Mapping[str, str], brokers: BrokerConfigs, before: Mapping[str, str] | None = None
+) -> None:
     """Check all configs of a group against their types and the broker's limits for groups.
+
+    `before` are the stored configs. An assignor or repeated tags among them may stay: Apache Kafka can store
+    the first, and releases without streams groups stored both.
 
     Raises:
         ApiError: INVALID_CONFIG.
@@ -37,9 +42,10 @@ def validate_group_configs(values: Mapping[str, str], brokers: BrokerConfigs) ->
             _check_limits(name, value, brokers)
     for kind in _KINDS:
         _check_session(kind, parsed, brokers)
-    if parsed.get("streams.assignor.name", "sticky") != "sticky":
+    changed = {name: text for name, text in values.items() if text != (before or {}).get(name)}
+    if "streams.assignor.name" in changed and parsed["streams.assignor.name"] != "sticky":
         raise _invalid("streams.assignor.name must be sticky, the only task assignor of this broker")
-    tags = [tag.strip() for tag in (values.get("streams.rack.aware.assignment.tags") or "").split(",")]
+    tags = [tag.strip() for tag in (changed.get("streams.rack.aware.assignment.tags") or "").split(",")]
     if len(set(tags)) < len(tags):
         raise _invalid("streams.rack.aware.assignment.tags names a tag twice")
     if str(parsed.get(_DEAD_LETTER_TOPIC) or "").startswith("__"):

@@ -307,7 +307,7 @@ def _check_resource(
             if context.check_listeners and any("ssl." in name for name in (*before, *after)):
                 context.check_listeners(brokers_after)
         case ConfigResourceType.GROUP:
-            validate_group_configs(after, context.brokers)
+            validate_group_configs(after, context.brokers, before)
         case _:
             validate_client_metrics(after)
 

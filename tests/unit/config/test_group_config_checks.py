@@ -45,3 +45,12 @@ def test_group_configs_within_the_brokers_limits_are_accepted() -> None:
     validate_group_configs(values, brokers(WIDE))
     assert group_limits("consumer.session.timeout.ms", brokers(WIDE)) == (1000, 60000)
     assert group_limits("streams.num.standby.replicas", brokers()) == (None, 2)
+
+
+@pytest.mark.parametrize(
+    "stored", [{"streams.assignor.name": "x"}, {"streams.rack.aware.assignment.tags": "a,a"}]
+)
+def test_a_stored_streams_config_that_cannot_be_set_does_not_block_other_changes(stored) -> None:
+    with pytest.raises(ApiError):
+        validate_group_configs(stored, brokers(), dict.fromkeys(stored, "y"))
+    validate_group_configs(stored | {"streams.num.standby.replicas": "1"}, brokers(), stored)
