@@ -346,3 +346,11 @@ def test_a_topology_description_is_asked_for_once_and_again_by_a_new_coordinator
     )
     app.host.restart()
     assert a.beat(app.ask).topology_description_required
+
+
+def test_loading_leaves_no_reference_to_the_shard_in_the_brokers_count_of_reports():
+    app = Application()
+    app.join("a").beat(app.ask, member_epoch=-1)
+    app.ask(m.DeleteGroupsRequest(groups_names=["app"]), 2)
+    app.host.restart()
+    assert app.host.shard.context.streams_report_bytes == {}

@@ -141,7 +141,8 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
         used = self.context.streams_report_bytes
         if size_bytes > 0 and sum(used.values()) + size_bytes > STREAMS_REPORTS_BYTES_MAX:
             return False
-        used[self] = used.get(self, 0) + size_bytes
+        if size_bytes:  # never during loading, which can be abandoned without a call of `unloaded`
+            used[self] = used.get(self, 0) + size_bytes
         return True
 
     # Assignment
