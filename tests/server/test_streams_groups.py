@@ -2,6 +2,7 @@
 
 import json
 import re
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -11,10 +12,13 @@ from barnabas.cli.root import root
 from barnabas.client import groups
 from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
+from barnabas.coordinator.streams.topology import InternalTopic
 from barnabas.handlers.api import streams_topics
 from barnabas.net import local_client
 from barnabas.protocol import messages as m
+from barnabas.sim.clock import ManualClock
 from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.timing.steps import StepRunner, wait_for
 from barnabas.web.metrics.groups import group_families
 from harness.security import add_acls, quota_request
 from harness.streams import RETRIABLE, StreamsMember, describe, round_is_quiet, subtopology, topology
@@ -72,6 +76,29 @@ def test_failed_creations_are_remembered_within_a_limit(broker, monkeypatch):
     member = StreamsMember("app", "a", graph)
     assert "Creation failed" in wait_until(lambda: status(member, broker.admin.ask), "a status")
     assert len(broker.running.broker._dispatcher.services.groups.streams_topic_attempts) == 5
+
+
+def test_only_so_many_creations_wait_for_a_silent_controller(monkeypatch):
+    waiting, statuses = [], []
+    monkeypatch.setattr(streams_topics, "TOPIC_CREATIONS_RUNNING_MAX", 2)
+    monkeypatch.setattr(streams_topics, "_create_at_controller", lambda *_: wait_for(waiting.append))
+    coordinator = SimpleNamespace(streams_topic_attempts={}, streams_creations_running=0)
+    context = SimpleNamespace(
+        allows=lambda *_, **__: True,
+        served=SimpleNamespace(steps=StepRunner()),
+        services=SimpleNamespace(groups=coordinator, clock=ManualClock(), peers=object()),
+    )
+
+    def heartbeat(name):
+        topics = [InternalTopic(name, 1, 0, ())]
+        statuses.append((yield from streams_topics.create_internal_topics(context, topics, 10_000)))
+
+    for name in "abc":
+        StepRunner().run(heartbeat(name))
+    assert (len(waiting), [bool(one) for one in statuses]) == (2, [False, False, True])
+    waiting[0]([])
+    StepRunner().run(heartbeat("c"))
+    assert (len(waiting), statuses[-1]) == (3, "")
 
 
 def test_a_large_assignment_is_computed_on_a_thread_although_offsets_keep_changing(broker):

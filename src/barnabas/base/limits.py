@@ -130,6 +130,9 @@ STREAMS_REPORTS_BYTES_MAX = 64 * 1024 * 1024
 TOPIC_ATTEMPTS_MAX = 10_000
 """The internal topics of streams groups whose creation is remembered as under way or failed."""
 
+TOPIC_CREATIONS_RUNNING_MAX = 32
+"""Heartbeats whose internal topics are being created. In a cluster, each has been answered already."""
+
 COORDINATOR_WRITE_BYTES_MAX = 16 * 1024 * 1024
 """Uncompressed records of one atomic coordinator write. Every record repeats the group id."""
 

@@ -79,6 +79,7 @@ class GroupCoordinator:
         self._streams_report_bytes: dict[object, int] = {}
         self.streams_topic_attempts: dict[str, tuple[int, str]] = {}
         """Internal topic of a streams group -> (monotonic time of its next creation attempt, last error)."""
+        self.streams_creations_running = 0
         self._members = MemberMemory(
             StateLimit("classic group members", config.state_bytes_max // 4, LogThrottle(clock.monotonic_ms)),
             lambda: (group for shard in self.active_shards() for group in shard.groups.values()),

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import TOPIC_ATTEMPTS_MAX
+from barnabas.base.limits import TOPIC_ATTEMPTS_MAX, TOPIC_CREATIONS_RUNNING_MAX
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.streams.topology import InternalTopic
 from barnabas.handlers.mutation_quota import affordable
@@ -38,7 +38,10 @@ def create_internal_topics(
         )
         if denied := [topic.name for topic, may in zip(topics, allowed, strict=True) if not may]:
             return f"The client lacks the Create permission for {_some(denied)}."
-    attempts, now_ms = context.services.groups.streams_topic_attempts, context.services.clock.monotonic_ms()
+    groups = context.services.groups
+    if groups.streams_creations_running >= TOPIC_CREATIONS_RUNNING_MAX:
+        return "Their creation waits for that of other groups' topics."
+    attempts, now_ms = groups.streams_topic_attempts, context.services.clock.monotonic_ms()
     due = [topic for topic in topics if attempts.get(topic.name, (now_ms, ""))[0] <= now_ms]
     for topic in due:
         attempts[topic.name] = now_ms + retry_ms, attempts.pop(topic.name, (0, ""))[1]
@@ -53,8 +56,10 @@ def create_internal_topics(
 
 
 def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]:
-    attempts = context.services.groups.streams_topic_attempts
+    groups = context.services.groups
+    attempts = groups.streams_topic_attempts
     create = _create_here if context.services.peers is None else _create_at_controller
+    groups.streams_creations_running += 1
     try:
         results = yield from create(context, topics)
     except ApiError as error:
@@ -62,6 +67,8 @@ def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]
     except Exception:
         _log.exception("internal error while creating the internal topics of a streams group")
         return
+    finally:
+        groups.streams_creations_running -= 1
     for name, code, message in results:
         if code in (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS):
             attempts.pop(name, None)
