@@ -176,11 +176,14 @@ def test_r26_a_replica_is_copied_only_so_often():
         assert list(stage.services(2).logs.registry.damaged()) == [(TOPIC, 0)]
 
 
-def test_r26_recover_elects_another_replica_if_the_only_eligible_one_comes_back_damaged():
+@pytest.mark.parametrize("knows_high_watermark", [True, False])
+def test_r26_recover_elects_another_replica_if_the_only_eligible_one_comes_back_damaged(knows_high_watermark):
     with filled(min_insync_replicas=1) as stage:
         for node_id in (3, 2, 1):
             stage.stop(node_id)
         corrupt(stage, 1, 25)
+        if not knows_high_watermark:
+            stage.disks[1].unlink("/data/replication-offset-checkpoint")
         stage.disks[1].unlink(f"{PATH}/{20:020d}.index")
         for node_id in (1, 2, 3):
             stage.start(node_id)

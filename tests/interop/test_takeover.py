@@ -170,6 +170,7 @@ def test_kafka_starts_beside_a_quarantine_and_what_it_changes_is_no_damage(tmp_p
         ours.kill()
         (kept,) = data.glob("*/*.quarantine")
         quick = {"log.initial.task.delay.ms": "0", "log.retention.check.interval.ms": "500"}
+        quick["log.flush.start.offset.checkpoint.interval.ms"] = "500"
         theirs = ApacheKafka(
             tmp_path / "kafka", data_dir=data, overrides=quick | {"log.cleaner.backoff.ms": "200"}
         )
@@ -182,7 +183,9 @@ def test_kafka_starts_beside_a_quarantine_and_what_it_changes_is_no_damage(tmp_p
             with Wire(theirs.port) as wire:
                 assert not requests.result(wire.ask(requests.delete_records("deleted", 7), 2)).error_code
             wait_until(lambda: not (data / f"expired-0/{0:020d}.log").exists(), "retention")
-            wait_until(lambda: len(list(data.glob("compacted-0/*.log"))) < 5, "compaction")
+            cleaned = data / "cleaner-offset-checkpoint"
+            wait_until(lambda: "compacted 0 " in cleaned.read_text(), "compaction")
+            wait_until(lambda: "deleted 0 7" in (data / "log-start-offset-checkpoint").read_text(), "a start")
             getattr(theirs, end)()
         finally:
             theirs.kill()

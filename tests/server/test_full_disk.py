@@ -1,6 +1,7 @@
 """A standalone broker whose only disk is full to the last byte, and has no reserve or needs none."""
 
 import errno
+import os
 import shutil
 import time
 from contextlib import suppress
@@ -124,3 +125,18 @@ def test_retention_on_a_full_disk_deletes_no_records_that_follow_a_torn_batch(di
     take_the_rest(disk)
     with ThreadedBroker(disk / "data", FOR_EVER, "log.retention.ms=1"):
         assert any(intact in path.read_bytes() for path in disk.glob("data/t-0/*.quarantine"))
+
+
+@pytest.mark.parametrize("lost", [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"])
+def test_retention_on_a_full_disk_leaves_a_damaged_log_alone(disk, lost):
+    with ThreadedBroker(disk / "data", FOR_EVER, NO_RESERVE) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", segment_bytes=str(1 << 20))
+        for sequence in range(50):
+            assert not wire.produce("t", batch(sequence)).error_code
+    (disk / "data" / lost).unlink()
+    segments = sorted(disk.glob("data/t-0/*.log"))
+    os.truncate(segments[1], 70_000)
+    take_the_rest(disk)
+    with pytest.raises(StartError, match="No space left"):
+        ThreadedBroker(disk / "data", FOR_EVER, "log.retention.ms=1")
+    assert sorted(disk.glob("data/t-0/*.log")) == segments

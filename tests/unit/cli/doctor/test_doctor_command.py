@@ -180,6 +180,14 @@ def test_lossless_repair_writes_a_missing_recovery_point_after_a_corrupt_end(dat
     assert recovery_point(data) == 2 * BATCHES
 
 
+def test_lossless_repair_gives_a_damaged_log_its_recovery_point_after_a_crash(data: Path) -> None:
+    for path in min((data / "t-0").glob("*.log")), data / CLEAN_SHUTDOWN_FILE:
+        path.unlink()
+    (data / checkpoint_file.RECOVERY_POINT_FILE).write_text("junk")
+    (data / "t-0/.barnabas-suspect").write_text("untiered")  # as startup leaves it
+    assert (doctor(data, "--repair", "lossless")[0], recovery_point(data)) == (1, 2 * BATCHES)
+
+
 def test_drop_batches_reuses_no_offset_of_a_missing_end_after_earlier_corruption(data: Path) -> None:
     wreck(data, 5)
     last = max((data / "t-0").glob("*.log"))
