@@ -95,6 +95,13 @@ PROGRAMS = {
         " hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
         " while another client sends 1,000 small fetches a second.",
     ),
+    "scrub": Program(
+        title="Scrub",
+        module="benchmarks.scrub",
+        method="Two brokers hold 200 MB in the page cache. One scrubs without a break at the default rate,"
+        " and the other never. Ratios are medians of nine alternating rounds of the application traffic,"
+        " during which the other broker is suspended.",
+    ),
     "console": Program(
         title="Web console",
         module="benchmarks.console",
