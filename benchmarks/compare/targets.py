@@ -41,6 +41,10 @@ TARGETS = {
         ("features", case, "request_cpu_us"): Target(0.7 if case.startswith("Produce") else 1.0)
         for case in raw.FEATURES.cases
     },
+    **{
+        ("synced", case, "requests_per_s"): Target(bound, at_least=True)
+        for case, bound in zip(raw.SYNCED_SHAPES, (1.3, 6, 2, 2.3, 6, 5), strict=True)
+    },
     ("features", raw.SMALL_BATCHES_CASE, "requests_per_s"): Target(1.0, at_least=True),
     **{("coordinators", case, "unit_cpu_ms"): Target(1.0) for case in coordinators.WORKLOAD.cases},
     **{("streams", case, "unit_cpu_ms"): Target(1.5) for case in streams.WORKLOAD.cases},

@@ -15,6 +15,7 @@ from benchmarks.compare.workloads import (
 WORKLOADS = {
     "headline": raw.APPLICATION_TRAFFIC,
     "requests": raw.VARIATIONS,
+    "synced": raw.SYNCED,
     "features": raw.FEATURES,
     "librdkafka": clients.LIBRDKAFKA,
     "java": clients.JAVA,

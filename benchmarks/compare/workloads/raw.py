@@ -181,6 +181,25 @@ VARIATIONS = Workload(
     },
     warm_up_s=75,
 )
+SYNCED_SHAPES = {
+    "One record, one producer": Produce(1, 1, connections=1),
+    "One record, 16 producers": Produce(1, 1),
+    "500 records, 4 producers": Produce(1, 500, connections=4),
+    "12 partitions of 10 records, one producer": Produce(12, 10, connections=1),
+    "12 partitions of 10 records, 8 producers": Produce(12, 10, connections=8),
+    "100 partitions of one record, 8 producers": Produce(100, 1, connections=8),
+}
+SYNCED = Workload(
+    title="Synced Produce",
+    method="The same generator and checks, on a topic with `flush.messages=1`. Each producer is a connection"
+    " with one request in flight. These figures do depend on the disk.",
+    metrics=METRICS,
+    cases={
+        name: partial(produce, shape, configs={"flush.messages": "1"})
+        for name, shape in SYNCED_SHAPES.items()
+    },
+    warm_up_s=110,
+)
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
     title="Transactional producers, topic configs and offset lookups",
