@@ -168,7 +168,7 @@ class StagedBroker(SimulatedBroker):
         disk, found = self._disk, {}
         root = self._settings.log_dirs[0]
         for folder in disk.list_dir(root):
-            if folder[-1].isdigit() and not folder.startswith("__"):
+            if folder[-1].isdigit() and not folder.startswith(("__", ".")):
                 for name in disk.list_dir(f"{root}/{folder}"):
                     file = disk.open_readonly(f"{root}/{folder}/{name}")
                     found[f"{folder}/{name}"] = file.read_at(0, file.size())
