@@ -186,7 +186,10 @@ def test_denials_show_in_the_logs_and_in_explain(secured, request_log):
         assert (
             json.loads(secured.cli(f"explain fetch a 0 0 -o json {options}"))["answer"]["error_code"] == code
         )
-    assert secured.metrics() == {("barnabas_authorization_denials_total",): 1}
+    assert secured.metrics() == {
+        ("barnabas_authorization_denials_total",): 1,
+        ("barnabas_delegation_tokens",): 0,
+    }
 
 
 def test_altering_share_offsets_does_not_reveal_a_denied_topic(secured):
