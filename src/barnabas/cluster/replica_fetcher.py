@@ -371,13 +371,8 @@ class ReplicaFetcher:
         consent = self._accepted_loss(one.partition)
         if consent is None or consent.leader_epoch > one.leader_epoch:
             return False
-        partition = m.OffsetForLeaderEpochRequestOffsetForLeaderPartition(
-            partition=one.key[1], current_leader_epoch=one.leader_epoch, leader_epoch=consent.leader_epoch - 1
-        )
-        topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(
-            topic=one.partition.topic, partitions=[partition]
-        )
-        request = m.OffsetForLeaderEpochRequest(replica_id=self._replicas.local_id, topics=[topic])
+        name, own = (one.partition.topic, one.key[1]), self._replicas.local_id
+        request = epoch_end_request(name, consent.leader_epoch - 1, one.leader_epoch, own)
         return bool((yield from self._request_from_leader(one, request)).end_offset >= consent.end_offset)
 
     def _restart(self, one: Following, offset: int) -> Steps[None]:
@@ -464,6 +459,15 @@ class ReplicaFetcher:
                 "%s cannot be replicated from broker %d: %s",
                 one.partition.log.name, self._leader_id, error, exc_info=code is None,
             )  # fmt: skip
+
+
+def epoch_end_request(name: tuple[str, int], epoch: int, current_epoch: int, replica_id: int) -> m.Message:
+    """Return a follower's request for the offset at which `epoch` ends in its leader's log."""
+    partition = m.OffsetForLeaderEpochRequestOffsetForLeaderPartition(
+        partition=name[1], current_leader_epoch=current_epoch, leader_epoch=epoch
+    )
+    topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=name[0], partitions=[partition])
+    return m.OffsetForLeaderEpochRequest(replica_id=replica_id, topics=[topic])
 
 
 def _earlier_start(partition: Partition, records: Any) -> int | None:

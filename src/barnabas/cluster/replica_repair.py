@@ -17,12 +17,12 @@ from barnabas.base.errors import ApiError
 from barnabas.cluster.loss_consent import LossConsent
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.remote_controller import RemoteController
+from barnabas.cluster.replica_fetcher import epoch_end_request
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
 from barnabas.controller.directory_changes import directory_of
 from barnabas.metadata.features import ACCEPTS_DATA_LOSS
 from barnabas.metadata.image import NO_LEADER, PartitionImage
 from barnabas.metadata.recovery_configs import PartitionId, chosen_replica
-from barnabas.protocol import messages as m
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.replica_manager import ReplicaManager
@@ -161,13 +161,8 @@ class ReplicaRepair:
 
     def _leader_end(self, key: TopicPartition, state: PartitionImage, epoch: int) -> Steps[int | None]:
         """Return where an epoch ends in the leader's log; None if the leader does not say."""
-        partition = m.OffsetForLeaderEpochRequestOffsetForLeaderPartition(
-            partition=key.partition,
-            current_leader_epoch=state.leader_epoch,
-            leader_epoch=epoch if 0 <= epoch <= state.leader_epoch else state.leader_epoch,
-        )
-        topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=key.topic, partitions=[partition])
-        request = m.OffsetForLeaderEpochRequest(replica_id=self._node_id, topics=[topic])
+        epoch = epoch if 0 <= epoch <= state.leader_epoch else state.leader_epoch
+        request = epoch_end_request(key, epoch, state.leader_epoch, self._node_id)
         response = yield from wait_for(partial(self._peers.send, state.leader, request))
         result = response and response.topics[0].partitions[0]
         return None if result is None or result.error_code else max(int(result.end_offset), 0)
