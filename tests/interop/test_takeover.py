@@ -4,6 +4,7 @@ Each broker appends to what the other left and reads all of it from the start; k
 the log files in between. Producers keep their ids and sequences over both changes.
 """
 
+import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -170,7 +171,6 @@ def test_kafka_starts_beside_a_quarantine_and_what_it_changes_is_no_damage(tmp_p
         ours.kill()
         (kept,) = data.glob("*/*.quarantine")
         quick = {"log.initial.task.delay.ms": "0", "log.retention.check.interval.ms": "500"}
-        quick["log.flush.start.offset.checkpoint.interval.ms"] = "500"
         theirs = ApacheKafka(
             tmp_path / "kafka", data_dir=data, overrides=quick | {"log.cleaner.backoff.ms": "200"}
         )
@@ -185,13 +185,23 @@ def test_kafka_starts_beside_a_quarantine_and_what_it_changes_is_no_damage(tmp_p
             wait_until(lambda: not (data / f"expired-0/{0:020d}.log").exists(), "retention")
             cleaned = data / "cleaner-offset-checkpoint"
             wait_until(lambda: "compacted 0 " in cleaned.read_text(), "compaction")
-            wait_until(lambda: "deleted 0 7" in (data / "log-start-offset-checkpoint").read_text(), "a start")
             getattr(theirs, end)()
         finally:
             theirs.kill()
+        start = 7
+        if end == "kill":  # Kafka may not have checkpointed DeleteRecords, so ask it what it kept
+            copy = shutil.copytree(data, tmp_path / "copy", ignore=shutil.ignore_patterns("*.sock"))
+            again = ApacheKafka(tmp_path / "again", data_dir=copy)
+            again.start()
+            try:
+                with Wire(again.port) as wire:
+                    wait_until(lambda: not wire.fetch("deleted", 7).error_code, "a leader")
+                    start = wire.fetch("deleted", 7).log_start_offset
+            finally:
+                again.kill()
         ours.start()
         with Wire(ours.port) as wire:
             assert [wire.end_offset(topic) for topic in ("compacted", "deleted", "expired")] == [24] * 3
-            assert wire.fetch("deleted", 7).log_start_offset == 7
+            assert wire.fetch("deleted", 7).log_start_offset == start
         assert "ERROR" not in ours.log_path.read_text()
     assert kept.read_bytes() == b"torn" * 30
