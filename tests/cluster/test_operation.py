@@ -2,6 +2,7 @@
 
 import json
 import re
+import socket
 import subprocess
 import sys
 from contextlib import closing
@@ -186,3 +187,19 @@ def test_a_refused_startup_names_its_cause_and_changes_nothing(cluster, tmp_path
     assert done.returncode == 1
     assert re.fullmatch(f"barnabas: .*{cause}.*", done.stderr.splitlines()[-1]), done.stderr
     assert {path: path.read_bytes() for path in tmp_path.iterdir()} == before
+
+
+def test_a_broker_refuses_connections_until_it_can_serve_them(tmp_path):
+    """franz-go fails its buffered records if a new connection is closed before the first response."""
+    with Cluster(tmp_path, [BARNABAS]) as cluster:
+        (controller,), (broker,) = cluster.controllers, cluster.live
+        broker.stop()
+        controller.stop()
+        logged = broker.log_path.stat().st_size
+        broker.launch()
+        eventually(lambda: b"Connection refused" in broker.log_path.read_bytes()[logged:], "a first attempt")
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((broker.host, broker.port))
+        controller.start()
+        broker.wait_ready()
+        assert broker.ask(m.MetadataRequest(topics=[])).brokers

@@ -78,6 +78,13 @@ class Acceptor:
         self.listeners.append(listener)
         self._poll_listeners()
 
+    def admit(self, admits: bool) -> None:
+        self.admits = admits
+        for listener in self._open_listeners.values():
+            if admits and not listener.is_listening:
+                listener.listen()
+        self._poll_listeners()
+
     def limit(self, limits: ConnectionLimits) -> None:
         self.counts.limits = limits
         self._set_rate(self._rate, limits.connection_creation_rate)
@@ -126,7 +133,8 @@ class Acceptor:
         """Poll only the listeners that may accept now."""
         for listener in self._open_listeners.values():
             wanted = (
-                (not self.counts.is_full or listener.is_local)
+                listener.is_listening
+                and (not self.counts.is_full or listener.is_local)
                 and listener not in self._paused
                 and not listener.is_full
                 and listener not in self._rate_timers

@@ -60,6 +60,7 @@ class Listener:
         host, port: the bound address, with the actual port if 0 was configured.
         admits: decides whether an address may open another connection now.
         is_local: whether this is the admin socket, which is exempt from client limits.
+        is_listening: False while it is only bound, so that the system refuses connections.
     """
 
     __slots__ = (
@@ -70,6 +71,7 @@ class Listener:
         "fd",
         "handler",
         "host",
+        "is_listening",
         "is_local",
         "is_polled",
         "max_connections",
@@ -77,8 +79,8 @@ class Listener:
         "traffic",
     )
 
-    def __init__(self, config: ListenerConfig, handler: ConnectionHandler) -> None:
-        """Bind and listen.
+    def __init__(self, config: ListenerConfig, handler: ConnectionHandler, *, listens: bool = True) -> None:
+        """Bind and, unless `listens` is False, listen.
 
         Raises:
             ListenError: the name does not resolve, or the address cannot be bound.
@@ -99,6 +101,18 @@ class Listener:
         self._socket = _bind(config)
         self.fd = self._socket.fileno()
         self.host, self.port = self._socket.getsockname()[:2]
+        self.is_listening = False
+        if listens:
+            self.listen()
+
+    def listen(self) -> None:
+        """Let the system queue connections. Raises ListenError if another process has taken the port."""
+        try:
+            self._socket.listen(self.config.socket_listen_backlog_size)
+        except OSError as error:
+            self._socket.close()
+            raise _listen_error(self.config, error) from error
+        self.is_listening = True
 
     @property
     def is_full(self) -> bool:
@@ -183,7 +197,6 @@ def _bind(config: ListenerConfig) -> socket.socket:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, config.socket_send_buffer_bytes)
         sock.setblocking(False)
         sock.bind(address)
-        sock.listen(config.socket_listen_backlog_size)
     except OSError as error:
         sock.close()
         raise _listen_error(config, error) from error

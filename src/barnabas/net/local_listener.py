@@ -57,7 +57,7 @@ class LocalListener(Listener):
         self.accepted = 0
         self.admits = None
         self.is_polled = False
-        self.is_local = True
+        self.is_local = self.is_listening = True
         self.max_connections = CONNECTIONS_MAX
         self._path = path
         self._socket, secret = _bind(path)

@@ -138,7 +138,7 @@ class Reactor:
         Raises:
             ListenError: it cannot be bound.
         """
-        return self.add_listener(Listener(config, handler))
+        return self.add_listener(Listener(config, handler, listens=self._acceptor.admits))
 
     def add_listener(self, listener: Listener) -> Listener:
         if send_spans is not None:
@@ -161,8 +161,12 @@ class Reactor:
         self._acceptor.limit_listener(listener, max_connections, creation_rate)
 
     def admit_connections(self, admits: bool) -> None:
-        """While False, close new connections at once, so that clients move on to another broker."""
-        self._acceptor.admits = admits
+        """While False, turn new connections away, so that clients move on to another broker.
+
+        A listener that is bound meanwhile refuses them, as a starting Kafka broker does. An earlier one can
+        only close them, which franz-go takes for a TLS mismatch: it then fails every buffered record.
+        """
+        self._acceptor.admit(admits)
 
     # Outbound sockets
 

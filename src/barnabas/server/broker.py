@@ -218,6 +218,7 @@ class Broker:
                 gc.enable()
 
     def _bind(self) -> None:
+        self._reactor.admit_connections(not self._settings.is_clustered)  # until `ClusterMember.serve`
         for address in self._settings.listeners:
             listener = self._reactor.listen(
                 configs.listener_config(self._settings, address),

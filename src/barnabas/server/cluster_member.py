@@ -101,7 +101,6 @@ class ClusterMember:
         self.select_replica: SelectReplica | None = None
         if settings.text("replica.selector.class"):
             self.select_replica = partial(select_in_rack, self.controller.image)
-        reactor.admit_connections(False)
 
     def _renew_tls(self, delta: MetadataDelta, _: object) -> None:
         """After a broker config change, reload the certificates for new outbound connections."""
