@@ -218,7 +218,8 @@ class Broker:
                 gc.enable()
 
     def _bind(self) -> None:
-        self._reactor.admit_connections(not self._settings.is_clustered)  # until `ClusterMember.serve`
+        if self._settings.is_clustered:
+            self._reactor.admit_connections(False)  # until `ClusterMember.serve`
         for address in self._settings.listeners:
             listener = self._reactor.listen(
                 configs.listener_config(self._settings, address),
