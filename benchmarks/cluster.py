@@ -9,14 +9,17 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from itertools import count
+from functools import partial
+from itertools import chain, count, repeat
 from pathlib import Path
 
 from barnabas.protocol import messages as m
+from benchmarks.compare import host
 from benchmarks.compare.brokers import ISOLATED, JVM_FLAGS, SETTINGS, install
+from benchmarks.compare.comparison import is_idle
 from benchmarks.compare.generators import run_program
 from benchmarks.tables import ratio, summary, table, verdict
 from benchmarks.traffic import BenchmarkError, Produce, checked, error_codes, records
@@ -24,11 +27,13 @@ from harness.cluster import BARNABAS, KAFKA, Cluster, Node, eventually
 from harness.process_counters import read_counters
 from harness.wire import frame_of
 
-SECONDS = 2
+SECONDS = 1
+FIRST_WARM_UP_S, WARM_UP_S = 60, 15
+"""Limits on Apache Kafka's warm-up, for the first row and for each other."""
 LOADS = {
-    "batches of 500": Produce(1, 500, connections=4),
-    "4 partitions of 10 records": Produce(4, 10, connections=8),
     "one record": Produce(1, 1, connections=8),
+    "4 partitions of 10 records": Produce(4, 10, connections=8),
+    "batches of 500": Produce(1, 500, connections=4),
 }
 RATE_TARGET, MEMORY_TARGET = 1.3, 0.15
 CATCH_UP_BATCHES = 10_000
@@ -44,13 +49,27 @@ def spread(partitions: int) -> list[list[int]]:
 
 
 class Measurements:
-    def __init__(self, cluster: Cluster, directory: Path, warm_ups: int) -> None:
-        self.cluster, self.warm_ups, self.names = cluster, warm_ups, (f"topic-{n}" for n in count())
+    def __init__(self, cluster: Cluster, directory: Path, *, warms_up: bool) -> None:
+        self.cluster, self.names = cluster, (f"topic-{n}" for n in count())
+        self.warm_up_limits_s = chain([FIRST_WARM_UP_S], repeat(WARM_UP_S)) if warms_up else repeat(0)
+        self.not_warm: set[str] = set()
         self.records = directory / "records"
         self.records.write_bytes(b"".join(b"\t".join(record) + b"\n" for record in records(20_000)))
 
-    def rounds(self, measure: Callable[..., float], *arguments: object) -> list[float]:
-        return [measure(*arguments) for _ in range(self.warm_ups + 3)][-3:]
+    def rounds(self, name: str, measure: Callable[[], float]) -> tuple[str, list[float]]:
+        """Return the last three runs, once the JIT compilers are idle or the time for warm-up is over."""
+
+        def jit_cpu_s() -> float:
+            return statistics.mean(host.jit_cpu_s(node.pid) for node in self.cluster.live)
+
+        deadline, values, jit_shares = time.monotonic() + next(self.warm_up_limits_s), [], list[float]()
+        while len(values) < 3 or (not is_idle(jit_shares) and time.monotonic() < deadline):
+            began, jit_s = time.monotonic(), jit_cpu_s()
+            values.append(measure())
+            jit_shares.append((jit_cpu_s() - jit_s) / (time.monotonic() - began))
+        if not is_idle(jit_shares):
+            self.not_warm.add(name)
+        return name, values[-3:]
 
     def end_offsets(self, topic: str) -> list[int] | None:
         """Return the high watermarks, or None until a live leader serves each partition."""
@@ -67,15 +86,15 @@ class Measurements:
                 found += [one.offset for listed in response.topics for one in listed.partitions]
         return found if len(found) == len(known) else None
 
-    def create(self, replicas: list[list[int]]) -> tuple[str, bytes]:
+    def create(self, replicas: list[list[int]], **configs: str) -> tuple[str, bytes]:
         name = next(self.names)
-        topic_id = self.cluster.create_topic(name, replicas)
+        topic_id = self.cluster.create_topic(name, replicas, **configs)
         eventually(lambda: self.end_offsets(name), "leaders")
         return name, topic_id
 
     @contextmanager
-    def topic(self, replicas: list[list[int]]) -> Iterator[tuple[str, bytes]]:
-        name, topic_id = self.create(replicas)
+    def topic(self, replicas: list[list[int]], **configs: str) -> Iterator[tuple[str, bytes]]:
+        name, topic_id = self.create(replicas, **configs)
         yield name, topic_id
         checked(
             self.cluster.live[0].ask(
@@ -92,14 +111,17 @@ class Measurements:
             run_program("load", [*options, node.port, connections, seconds, file], seconds)["responses"]
         )
 
-    def throughput(self, load: Produce) -> float:
+    def throughput(self, load: Produce, **configs: str) -> float:
         def run(node: Node) -> int:
             request = load.request(topic_id)
             for data in request.topic_data[0].partition_data:
                 data.index = 3 * data.index + node.node_id - 1
             return self.send(node, request, load.connections, SECONDS)
 
-        with self.topic(spread(3 * load.partitions)) as (name, topic_id), ThreadPoolExecutor() as pool:
+        with (
+            self.topic(spread(3 * load.partitions), **configs) as (name, topic_id),
+            ThreadPoolExecutor() as pool,
+        ):
             for node in self.cluster.live:  # returns when the followers have begun to fetch
                 node.ask(Produce(3 * load.partitions, 1).request(topic_id))
             sent = sum(pool.map(run, self.cluster.live)) * load.partitions * load.records
@@ -107,10 +129,10 @@ class Measurements:
                 raise BenchmarkError("not every record was committed")
         return sent / SECONDS
 
-    def librdkafka(self, figure: str, rate: int, *setting: str) -> float:
+    def librdkafka(self) -> float:
         with self.topic(spread(12)) as (name, _):
-            arguments = [self.cluster.bootstrap, name, 12, self.records, SECONDS, rate, *setting]
-            return run_program("rdkafka", arguments, SECONDS)[figure]
+            arguments = [self.cluster.bootstrap, name, 12, self.records, SECONDS, 0]
+            return run_program("rdkafka", arguments, SECONDS)["records_per_s"]
 
     def catch_up(self) -> list[float]:
         leader, request = self.cluster.live[0], LOADS["batches of 500"].request
@@ -134,6 +156,13 @@ class Measurements:
         pages = (int(Path(f"/proc/{node.pid}/statm").read_text().split()[1]) for node in self.cluster.live)
         return statistics.mean(pages) * resource.getpagesize() / 1e6
 
+    def wait_until_quiet(self) -> None:
+        """Wait, for at most half a minute, until the brokers have finished creating their replicas."""
+        self.cluster.wait_in_sync()
+        for _ in range(30):
+            if host.busy_share() < 0.5:
+                return
+
     def idle_cpu(self) -> float:
         before = [(node.pid, read_counters(node.pid)) for node in self.cluster.live]
         time.sleep(5)
@@ -154,15 +183,11 @@ class Measurements:
         self.cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
 
     def all(self, sizes: list[int]) -> Iterator[tuple[str, list[float]]]:
-        def latency(rate: int) -> list[float]:
-            return self.rounds(self.librdkafka, "p99_us", rate, "linger.ms", "0")
-
-        for _ in range(2 * self.warm_ups):
-            self.throughput(LOADS["one record"])
         for name, load in LOADS.items():
-            yield f"Produce, {name} (records/s)", self.rounds(self.throughput, load)
-        yield "librdkafka, producer and group (records/s)", self.rounds(self.librdkafka, "records_per_s", 0)
-        yield "End-to-end p99 at 1,000 records/s (µs)", latency(1000)
+            yield self.rounds(f"Produce, {name} (records/s)", partial(self.throughput, load))
+        synced = partial(self.throughput, LOADS["4 partitions of 10 records"], flush_messages="1")
+        yield self.rounds("Produce, 4 partitions of 10 records, flush.messages=1 (records/s)", synced)
+        yield self.rounds("librdkafka, producer and group (records/s)", self.librdkafka)
         yield "Follower catch-up (MB/s)", self.catch_up()
         yield "Memory per broker (MB)", [self.memory_mb()]
         topics: list[tuple[str, bytes]] = []
@@ -170,16 +195,15 @@ class Measurements:
             if topics:
                 self.recover()
             topics += [self.create(spread(1000)) for _ in range(size // 1000 - len(topics))]
-            # On two cores Apache Kafka falls far behind 1,000 records/s with this many partitions.
-            yield f"{size:,} partitions: p99 at 100 records/s (µs)", latency(100)
+            self.wait_until_quiet()
             yield f"{size:,} partitions: idle CPU per broker (%)", [self.idle_cpu()]
             yield f"{size:,} partitions: memory per broker (MB)", [self.memory_mb()]
             yield f"{size:,} partitions: failover (s)", [self.failover(topics)]
 
 
-def row(name: str, ours: list[float], theirs: list[float]) -> list[str]:
-    cells, found = [name, summary(ours), summary(theirs)], ratio(ours, theirs)
-    if "p99" in name or found is None:
+def row(name: str, mark: str, ours: list[float], theirs: Sequence[float] = ()) -> list[str]:
+    cells, found = [name + mark, summary(ours), summary(theirs)], ratio(ours, theirs)
+    if found is None:
         return [*cells, "", ""]
     if name.endswith("/s)"):
         target = verdict(found, RATE_TARGET, at_least=True)
@@ -194,22 +218,29 @@ def main() -> None:
     parser.add_argument(
         "--partitions", type=int, nargs="*", default=[1000, 10_000], help="multiples of 1,000"
     )
+    parser.add_argument("--quick", action="store_true", help="skip the warm-up")
     options = parser.parse_args()
     figures: dict[str, list[list[float]]] = {}
-    for kind, warm_ups in ((BARNABAS, 0), (KAFKA, 6)):
-        with tempfile.TemporaryDirectory() as scratch:
-            directory = Path(scratch)
-            if kind == BARNABAS:
-                print(install(options.python, directory / "venv"), file=sys.stderr)
-            cluster = Cluster(directory, [kind] * 3, [KAFKA], defaults=SETTINGS | SHARED)
-            for node in cluster.brokers.values():
-                node.program, node.jvm_flags = [*ISOLATED, f"{directory}/venv/bin/barnabas"], [*JVM_FLAGS]
-            with cluster:
-                for name, values in Measurements(cluster, directory, warm_ups).all(options.partitions):
-                    print(f"{kind}: {name}: {summary(values)}", file=sys.stderr, flush=True)
-                    figures.setdefault(name, []).append(values)
-    rows = [row(name, *sides) for name, sides in figures.items()]
-    print(table([["Measurement", "Barnabas", "Apache Kafka", "Ratio", "Target"], *rows]))
+    not_warm: set[str] = set()
+    try:
+        for kind in (BARNABAS, KAFKA):
+            with tempfile.TemporaryDirectory() as scratch:
+                directory = Path(scratch)
+                if kind == BARNABAS:
+                    print(install(options.python, directory / "venv"), file=sys.stderr)
+                cluster = Cluster(directory, [kind] * 3, [KAFKA], defaults=SETTINGS | SHARED)
+                program = [*ISOLATED, f"{directory}/venv/bin/barnabas"]
+                for node in cluster.brokers.values():
+                    node.program, node.jvm_flags = program, [*JVM_FLAGS]
+                measurements = Measurements(cluster, directory, warms_up=not options.quick)
+                not_warm = measurements.not_warm
+                with cluster:
+                    for name, values in measurements.all(options.partitions):
+                        print(time.strftime("%X"), f"{kind}: {name}: {summary(values)}", file=sys.stderr)
+                        figures.setdefault(name, []).append(values)
+    finally:  # a failure keeps the rows before it
+        rows = [row(name, " †" * (name in not_warm), *sides) for name, sides in figures.items()]
+        print(table([["Measurement", "Barnabas", "Apache Kafka", "Ratio", "Target"], *rows]))
 
 
 if __name__ == "__main__":

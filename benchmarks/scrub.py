@@ -37,7 +37,9 @@ def idle_share(broker: BarnabasBroker, seconds: float) -> float:
     return (cpu_s(broker.pid) - before) / seconds
 
 
-def rate_ratios(brokers: list[BarnabasBroker], shape: Produce | Fetch, rounds: int) -> Iterator[float]:
+def rate_ratios(
+    brokers: list[BarnabasBroker], shape: Produce | Fetch, rounds: int, seconds: float
+) -> Iterator[float]:
     """Yield the second broker's requests per second over the first's. Only one runs at a time."""
     with ExitStack() as stack:
         measures = [
@@ -48,14 +50,15 @@ def rate_ratios(brokers: list[BarnabasBroker], shape: Produce | Fetch, rounds: i
             rates = {}
             for index in number % 2, 1 - number % 2:
                 with paused(brokers[1 - index]):
-                    rates[index] = measures[index](1)["requests_per_s"]
+                    rates[index] = measures[index](seconds)["requests_per_s"]
             yield rates[1] / rates[0]
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=9, help="pairs of one-second runs for each case")
-    rounds = parser.parse_args().rounds
+    parser.add_argument("--rounds", type=int, default=9, help="pairs of runs for each case")
+    parser.add_argument("--seconds", type=float, default=1, help="duration of a run")
+    options = parser.parse_args()
     with tempfile.TemporaryDirectory() as scratch, ExitStack() as stack:
         brokers = [
             stack.enter_context(BarnabasBroker(Path(scratch, name), overrides=SETTINGS | settings))
@@ -63,10 +66,10 @@ def main() -> None:
         ]
         for broker in brokers:
             stack.enter_context(filled_topic(broker, STORED))
-        off, always = (idle_share(broker, rounds) for broker in brokers)
+        off, always = (idle_share(broker, options.rounds) for broker in brokers)
         rows, medians = [["Case", "Requests/s, scrubbing / not", "Range"]], []
         for name, shape in HEADLINE.items():
-            ratios = list(rate_ratios(brokers, shape, rounds))
+            ratios = list(rate_ratios(brokers, shape, options.rounds, options.seconds))
             medians.append(statistics.median(ratios))
             rows.append([name, f"{medians[-1]:.2f}", f"{min(ratios):.2f} to {max(ratios):.2f}"])
     print(table([*rows, ["Geometric mean", f"{statistics.geometric_mean(medians):.3f}", ""]]))

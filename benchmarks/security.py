@@ -37,8 +37,6 @@ def compare(
     ratios = []
     for number in range(ROUNDS):
         found = {one: measures[one](*arguments)[figure] for one in (number % 2, 1 - number % 2)}
-        if not all(found.values()):  # CPU time has a resolution of 10 ms
-            return ["", "the rounds are too short", verdict(None, bound)]
         ratios.append(found[1] / found[0])
     median = statistics.median(ratios) if spread(ratios) <= SPREAD_MAX else None
     shown = "" if median is None else f"{median:.2f}"

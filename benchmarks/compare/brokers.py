@@ -4,6 +4,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from benchmarks.compare import slow_disk
 from benchmarks.compare.host import ROOT
 from harness import toolchain
 from harness.broker import BarnabasBroker
@@ -27,9 +28,10 @@ KAFKA_DEFAULTS = {
 JVM_FLAGS = (
     "-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
     "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15",
+    "-XX:-UseDynamicNumberOfCompilerThreads",
     f"{SIMPLE_LOGGER}.defaultLogLevel=warn",
 )  # fmt: skip
-"""Heap and garbage collector of kafka-server-start.sh."""
+"""Those of kafka-server-start.sh. Idle compiler threads stay, so that their CPU time can be read."""
 ISOLATED = ("env", "-u", "PYTHONPATH", "-u", "PYTHONDONTWRITEBYTECODE")
 DESCRIBE = """
 import platform, barnabas, barnabas.native as native
@@ -71,13 +73,16 @@ def tls_settings(broker: "Broker") -> dict[str, str]:
 
 
 class Barnabas(BarnabasBroker):
+    """A `shared` broker serves many workloads, so it also has a TLS listener and syncs that can be slowed."""
+
     name = "Barnabas"
 
-    def __init__(self, environment: Path, directory: Path, settings: dict[str, str], *, tls: bool) -> None:
-        super().__init__(directory, program=[*ISOLATED, str(environment / "bin" / "barnabas")])
+    def __init__(self, environment: Path, directory: Path, settings: dict[str, str], *, shared: bool) -> None:
+        prefix = slow_disk.command_prefix(directory) if shared else []
+        super().__init__(directory, program=[*prefix, *ISOLATED, str(environment / "bin" / "barnabas")])
         self.port, self.tls_port = free_ports(2)
         plaintext = {"listeners": f"PLAINTEXT://{self.bootstrap}"}
-        self._overrides = SETTINGS | settings | (tls_settings(self) if tls else plaintext)
+        self._overrides = SETTINGS | settings | (tls_settings(self) if shared else plaintext)
 
     def command(self) -> list[str]:
         return [word for word in super().command() if word not in ("--listen", self.bootstrap)]
@@ -86,10 +91,11 @@ class Barnabas(BarnabasBroker):
 class Kafka(ApacheKafka):
     name = "Apache Kafka"
 
-    def __init__(self, directory: Path, settings: dict[str, str], *, tls: bool) -> None:
+    def __init__(self, directory: Path, settings: dict[str, str], *, shared: bool) -> None:
         super().__init__(directory, overrides=SETTINGS | KAFKA_DEFAULTS | settings)
         self.port, self.controller_port, self.tls_port = free_ports(3)
-        if tls:
+        self._prefix = slow_disk.command_prefix(directory) if shared else []
+        if shared:
             self._overrides |= tls_settings(self)
             self._overrides["listeners"] += f",CONTROLLER://127.0.0.1:{self.controller_port}"
             self._overrides["listener.security.protocol.map"] += ",CONTROLLER:PLAINTEXT"
@@ -97,7 +103,7 @@ class Kafka(ApacheKafka):
 
     def command(self) -> list[str]:
         java = [toolchain.java_command(), *JVM_FLAGS, "-cp", toolchain.kafka_classpath()]
-        return [*java, "kafka.Kafka", str(self.properties_path)]
+        return [*self._prefix, *java, "kafka.Kafka", str(self.properties_path)]
 
 
 Broker = Barnabas | Kafka

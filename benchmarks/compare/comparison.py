@@ -12,8 +12,9 @@ from benchmarks.compare.results import PEER, Figures, Results
 Measure = Callable[[float], Figures]
 """Applies load for a number of seconds."""
 Case = Callable[[Broker], contextlib.AbstractContextManager[Measure]]
-FLAT_TOLERANCE = 0.05
-JIT_SHARE_MAX = 0.15
+JIT_SHARE_MAX, IDLE_RUNS = 0.05, 3
+NEW_JVM_S = 60
+"""Warm-up time for a new Apache Kafka process, in addition to that of its workloads."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -21,44 +22,54 @@ class Workload:
     """One table of the report.
 
     Attributes:
-        metrics: heading by figure. Warm-up watches the first.
-        warm_up_s: Apache Kafka's warm-up budget for all cases together.
+        metrics: heading by figure.
+        own_metrics: the same for figures that only Barnabas's rounds have.
+        warm_up_s: Apache Kafka's warm-up budget for all cases together. The next workload gets what is left.
         starts_brokers: its cases get new brokers that are not running, and no warm-up.
         rounds: replaces `--rounds`.
-        settings: for both brokers, which then serve no workload without them.
+        settings: for both brokers, with `starts_brokers`.
     """
 
     title: str
     method: str
     metrics: dict[str, str]
     cases: dict[str, Case]
+    own_metrics: dict[str, str] = field(default_factory=dict)
     warm_up_s: float = 0
     starts_brokers: bool = False
     rounds: int | None = None
     settings: dict[str, str] = field(default_factory=dict)
 
 
-def is_flat(values: list[float], jit_share: float) -> bool:
-    """Whether the last three runs match the three before. A rate also plateaus while the JIT is busy."""
-    if len(values) < 6 or jit_share > JIT_SHARE_MAX:
-        return False
-    return abs(sum(values[-3:]) - sum(values[-6:-3])) <= FLAT_TOLERANCE * sum(values[-6:-3])
+def reason_of(error: Exception) -> str:
+    return " ".join(f"{type(error).__name__}: {error}".split())[:300]
 
 
-@dataclass(frozen=True)
+def is_idle(jit_shares: list[float]) -> bool:
+    """Whether the JIT compiler has finished, given the share of a core that it used in each run so far."""
+    return len(jit_shares) >= IDLE_RUNS and sum(jit_shares[-IDLE_RUNS:]) / IDLE_RUNS <= JIT_SHARE_MAX
+
+
+@dataclass
 class Comparison:
+    """Measures workloads on one set of brokers."""
+
     results: Results
     rounds: int
     seconds: float
     warm_up_factor: float
+    _warm_up_left_s: float = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._warm_up_left_s = NEW_JVM_S * self.warm_up_factor
 
     def run(self, name: str, workload: Workload, brokers: list[Broker]) -> None:
+        self._warm_up_left_s += workload.warm_up_s * self.warm_up_factor
         for index, case in enumerate(workload.cases):
-            spent_s = sum(self.results.select("warm_up_s", workload=name))
-            left_s = workload.warm_up_s * self.warm_up_factor - spent_s
             # Early cases get more than an even share: they also warm the code that all cases use.
-            limit_s = left_s * 2 / (len(workload.cases) - index + 1)
-            runs = [self._steps(name, workload, case, broker, limit_s) for broker in brokers]
+            limit_s = self._warm_up_left_s * 2 / (len(workload.cases) - index + 1)
+            # Apache Kafka is set up first, or Barnabas's group members would expire during its warm-up.
+            runs = [self._steps(name, workload, case, broker, limit_s) for broker in reversed(brokers)]
             with contextlib.ExitStack() as stack:
                 for run in runs:
                     stack.enter_context(contextlib.closing(run))
@@ -72,12 +83,12 @@ class Comparison:
     ) -> Iterator[None]:
         """Pause after the setup and after each round; the last step cleans up."""
         where = {"workload": name, "case": case, "server": broker.name}
+        metrics = workload.metrics | workload.own_metrics
         try:
             with workload.cases[case](broker) as measure:
                 if self.warm_up_factor and not workload.starts_brokers:
                     if broker.name == PEER:
-                        metric = next(iter(workload.metrics))
-                        self.results.add(**where, **self._warm_up(broker, measure, metric, limit_s))
+                        self.results.add(**where, **self._warm_up(broker, measure, limit_s))
                     else:
                         measure(self.seconds / 2)
                 elif broker.name == PEER and not workload.starts_brokers:
@@ -87,21 +98,24 @@ class Comparison:
                     began = time.monotonic()
                     figures = measure(self.seconds)
                     self.results.add(**where, figures=figures, took_s=time.monotonic() - began)
-                    shown = "  ".join(f"{metric} {figures[metric]:.6g}" for metric in workload.metrics)
+                    shown = "  ".join(
+                        f"{metric} {figures[metric]:.6g}" for metric in metrics if metric in figures
+                    )
                     print(f"{case:51} {broker.name:14}{shown}", flush=True)
                     yield
         except Exception as error:  # the other broker and the other cases are still measured
-            reason = " ".join(f"{type(error).__name__}: {error}".split())[:300]
+            reason = reason_of(error)
             self.results.add(**where, failed=reason)
             print(f"{case:51} {broker.name:14}failed: {reason}", flush=True)
 
-    def _warm_up(self, broker: Broker, measure: Measure, metric: str, limit_s: float) -> dict[str, object]:
+    def _warm_up(self, broker: Broker, measure: Measure, limit_s: float) -> dict[str, object]:
         began = time.monotonic()
-        values = []
+        jit_shares: list[float] = []
         while True:
             run_began, jit_s = time.monotonic(), host.jit_cpu_s(broker.pid)
-            values.append(measure(self.seconds)[metric])
+            measure(self.seconds)
             now = time.monotonic()
-            flat = is_flat(values, (host.jit_cpu_s(broker.pid) - jit_s) / (now - run_began))
-            if flat or now - began >= limit_s:
-                return {"flat": flat, "warm_up_s": now - began, "warm_up": values}
+            self._warm_up_left_s -= now - run_began
+            jit_shares.append(round((host.jit_cpu_s(broker.pid) - jit_s) / (now - run_began), 3))
+            if (idle := is_idle(jit_shares)) or now - began >= limit_s:
+                return {"flat": idle, "warm_up_s": now - began, "warm_up": jit_shares}

@@ -60,5 +60,10 @@ def cpu_s(pid: int) -> float:
     return total + sum(map(int, reaped)) / os.sysconf("SC_CLK_TCK")
 
 
+def work_cpu_s(pid: int) -> float:
+    """Return `cpu_s` without a JVM's compiler threads, which a long-running broker no longer needs."""
+    return cpu_s(pid) - jit_cpu_s(pid)
+
+
 def resident_mb(pid: int) -> float:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 1e6

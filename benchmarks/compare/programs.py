@@ -1,11 +1,18 @@
 """Benchmarks that start their own servers. The report shows what they print."""
 
+import contextlib
+import os
+import signal
 import subprocess
 import sys
+import tempfile
 from dataclasses import dataclass
+from pathlib import Path
 
 from benchmarks.compare.host import ROOT
 from benchmarks.compare.results import OURS, Results
+
+TIMEOUT_S = 900
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -14,33 +21,60 @@ class Program:
 
     Attributes:
         installs: it takes `--python` and installs Barnabas itself. The others run the checkout.
+        options, quick_options: its arguments in a normal run, and with `--quick`.
     """
 
     title: str
     module: str
     method: str
     installs: bool = False
+    options: str = ""
+    quick_options: str = ""
 
-    def run(self, name: str, python: str, results: Results) -> None:
+    def run(self, name: str, python: str, results: Results, *, quick: bool) -> None:
         command = [sys.executable, "-m", self.module, *(["--python", python] if self.installs else [])]
-        done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
-        print(done.stdout, flush=True)
-        if done.returncode:
-            results.add(workload=name, case="all", server=OURS, failed=f"exit status {done.returncode}")
-        else:
-            results.add(workload=name, output=done.stdout.strip())
+        command += (self.quick_options if quick else self.options).split()
+        status, output = _run_in_own_group(command)
+        print(output, flush=True)
+        if output:
+            results.add(workload=name, output=output)
+        if status != 0:
+            failed = f"not finished after {TIMEOUT_S} s" if status is None else f"exit status {status}"
+            results.add(workload=name, case="all", server=OURS, failed=failed)
+
+
+def _run_in_own_group(command: list[str]) -> tuple[int | None, str]:
+    """Return the exit status, or None after a timeout, and the output. Its servers and files go with it."""
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
+        output = Path(scratch, "output")
+        with output.open("w") as file:
+            environment = os.environ | {"TMPDIR": scratch}
+            process = subprocess.Popen(
+                command, cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=file, process_group=0
+            )
+        try:
+            status = process.wait(TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            status = None
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        return status, output.read_text().strip()
 
 
 PROGRAMS = {
     "scale": Program(
         title="Scale",
         module="benchmarks.scale",
+        options="--seconds 0.3",
+        quick_options="--factors 1 --seconds 0.1",
         installs=True,
         method="Each dimension of a broker goes from a usual size to 10 and 100 times that, with a new broker"
         " for each size. Growth is the CPU per unit, including that of child processes, relative to the usual"
         " size; fixed costs weigh most there. The longest pause is the longest round trip of a second client"
         " that asks every 10 ms. Memory is the broker's resident size afterwards. A load that can be"
-        " repeated has three rounds of at least a second, with the median CPU and the longest pause of all;"
+        " repeated has three rounds of at least 0.3 s, with the median CPU and the longest pause of all;"
         " the others are measured once. The backlogs are hard links to"
         " one segment of 16 KB batches in the page cache. The producers come from a snapshot, and have one"
         " batch each.",
@@ -48,39 +82,46 @@ PROGRAMS = {
     "cluster": Program(
         title="Clusters",
         module="benchmarks.cluster",
+        options="--partitions 10000",
+        quick_options="--quick --partitions 1000",
         installs=True,
         method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
-        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. Rates and latencies"
-        " are medians of three 2-second runs, which for Kafka follow six warm-up runs. The first three rows"
-        " keep one request in flight per connection. Catch-up adds a replica to a partition of about 1 GB."
-        " The 1,000 and 10,000 partitions are idle, beside 12 busy ones. Failover is one `kill -9`, timed"
-        " until every partition has a leader; the controller's 9-second session timeout is most of it. All"
-        " processes share the CPUs, which favors the single-threaded broker: Kafka's p99 mostly shows a"
-        " shortage of CPU and varies tenfold between runs, so those rows have no ratio.",
+        " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. Rates are medians of"
+        " three 1-second runs. For Kafka they follow warm-up runs as above, with a minute for the first row"
+        " and 15 seconds for each other. The Produce rows keep one request in flight per connection. Catch-up"
+        " adds a replica to a partition of about 1 GB. The 10,000 partitions are idle. Failover is one"
+        " `kill -9`, timed until every partition has a leader; the controller's 9-second session timeout is"
+        " most of it. All processes share the CPUs, which favors the single-threaded broker.",
     ),
     "test-brokers": Program(
         title="Test brokers",
         module="benchmarks.testing_kit",
+        options="--brokers 300",
+        quick_options="--rounds 1 --brokers 10",
         method="`barnabas serve`, a test broker and a three-broker test cluster start in alternation, each"
         " until Metadata lists all brokers. The first in a process also waits for the helper process. Then"
-        " 1,000 small tests run, each on a new broker, to show whether the test process or the helper grows.",
+        " 300 small tests run, each on a new broker, to show whether the test process or the helper grows.",
     ),
     "test-libraries": Program(
         title="Test libraries",
         module="benchmarks.testing_libraries",
+        quick_options="--rounds 2",
         method="A Python, a Java, a Go and a Node.js process take turns to start a broker, each until the"
         " call returns. The first also starts the test server and its helper. Later is the median of 40.",
     ),
     "registry": Program(
         title="Schema registry",
         module="benchmarks.schema_registry",
+        options="--schemas 5000",
+        quick_options="--rounds 1 --schemas 200",
         method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
-        " looked up by id among 100 and among 10,000. Avro schemas of 33 KB are registered after a stored"
+        " looked up by id among 100 and among 5,000. Avro schemas of 33 KB are registered after a stored"
         " history, and a registered schema is looked up while four clients register schemas of 100 KB.",
     ),
     "tiered": Program(
         title="Tiered storage",
         module="benchmarks.tiered",
+        quick_options="--mib 512 --rounds 1",
         method="MinIO on loopback holds a topic of 1 GiB, four times the cache. A scan in fetches of 1 MiB"
         " is compared with one GET of an object of the same size, first directly and then through a proxy"
         " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. Figures are"
@@ -90,6 +131,8 @@ PROGRAMS = {
     "security": Program(
         title="ACLs and quotas",
         module="benchmarks.security",
+        options="--seconds 20",
+        quick_options="--seconds 5",
         method="Two brokers run side by side; ratios are medians of nine alternating rounds, with their"
         " range. Half of the ACLs are prefixes, and decisions are cached, so the first rows measure cache"
         " hits. A producer and a consumer that ignore throttle times have quotas of 1 MiB/s,"
@@ -98,15 +141,19 @@ PROGRAMS = {
     "scrub": Program(
         title="Scrub",
         module="benchmarks.scrub",
+        options="--seconds 0.3",
+        quick_options="--rounds 1 --seconds 0.1",
         method="Two brokers hold 200 MB in the page cache. One scrubs without a break at the default rate,"
-        " and the other never. Ratios are medians of nine alternating rounds of the application traffic,"
-        " during which the other broker is suspended.",
+        " and the other never. Ratios are medians of nine alternating 0.3-second rounds of the application"
+        " traffic, during which the other broker is suspended.",
     ),
     "console": Program(
         title="Web console",
         module="benchmarks.console",
+        options="--rounds 3",
+        quick_options="--parked 100 --rounds 1",
         method="One client sends 2,000 small fetches a second while 10,000 others are parked."
-        " Figures are medians of five alternating 4-second rounds. The Fetches page is measured as"
+        " Figures are medians of three alternating 4-second rounds. The Fetches page is measured as"
         " its requests alone, as from another machine, and in Chromium on the broker's CPUs.",
     ),
 }

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import statistics
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,11 @@ OURS, PEER = "Barnabas", "Apache Kafka"
 
 
 class Results:
-    """Lines have `about`, or `workload`, `case` and `server` with `figures`, `failed` or `flat`."""
+    """Lines have `about`, or `workload`, `case` and `server` with `figures`, `failed` or `flat`.
+
+    `flat` is whether Apache Kafka's warm-up finished. A program's line has `workload` and `output`. The last
+    line of a workload has `finished_in_s`.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -26,6 +31,24 @@ class Results:
         self.lines.append(line)
         with self.path.open("a") as file:
             print(json.dumps(line), file=file)
+
+    def remove(self, workloads: Collection[str]) -> None:
+        """Drop the lines of these workloads, and a line that an interruption cut short."""
+        self.lines = [line for line in self.lines if line.get("workload") not in workloads]
+        draft = self.path.with_suffix(".new")
+        draft.write_text("".join(f"{json.dumps(line)}\n" for line in self.lines))
+        draft.replace(self.path)
+
+    def about(self) -> dict[str, Any]:
+        return {key: value for about in self.select("about") for key, value in about.items()}
+
+    def failed_workloads(self) -> list[str]:
+        return list(dict.fromkeys(line["workload"] for line in self.lines if "failed" in line))
+
+    def is_complete(self, workload: str) -> bool:
+        return (
+            bool(self.select("finished_in_s", workload=workload)) and workload not in self.failed_workloads()
+        )
 
     def select(self, field: str, **where: str) -> list[Any]:
         return [line[field] for line in self.lines if field in line and where.items() <= line.items()]

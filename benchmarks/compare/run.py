@@ -10,20 +10,22 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections import defaultdict
-from collections.abc import Callable, Collection
+import traceback
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from pathlib import Path
 
 from benchmarks.compare import brokers, host
-from benchmarks.compare.comparison import Comparison
+from benchmarks.compare.comparison import Comparison, reason_of
 from benchmarks.compare.programs import PROGRAMS
-from benchmarks.compare.publishing import merged
+from benchmarks.compare.publishing import publish
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS
+from harness.kafka import is_serving
 from harness.toolchain import ToolchainMissingError
 
+Launcher = Callable[..., brokers.Broker]
 EXIT_BUSY = 3
 BROKERS = ("barnabas", "kafka")
 FORMER_BROKERS = {"compiled": "barnabas"} | dict.fromkeys(("tansu", "noida", "mock", "sendfile", "nginx"), "")
@@ -45,9 +47,9 @@ def main() -> int:
         print("brokers: " + ", ".join(BROKERS))
         return 0
     if options.report:
-        write_report(Results(options.report), options.publish)
+        print(write_report(Results(options.report), options.publish))
         return 0
-    output = options.output or host.ROOT / ".bench" / time.strftime("%Y%m%d-%H%M%S")
+    output = options.resume or options.output or host.ROOT / ".bench" / time.strftime("%Y%m%d-%H%M%S")
     directory = (options.directory or output).resolve()
     for folder in (output, directory):
         folder.mkdir(parents=True, exist_ok=True)
@@ -61,76 +63,113 @@ def main() -> int:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwinding stops the brokers
-    (output / "results.jsonl").write_text("")
+    if not options.resume:
+        (output / "results.jsonl").write_text("")
     results = Results(output / "results.jsonl")
-    command = shlex.join(["./dev", "bench", *sys.argv[1:]])
-    results.add(about={"Command": f"`{command}`", "Hardware": host.describe(directory)})
-    began = time.monotonic()
+    print(f"results go to {output}", flush=True)
     with tempfile.TemporaryDirectory(dir=directory) as scratch:
-        compare(options, Path(scratch), results)
+        setup = {"Hardware": host.describe(directory), "Rounds": f"{options.rounds} of {options.seconds:g} s"}
+        launchers = prepare(options, Path(scratch), setup)
+        begin(results, options.workloads, setup)
+        compare(options, Path(scratch), launchers, results)
     for name in filter(PROGRAMS.__contains__, options.workloads):
-        print(f"\n{PROGRAMS[name].title}", flush=True)
-        PROGRAMS[name].run(name, options.python, results)
-    busy_after = host.busy_share()
-    warning = ". **The machine was busy, so the figures are unreliable.**"
-    results.add(
-        about={
-            "Date": f"{time.strftime('%Y-%m-%d')}, {(time.monotonic() - began) / 60:.1f} minutes",
-            "Rounds": f"{options.rounds} of {options.seconds:g} s",
-            "Other CPU use": f"{busy:.0%} before, {busy_after:.0%} after"
-            + (warning if max(busy, busy_after) > host.BUSY_SHARE_MAX else ""),
-        }
-    )
-    write_report(results, options.publish)
+        with recorded(name, results):
+            PROGRAMS[name].run(name, options.python, results, quick=options.quick)
+    finish(results, busy)
+    print(write_report(results, options.publish))
+    if failed := results.failed_workloads():
+        print(f"failed: {','.join(failed)}; repeat them with --resume {output} --workloads", file=sys.stderr)
     return 1 if results.select("failed", server=OURS) else 0
 
 
-def compare(options: argparse.Namespace, scratch: Path, results: Results) -> None:
-    launchers: list[Callable[..., brokers.Broker]] = []
+def prepare(options: argparse.Namespace, scratch: Path, setup: dict[str, str]) -> list[Launcher]:
+    """Return a launcher for each broker, and add its version to `setup`."""
+    launchers: list[Launcher] = []
     if "barnabas" in options.brokers:
         try:
-            results.add(about={OURS: brokers.install(options.python, scratch / "venv")})
+            setup[OURS] = brokers.install(options.python, scratch / "venv")
         except subprocess.CalledProcessError:
             sys.exit(f"cannot install Barnabas with {options.python}")
         launchers.append(partial(brokers.Barnabas, scratch / "venv"))
     if "kafka" in options.brokers and not WORKLOADS.keys().isdisjoint(options.workloads):
         try:
-            results.add(about={PEER: brokers.describe_kafka()})
+            setup[PEER] = brokers.describe_kafka()
             launchers.append(brokers.Kafka)
         except ToolchainMissingError as missing:
             print(f"skipping Apache Kafka: {missing}", file=sys.stderr)
     os.sync()
-    comparison = Comparison(results, options.rounds, options.seconds, options.warm_up)
-    sharing_brokers = defaultdict(list)
-    for name in filter(WORKLOADS.__contains__, options.workloads):
-        sharing_brokers[WORKLOADS[name].starts_brokers, *WORKLOADS[name].settings.items()].append(name)
-    for (starts_brokers, *settings), names in sharing_brokers.items():
-        with contextlib.ExitStack() as stack:
-            made = [
-                launch(Path(tempfile.mkdtemp(dir=scratch)), dict(settings), tls=not starts_brokers)
-                for launch in launchers
-            ]
-            for broker in made:
-                stack.callback(broker.kill)
-                if not starts_brokers:
-                    broker.start()
-            for name in names:
-                print(f"\n{WORKLOADS[name].title}", flush=True)
-                comparison.run(name, WORKLOADS[name], made)
+    return launchers
 
 
-def write_report(results: Results, publish: bool) -> None:
-    if any("servers" in about for about in results.select("about")):
+def begin(results: Results, workloads: Collection[str], setup: dict[str, str]) -> None:
+    """Record the setup and drop earlier figures of `workloads`, or exit if the run had another setup."""
+    earlier = results.about()
+    for key, value in setup.items():
+        if earlier.get(key, value) != value:
+            sys.exit(f"cannot resume: the run has {key}: {earlier[key]}, not {value}")
+    results.remove(workloads)
+    command = f"`{shlex.join(['./dev', 'bench', *sys.argv[1:]])}`"
+    results.add(about=setup if earlier else {"Command": command, **setup})
+    if earlier:
+        results.add(resumed=list(workloads))
+
+
+def finish(results: Results, busy_before: float) -> None:
+    results.add(busy=max(busy_before, host.busy_share()))
+    busy = max(results.select("busy"))
+    warning = ". **The machine was busy, so the figures are unreliable.**"
+    about = {
+        "Date": f"{time.strftime('%Y-%m-%d')}, {sum(results.select('finished_in_s')) / 60:.1f} minutes",
+        "Other CPU use": f"at most {busy:.0%} before and after" + warning * (busy > host.BUSY_SHARE_MAX),
+    }
+    if resumed := dict.fromkeys(name for names in results.select("resumed") for name in names):
+        about["Measured after a restart"] = ", ".join(resumed)
+    results.add(about=about)
+
+
+@contextlib.contextmanager
+def recorded(name: str, results: Results) -> Iterator[None]:
+    """Record a workload's time and failure, and bring the report up to date."""
+    print(f"\n{time.strftime('%X')} {(WORKLOADS | PROGRAMS)[name].title}", flush=True)
+    began = time.monotonic()
+    try:
+        yield
+    except Exception as error:  # the other workloads are still measured
+        traceback.print_exc()
+        results.add(workload=name, case="all", server=OURS, failed=reason_of(error))
+    results.add(workload=name, finished_in_s=time.monotonic() - began)
+    write_report(results, should_publish=False)
+
+
+def compare(options: argparse.Namespace, scratch: Path, launchers: list[Launcher], results: Results) -> None:
+    """Measure the single-node workloads. They share running brokers, so that Apache Kafka stays warm."""
+    made: list[brokers.Broker] = []
+    with contextlib.ExitStack() as stack:
+        for name in filter(WORKLOADS.__contains__, options.workloads):
+            workload = WORKLOADS[name]
+            shared = not workload.starts_brokers
+            with recorded(name, results):
+                if not (shared and made and all(is_serving(broker.port) for broker in made)):
+                    stack.close()
+                    made.clear()
+                    comparison = Comparison(results, options.rounds, options.seconds, options.warm_up)
+                    for launch in launchers:
+                        folder = stack.enter_context(tempfile.TemporaryDirectory(dir=scratch))
+                        made.append(launch(Path(folder), workload.settings, shared=shared))
+                        stack.callback(made[-1].kill)
+                    for broker in made if shared else ():
+                        broker.start()
+                comparison.run(name, workload, made)
+
+
+def write_report(results: Results, should_publish: bool) -> Path:
+    if "servers" in results.about():
         sys.exit(f"{results.path} has the workloads of an earlier version; use that version to report it")
-    text = render(results)
     path = results.path.with_name("results.md")
-    path.write_text(text)
-    if publish:
-        page = host.ROOT / "docs" / "benchmarks.md"
-        page.write_text(
-            merged(page.read_text(), text, [one.title for one in (WORKLOADS | PROGRAMS).values()])
-        )
-    print(path)
+    path.write_text(render(results))
+    if should_publish:
+        publish(results, host.ROOT)
+    return path
 
 
 def names_among(known: Collection[str], former: dict[str, str], text: str) -> list[str]:
@@ -153,7 +192,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add(
         "--workloads",
         type=partial(names_among, WORKLOADS | PROGRAMS, FORMER_WORKLOADS),
-        help="default: the single-node comparisons; with --publish, all",
+        help="default: the single-node comparisons; with --resume, all that failed or are missing",
     )
     add("--python", default=sys.executable, help="interpreter to install Barnabas for (default: this one)")
     add("--rounds", type=int, help="measurements per broker and case (default: 3)")
@@ -163,12 +202,23 @@ def parse(arguments: list[str]) -> argparse.Namespace:
     add("--busy-ok", action="store_true", help="run even if other programs use the CPUs")
     add("--directory", type=Path, help="directory for the brokers' files (default: the output directory)")
     add("--output", type=Path, help="directory for the results (default: a new one in .bench)")
-    add("--publish", action="store_true", help="also replace these workloads in docs/benchmarks.md")
+    add("--publish", action="store_true", help="measure all workloads; rewrite the published figures")
+    add("--resume", type=Path, metavar="DIRECTORY", help="measure workloads again, into the run in DIRECTORY")
     add("--report", type=Path, help="only write the report for a results.jsonl")
     add("--list", action="store_true", help="list the workloads and brokers")
     options = parser.parse_args(arguments)
-    if options.workloads is None:
-        options.workloads = [*WORKLOADS, *(PROGRAMS if options.publish else ())]
+    if options.resume:
+        if not (options.resume / "results.jsonl").is_file():
+            parser.error(f"{options.resume} has no results.jsonl")
+        if options.workloads is None:
+            earlier = Results(options.resume / "results.jsonl")
+            options.workloads = [name for name in WORKLOADS | PROGRAMS if not earlier.is_complete(name)]
+    elif options.publish:
+        if options.workloads is not None:
+            print("the page comes from one run, so all workloads are measured; see --resume", file=sys.stderr)
+        options.workloads = [*WORKLOADS, *PROGRAMS]
+    elif options.workloads is None:
+        options.workloads = [*WORKLOADS]
     for name, normal, quick in (("rounds", 3, 1), ("seconds", 1, 0.3), ("warm_up", 1, 0)):
         if getattr(options, name) is None:
             setattr(options, name, quick if options.quick else normal)

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from benchmarks.compare.results import OURS, Results
-from benchmarks.compare.workloads import coordinators, lifecycle, raw, share, streams
+from benchmarks.compare.workloads import coordinators, lifecycle, raw, share, streams, synced
 from benchmarks.tables import verdict
 from benchmarks.traffic import HEADLINE
 
@@ -43,7 +43,11 @@ TARGETS = {
     },
     **{
         ("synced", case, "requests_per_s"): Target(bound, at_least=True)
-        for case, bound in zip(raw.SYNCED_SHAPES, (1.3, 6, 2, 2.3, 6, 5), strict=True)
+        for case, bound in zip(synced.SHAPES, (1.3, 6, 2, 2.3, 6, 5), strict=True)
+    },
+    **{
+        ("requests", f"Produce, batches of 500, {codec}", "requests_per_s"): Target(1.5, at_least=True)
+        for codec in ("gzip", "lz4")
     },
     ("features", raw.SMALL_BATCHES_CASE, "requests_per_s"): Target(1.0, at_least=True),
     **{("coordinators", case, "unit_cpu_ms"): Target(1.0) for case in coordinators.WORKLOAD.cases},

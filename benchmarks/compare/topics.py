@@ -68,6 +68,24 @@ def set_config(topic: Topic, name: str, value: str, group: str | None = None) ->
 
 
 @contextlib.contextmanager
+def broker_config(broker: Broker, name: str, value: str) -> Iterator[None]:
+    """Override a dynamic broker config for a while."""
+
+    def alter(config: m.IncrementalAlterConfigsRequestAlterableConfig) -> None:
+        resource = m.IncrementalAlterConfigsRequestAlterConfigsResource(
+            resource_type=4, resource_name="", configs=[config]
+        )
+        with Wire(broker.port, TIMEOUT_S) as wire:
+            checked(wire.ask(m.IncrementalAlterConfigsRequest(resources=[resource]), 1))
+
+    alter(m.IncrementalAlterConfigsRequestAlterableConfig(name=name, value=value))
+    try:
+        yield
+    finally:
+        alter(m.IncrementalAlterConfigsRequestAlterableConfig(name=name, config_operation=1, value=None))
+
+
+@contextlib.contextmanager
 def temporary_topic(
     broker: Broker, partitions: int, configs: Mapping[str, str] | None = None
 ) -> Iterator[Topic]:

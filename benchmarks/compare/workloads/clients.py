@@ -5,35 +5,41 @@ from contextlib import contextmanager
 from functools import partial
 from importlib.metadata import version
 
+from benchmarks.compare import host
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Case, Measure, Workload
 from benchmarks.compare.generators import run_java, run_program
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import temporary_topic
 from benchmarks.traffic import records
-from harness.process_counters import read_counters
 
 METRICS = {"records_per_s": "Records/s", "record_cpu_us": "CPU µs/record"}
 
 
 @contextmanager
 def pipeline(
-    broker: Broker, *, java: bool = False, partitions: int = 12, rate: int = 0, setting: str = ""
+    broker: Broker,
+    *,
+    java: bool = False,
+    partitions: int = 12,
+    rate: int = 0,
+    setting: str = "",
+    configs: dict[str, str] | None = None,
 ) -> Iterator[Measure]:
     file = broker.directory / "records"
     if not file.exists():
         file.write_bytes(b"".join(b"\t".join(record) + b"\n" for record in records(20_000)))
 
     def measure(seconds: float) -> Figures:
-        with temporary_topic(broker, partitions) as topic:
+        with temporary_topic(broker, partitions, configs) as topic:
             arguments = [broker.bootstrap, topic.name, partitions, file, seconds]
             settings = setting.split("=") if setting else []
-            before = read_counters(broker.pid)
+            before = host.work_cpu_s(broker.pid)
             if java:
-                found = run_java([*arguments, *settings])
+                found = run_java([*arguments, *settings], seconds=seconds)
             else:
                 found = run_program("rdkafka", [*arguments, rate, *settings], seconds)
-            cpu_s = read_counters(broker.pid).since(before).cpu_s
+            cpu_s = host.work_cpu_s(broker.pid) - before
             return found | {"record_cpu_us": cpu_s * 1e6 / found["records"]}
 
     yield measure
@@ -42,12 +48,11 @@ def pipeline(
 def cases(*, java: bool) -> dict[str, Case]:
     run = partial(pipeline, java=java)
     return {
-        "1 partition": partial(run, partitions=1),
         "12 partitions": run,
         "100 partitions": partial(run, partitions=100),
         **{
             f"12 partitions, {codec}": partial(run, setting=f"compression.type={codec}")
-            for codec in ("gzip", "snappy", "lz4", "zstd")
+            for codec in ("gzip", "lz4", "zstd")
         },
     }
 
@@ -62,7 +67,7 @@ LIBRDKAFKA = Workload(
     metrics=METRICS,
     cases=cases(java=False)
     | {"12 partitions, idempotent": partial(pipeline, setting="enable.idempotence=true")},
-    warm_up_s=55,
+    warm_up_s=50,
 )
 JAVA = Workload(
     title="Java client",
@@ -70,7 +75,7 @@ JAVA = Workload(
     " by default. One client JVM serves all runs.",
     metrics=METRICS,
     cases=cases(java=True),
-    warm_up_s=55,
+    warm_up_s=45,
 )
 WITHOUT_LINGER = {
     f"{rate:,} records/s, linger.ms=0": partial(pipeline, rate=rate, setting="linger.ms=0")
@@ -83,5 +88,5 @@ LATENCY = Workload(
     " With default settings it includes the producer's linger of 5 ms.",
     metrics={"p50_us": "p50 µs", "p99_us": "p99 µs"},
     cases=WITHOUT_LINGER | {"1,000 records/s, default settings": partial(pipeline, rate=1_000)},
-    warm_up_s=25,
+    warm_up_s=45,
 )

@@ -10,7 +10,7 @@ from benchmarks.compare import host
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.results import Figures
-from benchmarks.compare.topics import Topic, temporary_topic
+from benchmarks.compare.topics import Topic, broker_config, temporary_topic
 from benchmarks.operations import Step
 from harness.wire import Wire
 
@@ -18,12 +18,11 @@ MEMBERS, PRODUCERS, COMPACTED_PARTITIONS = 200, 4, 20
 
 
 def repeat(broker: Broker, step: Step, seconds: float) -> Figures:
-    cpu_s, jit_s, until = host.cpu_s(broker.pid), host.jit_cpu_s(broker.pid), time.monotonic() + seconds
+    cpu_s, until = host.work_cpu_s(broker.pid), time.monotonic() + seconds
     units = step()
     while time.monotonic() < until:
         units += step()
-    jit_s = max(host.jit_cpu_s(broker.pid) - jit_s, 0)  # a compiler thread may have exited
-    return {"unit_cpu_ms": (host.cpu_s(broker.pid) - cpu_s - jit_s) * 1000 / units}
+    return {"unit_cpu_ms": (host.work_cpu_s(broker.pid) - cpu_s) * 1000 / units}
 
 
 def transactions(topic: Topic, partitions: int) -> Step:
@@ -51,17 +50,19 @@ def compaction(broker: Broker) -> Iterator[Measure]:
         with temporary_topic(broker, COMPACTED_PARTITIONS, operations.COMPACTABLE) as topic:
             return repeat(broker, operations.compaction(topic, COMPACTED_PARTITIONS, broker.data_dir), 0)
 
-    yield measure
+    with broker_config(broker, "log.cleaner.backoff.ms", "200"):
+        yield measure
 
 
 WORKLOAD = Workload(
     title="Transactions, groups and compaction",
     method="A Python client repeats each exchange, and checks every response. The broker is idle between its"
-    " requests, so only CPU is compared, including child processes but not the JVM's compiler threads."
+    " requests, so only CPU is compared."
     f" {PRODUCERS} producers take turns. A transaction writes ten records to each partition and commits an"
     " offset for each. KIP-848 members send heartbeats until the group has settled, with"
     " `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12 offsets of each"
-    f" group. A small partition has {operations.COMPACTED_RECORDS:,} records, two for each key.",
+    f" group. A small partition has {operations.COMPACTED_RECORDS:,} records, two for each key, and both"
+    " brokers compact it with `log.cleaner.backoff.ms=200`.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={
         **{
@@ -79,6 +80,5 @@ WORKLOAD = Workload(
         ),
         "Compact a small partition": compaction,
     },
-    warm_up_s=70,
-    settings={"log.cleaner.backoff.ms": "200"},
+    warm_up_s=130,
 )

@@ -1,7 +1,7 @@
 """Requests repeated by the raw generator, which leaves most of the CPU to the broker."""
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any
 
@@ -16,6 +16,7 @@ from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.generators import load
 from benchmarks.compare.results import Figures
+from benchmarks.compare.slow_disk import delayed_syncs
 from benchmarks.compare.topics import Topic, filled_topic, temporary_topic, wait_for_success, wait_until
 from benchmarks.traffic import CATCH_UP, HEADLINE, VERSIONS, BenchmarkError, Fetch, Produce, checked
 from harness.wire import frame_of
@@ -75,6 +76,7 @@ def produce(
     *,
     of_producer: Callable[[Produce, Topic], m.ProduceRequest] | None = None,
     configs: dict[str, str] | None = None,
+    sync_delay_ms: int = 0,
 ) -> Iterator[Measure]:
     def measure(seconds: float) -> Figures:
         with temporary_topic(broker, shape.partitions, configs) as topic:
@@ -86,7 +88,8 @@ def produce(
             counters = sequence_counters(requests[0], shape.records) if of_producer else ()
             start = topic.wire.end_offset(topic.name)
             frames = list(map(frame, requests))
-            found = load(broker, frames, seconds, "-n", RUN_BYTES_MAX // len(frames[0]), *counters)
+            with delayed_syncs(broker.directory, sync_delay_ms) if sync_delay_ms else nullcontext():
+                found = load(broker, frames, seconds, "-n", RUN_BYTES_MAX // len(frames[0]), *counters)
             ends = {topic.wire.end_offset(topic.name, index) for index in range(shape.partitions)}
             if ends != {start + found["responses"] * shape.records}:
                 raise BenchmarkError(f"end offsets are {ends} after {found['responses']} responses")
@@ -158,7 +161,7 @@ APPLICATION_TRAFFIC = Workload(
         name: partial(produce if isinstance(shape, Produce) else fetch, shape)
         for name, shape in HEADLINE.items()
     },
-    warm_up_s=110,
+    warm_up_s=60,
 )
 VARIATIONS = Workload(
     title="Partitions, codecs, idempotence and offset commits",
@@ -166,39 +169,18 @@ VARIATIONS = Workload(
     " consumer group.",
     metrics=METRICS,
     cases={
-        "Produce, 1 partition of 10 records": partial(produce, Produce(1, 10)),
         "Produce, 100 partitions of 10 records": partial(produce, Produce(100, 10)),
-        "Fetch, one small batch from 1 partition": partial(fetch, Fetch(1)),
         "Fetch, one small batch from each of 100 partitions": partial(fetch, Fetch(100)),
         **{
             f"Produce, batches of 500, {codec.name.lower()}": partial(produce, Produce(1, 500, 4, codec))
-            for codec in (Codec.GZIP, Codec.SNAPPY, Codec.LZ4)
+            for codec in (Codec.GZIP, Codec.LZ4)
         },
         "Produce, 12 partitions of 10 records, idempotent": partial(
             produce, Produce(12, 10), of_producer=idempotent
         ),
         "OffsetCommit, 12 partitions": partial(commit, 12),
     },
-    warm_up_s=75,
-)
-SYNCED_SHAPES = {
-    "One record, one producer": Produce(1, 1, connections=1),
-    "One record, 16 producers": Produce(1, 1),
-    "500 records, 4 producers": Produce(1, 500, connections=4),
-    "12 partitions of 10 records, one producer": Produce(12, 10, connections=1),
-    "12 partitions of 10 records, 8 producers": Produce(12, 10, connections=8),
-    "100 partitions of one record, 8 producers": Produce(100, 1, connections=8),
-}
-SYNCED = Workload(
-    title="Synced Produce",
-    method="The same generator and checks, on a topic with `flush.messages=1`. Each producer is a connection"
-    " with one request in flight. These figures do depend on the disk.",
-    metrics=METRICS,
-    cases={
-        name: partial(produce, shape, configs={"flush.messages": "1"})
-        for name, shape in SYNCED_SHAPES.items()
-    },
-    warm_up_s=110,
+    warm_up_s=45,
 )
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
@@ -218,7 +200,7 @@ FEATURES = Workload(
         "ListOffsets, latest, 1,000 partitions": partial(list_offsets, 1000),
         SMALL_BATCHES_CASE: partial(fetch, Fetch(12, 10, connections=4, batches=86)),
     },
-    warm_up_s=70,
+    warm_up_s=35,
 )
 IDLE = Fetch(500, records=1, connections=1, offset=1)
 FETCH_PATH = Workload(
@@ -232,5 +214,5 @@ FETCH_PATH = Workload(
         "500 idle partitions, no session": partial(fetch, IDLE),
         "500 idle partitions, fetch session": partial(fetch_in_session, IDLE),
     },
-    warm_up_s=40,
+    warm_up_s=30,
 )

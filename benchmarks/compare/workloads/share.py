@@ -5,6 +5,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from barnabas.protocol import messages as m
+from benchmarks.compare import host
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.generators import run_java
@@ -12,7 +13,6 @@ from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import temporary_topic, wait_until
 from benchmarks.traffic import error_codes
 from harness.batches import current_batch
-from harness.process_counters import read_counters
 from harness.share import configure_request, reset_request
 
 BATCHES_PER_S = 1500
@@ -26,8 +26,8 @@ def queue(broker: Broker, *, workers: int, batch: int = 0, per_poll: int = 500) 
     with temporary_topic(broker, 1) as topic:
         name, wire = topic.name, topic.wire
 
-        def client(*arguments: object) -> Figures:
-            return run_java([broker.bootstrap, name, *arguments], "ShareWorkers")
+        def client(*arguments: object, seconds: float = 0) -> Figures:
+            return run_java([broker.bootstrap, name, *arguments], "ShareWorkers", seconds)
 
         def assigned() -> int:
             group = wire.ask(m.ShareGroupDescribeRequest(group_ids=[name]), 1).groups[0]
@@ -35,15 +35,13 @@ def queue(broker: Broker, *, workers: int, batch: int = 0, per_poll: int = 500) 
 
         def measure(seconds: float) -> Figures:
             if not batch:
-                return client("latency", int(RATE * seconds), RATE)
+                return client("latency", int(RATE * seconds), RATE, seconds=seconds)
             records, count = current_batch(batch, 100), int(BATCHES_PER_S * seconds)
             for _ in range(count):
                 wire.append(name, records)
-            before = read_counters(broker.pid)
-            found = client("drain", count * batch)
-            return found | {
-                "record_cpu_us": read_counters(broker.pid).since(before).cpu_s * 1e6 / (count * batch)
-            }
+            before = host.work_cpu_s(broker.pid)
+            found = client("drain", count * batch, seconds=seconds)
+            return found | {"record_cpu_us": (host.work_cpu_s(broker.pid) - before) * 1e6 / (count * batch)}
 
         wire.ask(configure_request(name, assignment_interval_ms=0, record_lock_duration_ms=60_000), 1)
         wire.ask(m.FindCoordinatorRequest(coordinator_keys=[name]), 4)
@@ -65,9 +63,8 @@ THROUGHPUT = Workload(
     " of 500, or each record is produced, fetched and acknowledged on its own.",
     metrics={"records_per_s": "Records/s", "record_cpu_us": "CPU µs/record"},
     cases={
-        f"{name}, {per_poll} per poll": partial(queue, workers=workers, batch=batch, per_poll=per_poll)
-        for batch, per_poll in ((1, 1), (100, 500))
-        for name, workers in WORKERS.items()
+        "1 worker, 1 per poll": partial(queue, workers=1, batch=1, per_poll=1),
+        "20 workers, 500 per poll": partial(queue, workers=20, batch=100),
     },
     warm_up_s=45,
 )

@@ -68,13 +68,15 @@ def rebalances(broker: Broker, *, replaced: int, has_endpoints: bool = False) ->
         members = [new_member(number) for number in range(MEMBERS)]
         settle()
         yield measure
+        for member in members:  # or they would expire during the next case
+            member.beat(ask, member_epoch=-1)
 
 
 WORKLOAD = Workload(
     title="Streams groups",
     method=f"{MEMBERS} members in processes of {THREADS} share {TASKS} stateful tasks, each with one standby."
     " A Python client sends their heartbeats in turn until the group has settled, without an assignment"
-    " interval or initial delay. CPU excludes JIT compiler threads. The broker is otherwise idle, so the"
+    " interval or initial delay. The broker is otherwise idle, so the"
     " longest heartbeat of a round bounds its pauses.",
     metrics={"unit_cpu_ms": "CPU ms", "longest_ms": "Longest heartbeat, ms"},
     cases={
@@ -82,7 +84,5 @@ WORKLOAD = Workload(
         "Restart one member, all with endpoints": partial(rebalances, replaced=1, has_endpoints=True),
         "Restart all members": partial(rebalances, replaced=MEMBERS),
     },
-    warm_up_s=120,
-    # One broker's members are silent while the other broker warms up.
-    settings={f"group.streams.{bound}session.timeout.ms": "900000" for bound in ("", "max.")},
+    warm_up_s=60,
 )

@@ -1,4 +1,4 @@
-"""A minute of Apache Kafka's own performance tools, while segments roll and expire."""
+"""Half a minute of Apache Kafka's own performance tools, while segments roll and expire."""
 
 import subprocess
 import time
@@ -15,7 +15,7 @@ from benchmarks.traffic import BenchmarkError
 from harness import toolchain
 
 PARTITIONS, RECORD_BYTES = 12, 1000
-WARM_UP_ROUNDS, MEASURED_ROUNDS = 15, 60
+WARM_UP_ROUNDS, MEASURED_ROUNDS = 30, 30
 """In multiples of `--seconds`."""
 CONFIGS = {"segment.bytes": str(16 << 20), "retention.bytes": str(32 << 20)}
 ENDLESS = 10**12
@@ -60,7 +60,7 @@ def sustained(broker: Broker) -> Iterator[Measure]:
                     if process.poll() is not None:
                         raise BenchmarkError(f"a tool exited: {output.read_text()[-250:]}")
                 appended = sum(topic.wire.end_offset(topic.name, index) for index in range(PARTITIONS))
-                return [time.monotonic(), appended, consumed(read), host.cpu_s(broker.pid)]
+                return [time.monotonic(), appended, consumed(read), host.work_cpu_s(broker.pid)]
 
             wait_until(lambda: counters(0)[2] > 0, "the first consumed records")
             before, after = counters(WARM_UP_ROUNDS * seconds), counters(MEASURED_ROUNDS * seconds)
@@ -85,8 +85,8 @@ WORKLOAD = Workload(
     title="Sustained load",
     method="`kafka-producer-perf-test` writes records of 1,000 bytes to 12 partitions as fast as it can,"
     " while `kafka-consumer-perf-test` reads them, both with default settings. Segments roll at 16 MiB, and"
-    " each partition retains 32 MiB. Each broker starts anew, gets 15 seconds of this load to warm up, and"
-    " is then measured once, for 60 seconds. `--seconds` scales both times.",
+    " each partition retains 32 MiB. Each broker starts anew, gets 30 seconds of this load to warm up, and"
+    " is then measured once, for 30 seconds. `--seconds` scales both times.",
     metrics={
         "produced_per_s": "Produced records/s",
         "consumed_per_s": "Consumed records/s",

@@ -57,6 +57,6 @@ WORKLOAD = Workload(
     method="Each consumer has its own connection and waits at the end of one partition. The figure is the"
     " median time from sending one record until a Python client has read every consumer's response.",
     metrics={"wake_ms": "Milliseconds"},
-    cases={f"{count:,} waiting": partial(wake, count) for count in (1, 200, 5_000)},
-    warm_up_s=18,
+    cases={f"{count:,} waiting": partial(wake, count) for count in (1, 5_000)},
+    warm_up_s=10,
 )

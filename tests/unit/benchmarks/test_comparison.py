@@ -1,19 +1,19 @@
 """The benchmark's schedule, warm-up rule, report and command line."""
 
 import os
-import re
+import shutil
 from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
 
-from benchmarks.compare.comparison import Comparison, Workload, is_flat
+from benchmarks.compare.comparison import Comparison, Workload, is_idle
 from benchmarks.compare.host import ROOT
-from benchmarks.compare.programs import PROGRAMS
-from benchmarks.compare.publishing import merged
+from benchmarks.compare.programs import PROGRAMS, Program
+from benchmarks.compare.publishing import COLUMNS, LOADS, publish
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
-from benchmarks.compare.run import parse
+from benchmarks.compare.run import begin, parse, recorded
 from benchmarks.compare.targets import TARGETS
 from benchmarks.compare.workloads import WORKLOADS
 from benchmarks.micro import hot_path
@@ -47,7 +47,7 @@ def compare(folder, rates, warm_up=0):
 
 def test_the_broker_that_is_measured_first_alternates_between_runs(tmp_path):
     events, _ = compare(tmp_path, {OURS: [1, 1, 1], PEER: [1, 1, 1]})
-    assert events == [PEER, OURS, OURS, PEER, PEER, OURS, "cleanup", "cleanup"]
+    assert events == [OURS, PEER, PEER, OURS, OURS, PEER, "cleanup", "cleanup"]
 
 
 @pytest.mark.parametrize(
@@ -60,21 +60,21 @@ def test_the_broker_that_is_measured_first_alternates_between_runs(tmp_path):
     ],
 )
 def test_a_report_row_shows_rates_spread_and_whether_the_target_is_met(tmp_path, ours, row):
-    _, report = compare(tmp_path, {OURS: [5, *ours], PEER: [5, 1000, 1000, 1000]}, warm_up=1)
-    assert f"| Empty fetch † | {row} |" in report
+    _, report = compare(tmp_path, {OURS: [5, *ours], PEER: [5, 5, 5, 1000, 1000, 1000]}, warm_up=1)
+    assert f"| Empty fetch | {row} |" in report
 
 
 @pytest.mark.parametrize(
-    ("rates", "jit_share", "flat"),
-    [
-        ([9] * 5, 0, False),
-        ([7, 8, 8, 9, 9, 9], 0, False),
-        ([1, 9, 8, 9, 8, 9, 9], 0, True),
-        ([9] * 6, 0.5, False),
-    ],
+    ("jit_shares", "idle"),
+    [([0, 0], False), ([0, 0, 0.2], False), ([0.9, 0.1, 0.01, 0.01], True), ([0.1] * 9, False)],
 )
-def test_warm_up_is_finished_only_after_enough_steady_rates_and_little_jit_activity(rates, jit_share, flat):
-    assert is_flat(rates, jit_share) == flat
+def test_warm_up_is_finished_only_after_several_runs_with_an_idle_jit_compiler(jit_shares, idle):
+    assert is_idle(jit_shares) == idle
+
+
+def test_a_case_is_marked_if_the_time_for_its_warm_up_runs_out(tmp_path):
+    _, report = compare(tmp_path, {OURS: [5, 9, 9, 9], PEER: [5, 3, 3, 3]}, warm_up=1e-12)
+    assert "| Empty fetch † | 9 ±0% | 3 ±0% | 3.00 |" in report
 
 
 def test_without_a_warm_up_the_target_is_reported_as_not_measured(tmp_path):
@@ -82,18 +82,63 @@ def test_without_a_warm_up_the_target_is_reported_as_not_measured(tmp_path):
     assert "| Empty fetch † | 9 ±0% | 1 ±0% | ≥ 1.5: not measured |" in report
 
 
-def test_publishing_replaces_only_the_measured_sections_of_the_benchmarks_page(tmp_path):
-    titles = [one.title for one in (WORKLOADS | PROGRAMS).values()]
-    published = (ROOT / "docs" / "benchmarks.md").read_text()
-    _, report = compare(tmp_path, {OURS: [9, 9, 9], PEER: [1, 1, 1]})
-    once = merged(published, report, titles)
-    twice = merged(once, report, titles)
-    assert "| Empty fetch † | 9 ±0% |" in twice
-    (run,) = re.findall(r"--workloads headline`. Measured in \[run (\d+)\]\(#run-\1\)", twice)
-    assert f"## Run {run}\n" in twice
-    assert twice.count("## Run ") == once.count("## Run ")
-    for section in published.strip().split("\n\n## ")[1:]:
-        assert section in twice or section.startswith((WORKLOADS["headline"].title, "Run "))
+@pytest.fixture
+def results(tmp_path):
+    (tmp_path / "results.jsonl").touch()
+    return Results(tmp_path / "results.jsonl")
+
+
+def test_publishing_rewrites_the_page_and_readme_ranges_that_include_lost_and_noisy_cases(tmp_path, results):
+    (tmp_path / "docs").mkdir()
+    shutil.copy(ROOT / "README.md", tmp_path)
+    rates = {"One record, one producer": (100, 500, 2000), "One record, 16 producers": (6000,) * 3}
+    for case, rounds in rates.items():
+        for ours in rounds:
+            for server, rate in ((OURS, ours), (PEER, 1000)):
+                results.add(workload="synced", case=case, server=server, figures={"requests_per_s": rate})
+    output = "| Produce (records/s) † | 3,000 ±5% | 1,000 ±60% |  |\n| Memory (MB) | 36 | 832 | 0.04 |"
+    results.add(workload="cluster", output=output)
+    publish(results, tmp_path)
+    before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
+    assert "| Durable: Produce with `flush.messages=1` | 2 | 0.50 to 6.00 |" in after
+    assert "| Three brokers with replication | 1 | 3.00 |" in after
+    assert 'The lowest rate, 0.50, is in "Synced Produce: One record, one producer".' in after
+    changed = set(after.split("\n## ")) - set(before.split("\n## "))
+    assert [section.partition("\n")[0] for section in changed] == ["Performance"]
+    assert (tmp_path / "docs" / "benchmarks.md").read_text() == render(results)
+
+
+def test_the_readme_covers_every_comparison_with_kafka():
+    covered = {name for names in LOADS.values() for name in names}
+    assert covered == WORKLOADS.keys() - {"lifecycle"} | {"cluster"}
+    metrics = {metric for name in covered - {"cluster"} for metric in WORKLOADS[name].metrics}
+    assert metrics - COLUMNS.keys() == {"resident_mb"}
+
+
+def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(tmp_path, results):
+    begin(results, [], {"Hardware": "one"})
+    with recorded("scale", results):
+        results.add(workload="scale", output="kept")
+    with recorded("java", results):
+        raise BenchmarkError("no broker")
+    with recorded("scrub", results):
+        Program(title="", module="no_such_module", method="").run("scrub", "", results, quick=False)
+    report = (tmp_path / "results.md").read_text()
+    assert "kept" in report
+    assert "BenchmarkError: no broker" in report
+    assert "exit status 1" in report
+    wanted = parse(["--publish", "--resume", str(tmp_path)]).workloads
+    assert set(wanted) == (WORKLOADS | PROGRAMS).keys() - {"scale"}
+    with pytest.raises(SystemExit, match="the run has Hardware: one, not another"):
+        begin(results, wanted, {"Hardware": "another"})
+    assert Results(results.path).failed_workloads() == ["java", "scrub"]
+    begin(results, wanted, {"Hardware": "one"})
+    assert Results(results.path).failed_workloads() == []
+    assert Results(results.path).select("output") == ["kept"]
+
+
+def test_a_new_published_run_measures_every_workload():
+    assert parse(["--publish", "--workloads=java"]).workloads == [*WORKLOADS, *PROGRAMS]
 
 
 def test_every_target_names_an_existing_workload_case_and_metric():

@@ -1,0 +1,108 @@
+"""Produce to a topic with `flush.messages=1`, whose records survive power loss once acknowledged."""
+
+import os
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from benchmarks.compare.brokers import Broker
+from benchmarks.compare.comparison import Measure, Workload
+from benchmarks.compare.results import OURS, Figures
+from benchmarks.compare.workloads import clients, raw
+from benchmarks.traffic import BenchmarkError, Produce, batch
+
+CONFIGS = {"flush.messages": "1"}
+SLOW_SYNC_MS = 5
+LIMIT_SHARE = 0.3
+"""How long the bare loop runs, as a share of a round."""
+SHAPES = {
+    "One record, one producer": Produce(1, 1, connections=1),
+    "One record, 16 producers": Produce(1, 1),
+    "500 records, 4 producers": Produce(1, 500, connections=4),
+    "12 partitions of 10 records, one producer": Produce(12, 10, connections=1),
+    "12 partitions of 10 records, 8 producers": Produce(12, 10, connections=8),
+    "100 partitions of one record, 8 producers": Produce(100, 1, connections=8),
+}
+
+
+def limit_per_s(shape: Produce, directory: Path, seconds: float) -> float:
+    """Return the request rate of a loop that appends a request of each connection, then syncs each file."""
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=directory)))
+        appends = {
+            stack.enter_context((folder / str(index)).open("wb")).fileno(): batch(shape.records, index)
+            * shape.connections
+            for index in range(shape.partitions)
+        }
+
+        def append_and_sync() -> None:
+            for fd, data in appends.items():
+                os.write(fd, data)
+            for fd in appends:
+                os.fdatasync(fd)
+
+        append_and_sync()  # the first sync of a new file costs more
+        began, rounds = time.monotonic(), 0
+        while (took_s := time.monotonic() - began) < seconds:
+            append_and_sync()
+            rounds += 1
+    os.sync()
+    return rounds * shape.connections / took_s
+
+
+@contextmanager
+def beside_limit(shape: Produce, broker: Broker) -> Iterator[Measure]:
+    def measure(seconds: float) -> Figures:
+        found, limit = produce(seconds), limit_per_s(shape, broker.directory, seconds * LIMIT_SHARE)
+        return found | {"limit_per_s": limit, "limit_share": found["requests_per_s"] / limit}
+
+    with raw.produce(shape, broker, configs=CONFIGS) as produce:
+        yield measure if broker.name == OURS else produce
+
+
+@contextmanager
+def on_slow_disk(shape: Produce, broker: Broker) -> Iterator[Measure]:
+    def measure(seconds: float) -> Figures:
+        found = produce(seconds)
+        if found["requests_per_s"] > shape.connections * 1000 / SLOW_SYNC_MS:
+            raise BenchmarkError("the responses did not wait for delayed syncs")
+        return found
+
+    with raw.produce(shape, broker, configs=CONFIGS, sync_delay_ms=SLOW_SYNC_MS) as produce:
+        yield measure
+
+
+RAW = Workload(
+    title="Synced Produce",
+    method="The same generator and checks, on a topic with `flush.messages=1`. Each producer is a connection"
+    " with one request in flight. The limit is a bare loop without a broker, run after each of Barnabas's"
+    " rounds: it appends one request of every connection with one write to each file, and then syncs the"
+    " files one after another. A broker that syncs files in parallel can exceed it.",
+    metrics=raw.METRICS,
+    own_metrics={"limit_per_s": "Limit, requests/s", "limit_share": "Barnabas / limit"},
+    cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()},
+    warm_up_s=45,
+)
+SLOW_DISK = Workload(
+    title="Synced Produce on a slow disk",
+    method=f"The same, while a preloaded library makes each `fsync` and `fdatasync` of both brokers first"
+    f" sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network storage. A round"
+    " fails if responses arrive faster than that allows.",
+    metrics=raw.METRICS,
+    cases={
+        name: partial(on_slow_disk, SHAPES[name])
+        for name in ("One record, 16 producers", "12 partitions of 10 records, 8 producers")
+    },
+    warm_up_s=10,
+)
+JAVA = Workload(
+    title="Java client, synced",
+    method="The same Java producer and consumer group with default settings, on a topic with"
+    " `flush.messages=1`.",
+    metrics=clients.METRICS,
+    cases={"12 partitions": partial(clients.pipeline, java=True, configs=CONFIGS)},
+    warm_up_s=15,
+)
