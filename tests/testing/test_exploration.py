@@ -205,6 +205,26 @@ def test_the_printed_replay_command_reproduces_a_failure_when_the_broker_fixture
     assert "no request met" not in replayed.stdout
 
 
+GROUPED_TEST = """
+class TestGrouped:
+    @pytest.mark.xdist_group("g")
+    @pytest.mark.parametrize("name", ["%s"])
+    def test_lost(self, kafka_broker, name):
+        send(kafka_broker, acks=0)
+        while not kafka_broker.records("a") and "1 hit" not in kafka_broker.report():
+            time.sleep(0.02)
+        assert kafka_broker.records("a")
+"""
+
+
+@pytest.mark.parametrize("name", ["plain", pytest.param("a@g", marks=pytest.mark.slow)])
+def test_the_replay_command_names_the_test_under_dist_loadgroup(tmp_path, name):
+    (tmp_path / "test_user.py").write_text(SENDING + GROUPED_TEST % name)
+    done, _ = explore(tmp_path, "--kafka-explore-budget=1", "-p", "xdist.plugin", "-n1", "--dist=loadgroup")
+    replay = shlex.split(re.search(r"Replay: (.*)", done.stdout)[1])
+    assert replay[:3] == ["pytest", f"test_user.py::TestGrouped::test_lost[{name}]", "--kafka-fault"]
+
+
 RESTARTING_TEST = """
 %s
 def test_restarts(kafka_broker):

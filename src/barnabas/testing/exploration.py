@@ -40,9 +40,8 @@ def _outcome(reports: list[pytest.TestReport], *, is_hit: bool) -> Outcome:
 
 def _command(item: pytest.Item, fault: Fault) -> str:
     """Return the pytest command that replays a fault, relative to pytest's working directory."""
-    test = item.config.cwd_relative_nodeid(item.nodeid)
-    if getattr(item.config.option, "loadgroup", False) and item.get_closest_marker("xdist_group"):
-        test = test.rpartition("@")[0]
+    # Not `item.nodeid`: with --dist loadgroup, some versions of xdist append "@" and the group to it.
+    test = item.config.cwd_relative_nodeid(f"{item.listchain()[-2].nodeid}::{item.name}")
     return shlex.join(["pytest", test, "--kafka-fault", fault.option])
 
 
