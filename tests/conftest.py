@@ -17,6 +17,9 @@ settings.load_profile("patient")
 
 TESTS = Path(__file__).parent
 
+collect_ignore = ["checks"]
+"""`./dev check` runs these."""
+
 GROUPED_FOLDERS = ("crash", "golden", "interop", "net", "oracle", "power_loss")
 """With several workers, tests of one folder share a worker, hence its brokers and its JVM."""
 

@@ -125,7 +125,7 @@ def main(arguments: list[str]) -> int:
         arguments.remove("--portable")
         paths = [str(Path(__file__).parent / "support" / "portable"), os.environ.get("PYTHONPATH")]
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
-    command = [sys.executable, "-m", "pytest", "-rs"]
+    command = [sys.executable, "-m", "pytest", "-rfEs"]
     if not chosen:
         # Brokers that run as an unprivileged user cannot write bytecode.
         compileall.compile_dir(sysconfig.get_path("purelib"), quiet=2, workers=0)

@@ -1,4 +1,4 @@
-"""`./dev check`: runs the format, lint, type, layer and documentation checks in parallel.
+"""`./dev check`: runs the format, lint, type, layer and documentation checks, and tests/checks, in parallel.
 
 Each check prints one line, and its full output only if it fails.
 """
@@ -123,6 +123,9 @@ def check_words() -> list[str]:
 
 CHECKS: dict[str, Callable[[], list[str]]] = {
     "types": lambda: run("mypy"),
+    "style, pages, grouping": lambda: run(
+        "pytest", "--noconftest", "--tb=short", "-n", "2", "--dist", "loadgroup", "tests/checks"
+    ),
     "format": lambda: run("ruff", "format", "--check", "--quiet", "."),
     "lint": lambda: run("ruff", "check", "--quiet", "."),
     "layers": lambda: run("lint-imports"),

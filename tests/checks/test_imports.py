@@ -28,7 +28,7 @@ SUBJECTS = {
     "tests/unit/config/test_configs.py": "tools.generate",
     "tests/unit/test_rules.py": "tools.generate",
     "tests/unit/web/test_families.py": "tools.generate",
-    "tests/unit/test_imports.py": "barnabas.compat",
+    "tests/checks/test_imports.py": "barnabas.compat",
 }
 """Test file -> the otherwise forbidden package that it tests."""
 

@@ -9,8 +9,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 FOLDERS = ("src", "tests", "harness", "tools", "benchmarks")
-GENERATED = {ROOT / "src" / "barnabas" / "protocol" / "start_codecs.py"}
-FILES = sorted({path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")} - GENERATED)
+FILES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
 
 FUNCTION_LINES_MAX = 80
 
