@@ -8,6 +8,7 @@ import lzma
 import pickle
 from enum import EnumType
 from operator import attrgetter
+from types import FunctionType
 
 import pytest
 
@@ -57,6 +58,16 @@ def test_an_old_import_path_gives_the_same_module_as_the_new_one():
     assert old is producer
     assert producer.__spec__.name == "barnabas.client.producer"
     assert pickle.loads(b"cbarnabas.cli.client.producer\nProducer\n.") is producer.Producer
+
+
+def test_the_released_start_codecs_still_define_classes_and_codecs():
+    from barnabas.protocol import start_codecs
+    from barnabas.protocol.structures import Message
+
+    assert (len(start_codecs.CLASSES), len(start_codecs.CODECS)) == (18, 42)
+    assert start_codecs.CODECS["TopicRecord", 0, True] == (start_codecs.decode_TopicRecord_0, (">16s",))
+    defined = FunctionType(start_codecs.classes_TopicRecord.__code__, {"Message": Message})()
+    assert defined["TopicRecord"](name="t").name == "t"
 
 
 def test_the_released_logger_class_still_logs_through_the_logging_module(caplog):

@@ -8,7 +8,9 @@ import pytest
 
 import barnabas
 
-KEPT_OUT = ("asyncio", "barnabas.protocol.message_source", "click", "cramjam", "importlib.metadata", "rich")
+KEPT_OUT = (
+    "asyncio", "click", "cramjam", "difflib", "importlib.metadata", "pathlib", "rich", "shutil", "tempfile",
+)  # fmt: skip
 
 START = """
     import sys
@@ -77,6 +79,7 @@ def test_startup_and_the_api_versions_route_import_no_other_handler(imported: se
     assert files == {"barnabas.handlers.api.api_18_api_versions"}
 
 
-def test_startup_compiles_no_class_or_codec(imported: set[str]) -> None:
-    compiled = [name for name in imported if name.startswith("compiled:")]
-    assert compiled == [], "tools/generate/start_codecs.py does not list what a start needs"
+def test_startup_compiles_only_the_messages_that_it_uses(imported: set[str]) -> None:
+    """Each costs about 2 ms."""
+    compiled = {name.partition("_")[0] for name in imported if name.startswith("compiled:")}
+    assert 0 < len(compiled) <= 16, compiled

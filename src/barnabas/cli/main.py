@@ -6,6 +6,7 @@ and prints its usual messages. argparse was rejected for `serve`: it has half of
 command's help would look different from the others.
 """
 
+import gc
 import sys
 from collections.abc import Sequence
 from typing import NoReturn
@@ -30,6 +31,7 @@ def _run(given: list[str]) -> NoReturn:
 
     write_utf8()
     if given[:1] == ["serve"]:
+        gc.disable()  # until the broker has started; see `serve`
         from barnabas.cli.serve_options import parse_serve_options
 
         options = parse_serve_options(given[1:])
@@ -37,6 +39,7 @@ def _run(given: list[str]) -> NoReturn:
             from barnabas.cli.serve import serve
 
             sys.exit(serve(options))
+        gc.enable()
     from barnabas.cli.root import root
 
     root.main(args=given, prog_name="barnabas")

@@ -8,7 +8,6 @@ import logging
 import os
 import signal
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
@@ -269,6 +268,8 @@ def default_data_dir(environ: Mapping[str, str]) -> str:
 
 
 def _make_scratch() -> str:
+    import tempfile
+
     parent = os.environ.get("TMPDIR") or tempfile.gettempdir()
     try:
         return tempfile.mkdtemp(prefix=f"{_DATA_NAME}-", dir=parent)

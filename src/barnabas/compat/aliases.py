@@ -43,6 +43,7 @@ MODULES: dict[str, str] = {
     "base.worker_pool": ".system.worker",
     "system.worker_pool": ".system.worker",
     "handlers.client_information": ".net.client_information",
+    "protocol.start_codecs": ".compat.start_codecs",
     "quotas.bucket": ".timing.token_bucket",
     "cli.client.address": ".client.address",
     "cli.client.admin": ".client.admin",
@@ -150,7 +151,7 @@ NAMES: dict[str, dict[str, str]] = {
     "security.sasl.exchange": {".compat.config_tables": "NO_DELEGATION_TOKENS"},
     "config.definitions": {".compat.config_tables": "OWN_ROWS"},
     "config.settings": {".config.environment": "variable_to_key"},
-    "cli.serve": {".compat.config_tables": "own_overrides", ".system.file_calls": "shutil"},
+    "cli.serve": {".compat.config_tables": "own_overrides", ".compat.serve": "shutil tempfile"},
     "controller.config_changes": {
         ".compat.config_tables": "LOCAL_RETENTION_UNSET",
         ".config.java_regex": "re",

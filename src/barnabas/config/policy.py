@@ -7,7 +7,6 @@ a key could admit clients or lose data that the user meant to protect.
 import re
 from collections import defaultdict
 from collections.abc import Mapping
-from difflib import get_close_matches
 from typing import Final
 
 from barnabas.config.definitions import BROKER, LISTENER_PREFIX, broker_definition
@@ -65,6 +64,8 @@ def nearest_key(name: str) -> str | None:
     """Return the broker key of which `name` looks like a misspelling, if any."""
     if name in _REPLACED or name.startswith(("zookeeper.", "confluent.")) or len(name) > _NAME_CHARS_MAX:
         return None
+    from difflib import get_close_matches  # noqa: PLC0415 - slow to import
+
     spelled = re.sub("[_-]", ".", name.lower()).removeprefix("kafka.").removeprefix("cfg.")
     return next(iter(get_close_matches(spelled, BROKER.names(), n=1, cutoff=0.85)), None)
 

@@ -7,7 +7,6 @@ would otherwise become a password or a log directory.
 import os
 import re
 from collections.abc import Mapping
-from pathlib import PurePath
 from typing import Final
 
 from barnabas.config.java_regex import compile_java
@@ -81,6 +80,8 @@ def _variable(name: str, pattern: str | None, environ: Mapping[str, str]) -> str
 
 
 def _allowed(path: str, roots: str | None) -> str:
+    from pathlib import PurePath  # noqa: PLC0415 - slow to import
+
     target = PurePath(os.path.abspath(path))
     if roots and not any(target.is_relative_to(root.strip()) for root in roots.split(",")):
         raise SettingsError(f"{path} is outside the provider's allowed.paths")

@@ -3,9 +3,6 @@
 Codecs are compiled per version, and versions with the same layout share one function. The source is available
 to tracebacks and debuggers through the `__loader__` in the code's globals.
 
-Generating and compiling a class or codec takes a millisecond, so those that every startup needs are
-pregenerated in `start_codecs`, which is byte-compiled at installation.
-
 exec of generated source is what namedtuple and dataclasses do too; closures assembled at run time would
 need no exec but decode four times slower.
 """
@@ -13,10 +10,10 @@ need no exec but decode four times slower.
 import struct
 from collections.abc import Callable
 from types import CodeType, FunctionType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from barnabas.base.errors import DecodeError
-from barnabas.protocol import codec_runtime, schema, start_codecs
+from barnabas.protocol import codec_runtime, schema
 from barnabas.protocol.codec_runtime import (
     ENCODE_FAULTS,
     FAULTS,
@@ -38,13 +35,12 @@ from barnabas.protocol.codec_runtime import (
     write_unknown_tags,
     write_varint,
 )
+from barnabas.protocol.message_source import class_source, codec_source
 from barnabas.protocol.native_decoder import native_decoder
 from barnabas.protocol.schema import MessageHead, MessageSpec
+from barnabas.protocol.source_writer import SourceWriter
 from barnabas.protocol.structures import UNSET, Message, Struct, lazy_field
 from barnabas.system.region import FileSlice
-
-if TYPE_CHECKING:
-    from barnabas.protocol.source_writer import SourceWriter
 
 MODULE = "barnabas.protocol.messages"
 """The `__module__` of the generated classes."""
@@ -77,16 +73,9 @@ def make_classes(head: MessageHead) -> dict[str, type[Struct]]:
         "lazy_field": lazy_field,
         "new": object.__new__,
     }
-    ready = start_codecs.CLASSES.get(head.name)
-    if ready is None:
-        from barnabas.protocol.message_source import class_source  # noqa: PLC0415 - rare at startup
-
-        lines = class_source(schema.load(head.name))
-        namespace["__loader__"] = GeneratedSource(lines)
-        code = _compile(lines, f"barnabas {head.name} classes")
-    else:
-        code = ready.__code__
-    defined = FunctionType(code, namespace)()
+    lines = class_source(schema.load(head.name))
+    namespace["__loader__"] = GeneratedSource(lines)
+    defined = FunctionType(_compile(lines, f"barnabas {head.name} classes"), namespace)()
     namespace |= defined
     classes: dict[str, type[Struct]] = {
         name: value for name, value in defined.items() if isinstance(value, type)
@@ -119,14 +108,11 @@ class CodecCompiler:
         self._head = head
         self._classes = classes
         self._decoding = decoding
-        self._loaded: MessageSpec | None = None
         self._by_layout: dict[tuple[bool, ...], tuple[CodeType, list[str], SourceWriter]] = {}
 
     @property
     def _message(self) -> MessageSpec:
-        if self._loaded is None:
-            self._loaded = schema.load(self._head.name)
-        return self._loaded
+        return schema.load(self._head.name)
 
     def compile_version(self, version: int) -> Codec:
         """Return a version's native decoder if there is one, else its generated codec.
@@ -146,29 +132,21 @@ class CodecCompiler:
             raise ValueError(
                 f"{head.name} has versions {head.versions[0]}-{head.versions[-1]}, not {version}"
             )
-        ready = start_codecs.CODECS.get((head.name, version, self._decoding))
-        if ready is not None:
-            function, formats = ready
-            return self._bind(function.__code__, version, formats)
         code, lines, writer = self._compiled(version)
         return self._bind(code, version, tuple(writer.formats), GeneratedSource(lines))
 
-    def _compiled(self, version: int) -> "tuple[CodeType, list[str], SourceWriter]":
+    def _compiled(self, version: int) -> tuple[CodeType, list[str], SourceWriter]:
         """Return a version's compiled codec, its source lines and its writer. Equal layouts share them."""
         layout = _layout(self._message, version)
         known = self._by_layout.get(layout)
         if known is None:
-            from barnabas.protocol.message_source import codec_source  # noqa: PLC0415 - rare at startup
-
             lines, writer = codec_source(self._message, version, decoding=self._decoding)
             kind = "decoder" if self._decoding else "encoder"
             code = _compile(lines, f"barnabas {self._head.name} {kind} v{version}")
             known = self._by_layout[layout] = (code, lines, writer)
         return known
 
-    def _bind(
-        self, code: CodeType, version: int, formats: tuple[str, ...], source: GeneratedSource | None = None
-    ) -> Codec:
+    def _bind(self, code: CodeType, version: int, formats: tuple[str, ...], source: GeneratedSource) -> Codec:
         """Return the codec that `code` defines, with error messages that name `version`."""
         names = dict(self._classes)
         names["__loader__"] = source
@@ -191,8 +169,6 @@ class CodecCompiler:
 
         def fail(error: BaseException) -> DecodeError | ValueError:
             if not paths:
-                from barnabas.protocol.message_source import codec_source  # noqa: PLC0415
-
                 paths.extend(codec_source(self._message, version, decoding=self._decoding)[1].paths)
             return describe(title, code, paths, error)
 

@@ -1,7 +1,4 @@
-"""Generates the source of a message's classes and codecs.
-
-It is separate from `compiler` so that a normal startup, which needs only `start_codecs`, does not import it.
-"""
+"""Generates the source of a message's classes and codecs."""
 
 from barnabas.protocol.decoder_source import DecoderSource
 from barnabas.protocol.encoder_source import EncoderSource

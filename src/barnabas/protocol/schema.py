@@ -22,7 +22,6 @@ import os
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
-from pathlib import Path
 from typing import NamedTuple
 
 from barnabas.system.descriptors import retrying
@@ -144,6 +143,7 @@ def parse_versions(text: str) -> range:
     return range(int(low), int(high or low) + 1)
 
 
+@cache
 def attribute_name(name: str) -> str:
     """Return the Python attribute for a Kafka field: `MaxWaitMs` is max_wait_ms."""
     text = name.replace("KRaft", "Kraft")
@@ -180,8 +180,10 @@ def _parse_head(file: str, line: str) -> MessageHead:
         raise CatalogueError(f"{file}: no message starts with {line!r}") from None
 
 
-def _lines(file: str) -> list[str]:
-    return retrying(Path(CATALOGUE, f"{file}.txt").read_bytes).decode("ascii").splitlines()
+def _text(file: str) -> str:
+    with retrying(open, os.path.join(CATALOGUE, f"{file}.txt"), "rb") as source:
+        content: bytes = source.read()
+    return content.decode("ascii")
 
 
 class Index(Mapping[str, MessageHead]):
@@ -196,7 +198,7 @@ class Index(Mapping[str, MessageHead]):
         self._heads: dict[str, MessageHead] = {}
         self._where: dict[str, tuple[str, str]] = {}
         file = ""
-        for line in _lines("index"):
+        for line in _text("index").splitlines():
             if line.startswith("  "):
                 self._where[line.split(" ", 4)[3]] = (file, line[2:])
             elif line:
@@ -343,10 +345,10 @@ class _BlockReader:
         )
 
 
-def _blocks(file: str) -> Iterator[tuple[str, list[str]]]:
+def _blocks(text: str) -> Iterator[tuple[str, list[str]]]:
     first = ""
     lines: list[str] = []
-    for line in _lines(file):
+    for line in text.splitlines():
         if line.startswith(" "):
             lines.append(line)
         elif line:
@@ -363,18 +365,19 @@ def _read_block(file: str, first: str, lines: list[str]) -> MessageSpec:
 
 def load_file(file: str) -> dict[str, MessageSpec]:
     """Parse one catalogue file into a dict of message name to specification."""
-    specs = (_read_block(file, first, lines) for first, lines in _blocks(file))
+    specs = (_read_block(file, first, lines) for first, lines in _blocks(_text(file)))
     return {spec.head.name: spec for spec in specs}
 
 
+@cache
 def load(name: str) -> MessageSpec:
     """Return the specification of one message.
 
     Raises:
         KeyError: the catalogue has no such message.
     """
-    file = index()[name].file
-    for first, lines in _blocks(file):
-        if first.split(" ", 2)[1:2] == [name]:
-            return _read_block(file, first, lines)
-    raise CatalogueError(f"index.txt names {name}, its file does not")
+    head = index()[name]
+    _, start, rest = _text(head.file).partition(f"{head.kind} {name} ")
+    if not start:
+        raise CatalogueError(f"index.txt names {name}, its file does not")
+    return _read_block(head.file, *next(_blocks(start + rest)))

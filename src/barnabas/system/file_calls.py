@@ -2,9 +2,7 @@
 
 import os
 import select
-import shutil
 import sys
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
@@ -88,6 +86,11 @@ def sync_file(path: str) -> None:
 
 def space(path: str) -> tuple[int, int]:
     """Return the total and usable bytes of a path's volume."""
+    if hasattr(os, "statvfs"):
+        volume = os.statvfs(path)
+        return volume.f_blocks * volume.f_frsize, volume.f_bavail * volume.f_frsize
+    import shutil  # noqa: PLC0415 - slow to import
+
     usage = shutil.disk_usage(path)
     return usage.total, usage.free
 
@@ -102,6 +105,8 @@ def path_of_url(url: str) -> str:
 
 def remove_tree(path: str) -> None:
     """Remove a temporary directory as far as possible, on Windows also while a child process is exiting."""
+    import shutil  # noqa: PLC0415 - slow to import
+
     path = literal(path)
     for _ in range(40 if features.IS_WINDOWS else 1):
         shutil.rmtree(path, ignore_errors=True)
@@ -164,6 +169,8 @@ def private_file(content: bytes) -> Iterator[str]:
             memory.flush()
             yield f"/proc/self/fd/{memory.fileno()}"
         return
+    import tempfile  # noqa: PLC0415 - slow to import
+
     in_memory = features.IS_LINUX and os.access("/dev/shm", os.W_OK)
     # Windows would let nobody else open a NamedTemporaryFile.
     with tempfile.TemporaryDirectory(dir="/dev/shm" if in_memory else None) as private:
@@ -191,6 +198,8 @@ def reachable(path: str) -> Iterator[str]:
         finally:
             os.close(fd)
     else:
+        import tempfile  # noqa: PLC0415 - slow to import
+
         with tempfile.TemporaryDirectory(dir="/tmp") as short:  # TMPDIR may itself be too long
             os.symlink(os.path.abspath(directory), f"{short}/d")
             yield f"{short}/d/{name}"

@@ -13,8 +13,11 @@ from typing import Any, Final
 from barnabas.system.descriptors import retrying
 
 _PACKAGES: Final = frozenset(
-    ("barnabas", "cramjam", "cryptography", "encodings", "jwt", "pydantic_core", "re2")
-)
+    (
+        "barnabas", "cramjam", "cryptography", "difflib", "encodings", "ipaddress", "jwt", "pathlib",
+        "pydantic_core", "random", "re2", "shutil", "tempfile", "urllib",
+    )
+)  # fmt: skip
 
 
 def retry_lazy_imports() -> None:

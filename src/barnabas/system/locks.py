@@ -9,7 +9,6 @@ import logging
 import os
 import struct
 import sys
-import tempfile
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -44,6 +43,8 @@ def lock_file(path: str, mode: int) -> tuple[int, ExitStack] | None:
         identity = _identity(fd)
         acquired = _try_lock(fd)
         if acquired is None:
+            import tempfile  # noqa: PLC0415 - slow to import
+
             local = f"{tempfile.gettempdir()}/barnabas-{identity[0]}-{identity[1]}.lock"
             local_fd = os.open(local, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, mode)
             release.callback(os.close, local_fd)

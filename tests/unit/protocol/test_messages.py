@@ -293,7 +293,6 @@ def test_metadata_record_classes_are_looked_up_by_type_id() -> None:
         messages.METADATA_RECORDS[6]
 
 
-@pytest.mark.parametrize("name", ["message_stubs", "start_codecs"])
-def test_files_generated_from_the_catalogue_are_up_to_date(name: str) -> None:
-    command = [sys.executable, "-m", f"tools.generate.{name}", "--check"]
+def test_the_stubs_generated_from_the_catalogue_are_up_to_date() -> None:
+    command = [sys.executable, "-m", "tools.generate.message_stubs", "--check"]
     subprocess.run(command, cwd=Path(__file__).parents[3], check=True)
