@@ -121,11 +121,15 @@ def check_words() -> list[str]:
     return faults
 
 
+def check_with_pytest() -> list[str]:
+    """Run tests/checks, without the slow imports of other tests. The grouping test needs two workers."""
+    bare = ("--noconftest", "--disable-plugin-autoload", "-p", "pytest_timeout", "-p", "xdist.plugin")
+    return run("pytest", *bare, "--timeout=0", "--tb=short", "-n2", "--dist=loadgroup", "tests/checks")
+
+
 CHECKS: dict[str, Callable[[], list[str]]] = {
     "types": lambda: run("mypy"),
-    "style, pages, grouping": lambda: run(
-        "pytest", "--noconftest", "--tb=short", "-n", "2", "--dist", "loadgroup", "tests/checks"
-    ),
+    "style, pages, grouping": check_with_pytest,
     "format": lambda: run("ruff", "format", "--check", "--quiet", "."),
     "lint": lambda: run("ruff", "check", "--quiet", "."),
     "layers": lambda: run("lint-imports"),

@@ -1,14 +1,14 @@
 """Import rules for the code outside the package, which the import contracts do not cover."""
 
-import ast
 import re
-from pathlib import Path
 
 import pytest
 
 from barnabas.compat.aliases import MODULES, NAMES
+from tests.checks.outlines import ROOT, outline
 
-ROOT = Path(__file__).resolve().parents[2]
+pytestmark = pytest.mark.xdist_group("outlines")
+
 SUBJECTS = {
     "tests/golden/test_released_api.py": "barnabas",
     "tests/fuzz/native_cases.py": "barnabas.compat.fetch",
@@ -39,14 +39,6 @@ OLD_PATHS = [*MODULES, "compat"] + [
 ]
 
 
-def imported(path):
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
-        elif isinstance(node, ast.ImportFrom):
-            yield from (f"{node.module}.{alias.name}" for alias in node.names)
-
-
 @pytest.mark.parametrize("folder", ["tests", "tools", "benchmarks", "harness"])
 def test_no_file_imports_another_top_level_folder_a_test_module_or_a_deprecated_path(folder):
     paths = [*({"tests", "tools", "benchmarks"} - {folder}), *(f"barnabas.{old}" for old in OLD_PATHS)]
@@ -54,7 +46,7 @@ def test_no_file_imports_another_top_level_folder_a_test_module_or_a_deprecated_
     wrong = [
         f"{path.relative_to(ROOT)}: {name}"
         for path in (ROOT / folder).rglob("*.py")
-        for name in imported(path)
+        for name in outline(path).imports
         if forbidden.match(name) and not name.startswith(SUBJECTS.get(path.relative_to(ROOT).as_posix(), ()))
     ]
     assert not wrong, "\n".join(wrong)

@@ -1,13 +1,11 @@
 """What no linter checks: every file says what it is for, and functions stay short."""
 
-import ast
-from collections.abc import Iterator
-from pathlib import Path
-from typing import NamedTuple
-
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests.checks.outlines import ROOT, Outline, outline, relative
+
+pytestmark = pytest.mark.xdist_group("outlines")
+
 FOLDERS = ("src", "tests", "harness", "tools", "benchmarks")
 FILES = sorted(path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py"))
 
@@ -20,31 +18,6 @@ LONG_FUNCTIONS: dict[str, str] = {
 """Path:function -> why it may be longer."""
 
 EMPTY_NAMES = {"common", "helper", "helpers", "misc", "util", "utils"}
-
-
-def relative(path: Path) -> str:
-    return path.relative_to(ROOT).as_posix()
-
-
-def functions(node: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef]:
-    """Yield all functions, nested ones too. Expressions are most of a tree and cannot contain one."""
-    for child in ast.iter_child_nodes(node):
-        if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef):
-            yield child
-        if not isinstance(child, ast.expr):
-            yield from functions(child)
-
-
-class Outline(NamedTuple):
-    lacks_docstring: bool
-    function_lengths: dict[str, int]
-
-
-def outline(path: Path) -> Outline:
-    tree = ast.parse(path.read_text())
-    lengths = sorted(((one.end_lineno or 0) - one.lineno + 1, one.name) for one in functions(tree))
-    longest = {f"{relative(path)}:{name}": lines for lines, name in lengths}
-    return Outline(bool(tree.body) and not ast.get_docstring(tree), longest)
 
 
 @pytest.fixture(scope="module")
