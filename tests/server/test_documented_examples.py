@@ -30,8 +30,8 @@ def examples(text):
 @pytest.mark.parametrize(
     ("page", "count"),
     [
-        ("README.md", 4),
-        ("docs/getting-started.md", 8),
+        ("README.md", 5),
+        ("docs/getting-started.md", 7),
         ("docs/guides/share-groups.md", 6),
         ("docs/reference/python-api.md", 2),
     ],
