@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 
+from barnabas.net import local_client
 from harness.confinement import Confinement
 
 START_TIMEOUT_S = 20
@@ -164,6 +165,11 @@ class BarnabasBroker:
 
     def log_tail(self) -> str:
         return self.log_path.read_text(errors="replace")[-LOG_TAIL_CHARS:]
+
+    def parked_fetches(self) -> int:
+        path = local_client.socket_path(str(self.data_dir))
+        waiting = local_client.ask(path, "statistics", {"partitions": False}, timeout_s=60)["waiting"]
+        return int(waiting["fetch_purgatory"]["num_delayed_operations"])
 
     def rss_bytes(self) -> int:
         pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])

@@ -1,6 +1,6 @@
 """Shared fixtures (Apache Kafka and Barnabas brokers), the handling of marks, and test scheduling."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -9,6 +9,7 @@ from hypothesis import HealthCheck, settings
 from harness import confinement, toolchain
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.kafka import ApacheKafka, running
+from tests.areas import AREAS, area_of
 from tests.interop import matrix
 
 # No deadlines: timing on a busy machine says nothing about the code.
@@ -66,16 +67,27 @@ def worker_group(path: Path) -> str:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--slow", action="store_true", help="full-size runs too")
+    parser.addoption("--area", action="append", choices=list(AREAS), help="only the slow tests of this area")
+    parser.addoption("--exhaustive", action="store_true", help="--slow with all seeds and repetitions")
     parser.addoption("--rewrite-transcripts", action="store_true", help="rewrite tests/transcripts")
     parser.addoption("--windows-disk", action="store_true", help="simulate disks with the rules of Windows")
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--area") or config.getoption("--exhaustive"):
+        config.option.slow = True
     if config.getoption("--windows-disk"):
         from barnabas.sim import disk
         from tests.support.windows_disk import SimulatedWindowsDisk
 
         vars(disk)["MemoryDisk"] = SimulatedWindowsDisk
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    areas = config.getoption("--area")
+    if areas and collection_path.match("test_*.py") and area_of(collection_path) not in areas:
+        return True
+    return None
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
@@ -87,6 +99,10 @@ def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if not config.getoption("--exhaustive"):
+        deselect(config, items, lambda item: item.get_closest_marker("exhaustive"))
+    if areas := config.getoption("--area"):
+        deselect(config, items, lambda item: area_of(item.path) not in areas or not is_slow(item))
     if not config.getoption("--slow"):
         leave_out_slow(config, items)
     if config.getoption("--windows-disk"):
@@ -140,13 +156,23 @@ def sort_key(item: pytest.Item, group: str) -> tuple[int, bool, str]:
 
 def leave_out_slow(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Skip full-size runs. Workers deselect them instead, because there are thousands to report."""
-    slow = [item for item in items if item.get_closest_marker("slow")]
-    if not has_workers(config):
-        for item in slow:
+    if has_workers(config):
+        deselect(config, items, lambda item: item.get_closest_marker("slow"))
+    for item in items:
+        if item.get_closest_marker("slow"):
             item.add_marker(pytest.mark.skip(reason=ONLY_SLOW))
-    elif slow:
-        config.hook.pytest_deselected(items=slow)
-        items[:] = [item for item in items if not item.get_closest_marker("slow")]
+
+
+def is_slow(item: pytest.Item) -> bool:
+    """Whether a test runs only with --slow, or does more with it."""
+    names = {*(mark.name for mark in item.iter_markers()), *getattr(item, "fixturenames", ())}
+    return not names.isdisjoint(("slow", "exhaustive", "effort"))
+
+
+def deselect(config: pytest.Config, items: list[pytest.Item], is_left_out: Callable[..., object]) -> None:
+    if left_out := set(filter(is_left_out, items)):
+        config.hook.pytest_deselected(items=list(left_out))
+        items[:] = [item for item in items if item not in left_out]
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
@@ -174,6 +200,12 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
 @pytest.fixture(scope="session")
 def slow(request: pytest.FixtureRequest) -> bool:
     return bool(request.config.getoption("--slow"))
+
+
+@pytest.fixture(scope="session")
+def effort(request: pytest.FixtureRequest) -> int:
+    """An index into three amounts: 0 normally, 1 with --slow, 2 with --exhaustive."""
+    return request.config.getoption("--slow") + request.config.getoption("--exhaustive")
 
 
 @pytest.fixture(scope="session")

@@ -1,6 +1,6 @@
 """What `./dev test` runs: set up the toolchains of the chosen tests, then run one pytest.
 
-    python -m tests.run [--slow] [--portable] [pytest arguments]
+    python -m tests.run [--slow | --area NAME] [--exhaustive] [--portable] [pytest arguments]
 
 One pytest with several workers keeps both cores busy and prints one summary; a run per kind of test takes
 longer. conftest.py groups and orders the tests.
@@ -129,7 +129,8 @@ def main(arguments: list[str]) -> int:
     if not chosen:
         # Brokers that run as an unprivileged user cannot write bytecode.
         compileall.compile_dir(sysconfig.get_path("purelib"), quiet=2, workers=0)
-        workers = SLOW_WORKERS if "--slow" in arguments else WORKERS
+        is_slow = any(argument.startswith(("--slow", "--area", "--exhaustive")) for argument in arguments)
+        workers = SLOW_WORKERS if is_slow else WORKERS
         # Groups begin in the order of conftest.py, not by how many tests they have.
         command += ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "8"]
     return subprocess.run([*command, *arguments], check=False).returncode

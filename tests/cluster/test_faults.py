@@ -124,8 +124,10 @@ def run_faults(directory, brokers, kinds):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_client_guarantees_hold_through_each_fault_once(tmp_path):
-    run_faults(tmp_path, OURS, [*FAILURES, *MISTAKES])
+@pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
+def test_client_guarantees_hold_through_each_fault_once(tmp_path, brokers):
+    left_out = NOT_WITH_KAFKA if KAFKA in brokers else ()
+    run_faults(tmp_path, brokers, [kind for kind in FAILURES | MISTAKES if kind not in left_out])
 
 
 @pytest.mark.slow
@@ -140,7 +142,7 @@ def test_guarantees_hold_when_partitions_need_recovery_after_power_failures(tmp_
     assert faults.recoveries
 
 
-@pytest.mark.slow
+@pytest.mark.exhaustive
 @pytest.mark.timeout(5400)
 @pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
 def test_client_guarantees_hold_through_200_shuffled_faults(tmp_path, brokers):

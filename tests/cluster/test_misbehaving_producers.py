@@ -17,13 +17,14 @@ from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, topic_request
 from tests.cluster import requests
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History, Sent
 from tests.cluster.simulator import ClusterSimulator
+from tests.support.efforts import seeds
 
 TAKEN_FOR_SUCCESS = (E.NONE, E.DUPLICATE_SEQUENCE_NUMBER)
 """The second by Java, librdkafka, sarama, franz-go, aiokafka, kafka-python and our own client."""
 REFUSED = (E.OUT_OF_ORDER_SEQUENCE_NUMBER, E.INVALID_PRODUCER_EPOCH)
 REPLICAS = ((1, 2, 3), (2, 3), (3,))
 SEQUENCES = 2**31
-SEEDS = [*range(12), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(12, 300))]
+SEEDS = seeds(12, 60, 300)
 
 
 class Producer:

@@ -21,6 +21,7 @@ from harness.batches import build_batch
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, SimulatedCluster
 from tests.cluster.stage import TOPIC, Stage, values_of
+from tests.support.efforts import seeds
 
 UNCLEAN_ELECTION = m.ElectLeadersRequest(election_type=1, topic_partitions=None)
 ALLOW_UNCLEAN = {"unclean_leader_election_enable": "true"}
@@ -478,9 +479,7 @@ def test_the_command_fails_if_a_partition_stays_stuck(stage, arguments, reason):
     assert stage.values(2) == [b"a", b"b"]
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(6), *(pytest.param(n, marks=pytest.mark.slow) for n in range(6, 300))]
-)
+@pytest.mark.parametrize("seed", seeds(6, 60, 300))
 def test_r24_after_power_failures_and_elections_one_command_ends_with_full_isrs(seed):
     """Without an unclean election, whatever any replica still knows to be committed is kept."""
     with Stage(seed, metadata_max_retention_bytes=1) as stage:

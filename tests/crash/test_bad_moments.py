@@ -4,6 +4,7 @@ Everything acknowledged must survive. Anything else may be present or absent, bu
 """
 
 import json
+import operator
 import os
 import random
 import subprocess
@@ -29,7 +30,7 @@ pytestmark = [
 
 STOP_MAX_S = 1.0
 CLEAN_MARKER = ".kafka_cleanshutdown"
-ROUNDS, ROUNDS_SLOW = 3, 40
+ROUNDS = 3, 10, 40
 
 
 @pytest.fixture
@@ -87,7 +88,7 @@ def while_it_lives(work: Any) -> threading.Thread:
 
 
 def test_acknowledged_topic_creations_and_deletions_survive_kills(
-    broker: BarnabasBroker, rng: random.Random, slow: bool
+    broker: BarnabasBroker, rng: random.Random, effort: int
 ) -> None:
     known: dict[str, bytes] = {}
     """Topics whose creation was acknowledged and whose deletion was not requested."""
@@ -112,7 +113,7 @@ def test_acknowledged_topic_creations_and_deletions_survive_kills(
                     gone.add(victim)
 
     broker.start()
-    for _ in range(ROUNDS_SLOW if slow else ROUNDS):
+    for _ in range(ROUNDS[effort]):
         storming = while_it_lives(storm)
         time.sleep(rng.uniform(0.05, 0.4))
         broker.kill()
@@ -136,9 +137,9 @@ def test_acknowledged_topic_creations_and_deletions_survive_kills(
 
 
 def test_a_broker_killed_during_its_first_startup_starts_and_stores_records(
-    tmp_path: Path, rng: random.Random, slow: bool
+    tmp_path: Path, rng: random.Random, effort: int
 ) -> None:
-    for number in range(60 if slow else 3):
+    for number in range((3, 15, 60)[effort]):
         broker = BarnabasBroker(tmp_path / str(number))
         for _ in range(rng.choice((1, 2))):
             broker.start_and_kill(rng.uniform(0.02, 0.45))
@@ -153,14 +154,14 @@ def test_a_broker_killed_during_its_first_startup_starts_and_stores_records(
 
 
 def test_acknowledged_records_survive_a_kill_during_shutdown(
-    broker: BarnabasBroker, rng: random.Random, slow: bool
+    broker: BarnabasBroker, rng: random.Random, effort: int
 ) -> None:
     broker.start()
     sent = 0
     with Wire(broker.port) as wire:
         for number in range(20):
             create(wire, f"topic-{number}", 5)
-    for _ in range(ROUNDS_SLOW if slow else ROUNDS):
+    for _ in range(ROUNDS[effort]):
         with Wire(broker.port) as wire:
             for _ in range(50):
                 assert wire.produce("topic-0", batch_of(sent)).base_offset == sent
@@ -175,7 +176,7 @@ def test_acknowledged_records_survive_a_kill_during_shutdown(
 
 
 def test_acknowledged_records_survive_kills_during_segment_rolls_and_recovery(
-    broker: BarnabasBroker, rng: random.Random, slow: bool
+    broker: BarnabasBroker, rng: random.Random, effort: int
 ) -> None:
     """Segments of 1 MiB, one roll every four batches, an idempotent producer over all crashes."""
     broker.start()
@@ -199,7 +200,7 @@ def test_acknowledged_records_survive_kills_during_segment_rolls_and_recovery(
                 assert (answer.error_code, answer.base_offset) == (0, number), answer
                 state["acknowledged"] += 1
 
-    for _ in range(ROUNDS_SLOW if slow else ROUNDS):
+    for _ in range(ROUNDS[effort]):
         before = state["acknowledged"]
         producing = while_it_lives(produce)
         wait_until(lambda before=before: state["acknowledged"] >= before + 2, "two more batches")
@@ -216,7 +217,7 @@ def test_acknowledged_records_survive_kills_during_segment_rolls_and_recovery(
     assert len(list((broker.data_dir / "rolls-0").glob("*.log"))) > 1
 
 
-def test_sigterm_under_load_is_quick_and_clean(broker: BarnabasBroker, slow: bool) -> None:
+def test_sigterm_under_load_is_quick_and_clean(broker: BarnabasBroker, effort: int) -> None:
     broker.start()
     acknowledged = [0, 0, 0]
     with Wire(broker.port) as wire:
@@ -229,9 +230,10 @@ def test_sigterm_under_load_is_quick_and_clean(broker: BarnabasBroker, slow: boo
                 assert answer.error_code == 0, answer
                 acknowledged[partition] = answer.base_offset + 1
 
-    for _ in range(10 if slow else 3):
+    for _ in range((3, 10, 10)[effort]):
+        wanted = [count + 100 for count in acknowledged]
         loads = [while_it_lives(lambda partition=p: load(partition)) for p in range(3)]
-        time.sleep(0.2)
+        wait_until(lambda wanted=wanted: all(map(operator.ge, acknowledged, wanted)), "the load")
         took_s = broker.stop()
         for thread in loads:
             thread.join(30)
@@ -256,7 +258,7 @@ def test_a_parked_fetch_does_not_delay_shutdown(broker: BarnabasBroker) -> None:
         asked = m.FetchRequestFetchTopic(topic="empty", partitions=[part])
         request = m.FetchRequest(max_wait_ms=60_000, min_bytes=1, topics=[asked])
         wire.sock.sendall(frame_of(request, 12))
-        time.sleep(0.1)
+        wait_until(broker.parked_fetches, "the fetch to be parked")
         assert broker.stop() < STOP_MAX_S
 
 

@@ -14,8 +14,7 @@ from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
-KILLS = 3
-KILLS_SLOW = 30
+KILLS = 3, 10, 30
 GROUPS = 4
 PARTITIONS = 3
 TOPIC = "committed"
@@ -82,14 +81,14 @@ def check(bootstrap: str, committer: Committer, acknowledged: int) -> None:
     assert acknowledged <= only <= committer.tried
 
 
-def test_every_acknowledged_commit_survives_kills(tmp_path: Path, slow: bool, rng: random.Random) -> None:
+def test_every_acknowledged_commit_survives_kills(tmp_path: Path, effort: int, rng: random.Random) -> None:
     broker = under_test.make_broker(tmp_path / "broker")
     try:
         broker.start()
         admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(30)
         committers = [Committer(broker.bootstrap, f"group-{number}") for number in range(GROUPS)]
-        for _ in range(KILLS_SLOW if slow else KILLS):
+        for _ in range(KILLS[effort]):
             for committer in committers:
                 committer.wait_for_acknowledged(1)
             time.sleep(rng.uniform(0, 0.5))

@@ -26,8 +26,7 @@ from tests.crash.power import FailingMachine, PowerLossError
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import TOPIC_ID, marker
 
-CI_SEEDS = 40
-SLOW_SEEDS = 3000
+SEEDS = 40, 500, 3000
 ROUNDS = 6
 KEYS = 5
 TRANSACTIONAL = 9
@@ -309,7 +308,7 @@ def run(seed: int) -> int:
     return machine.cleaned
 
 
-@pytest.mark.parametrize("seed", range(CI_SEEDS))
+@pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_each_key_has_its_newest_value(seed: int) -> None:
     run(seed)
 
@@ -324,8 +323,8 @@ def test_each_key_keeps_its_newest_value_in_seed_2939_where_a_truncation_leaves_
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_after_power_loss_each_key_has_its_newest_value_over_thousands_of_seeds() -> None:
-    for seed in range(CI_SEEDS, SLOW_SEEDS):
+def test_after_power_loss_each_key_has_its_newest_value_over_many_seeds(effort: int) -> None:
+    for seed in range(SEEDS[0], SEEDS[effort]):
         try:
             run(seed)
         except BaseException:

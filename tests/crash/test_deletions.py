@@ -17,11 +17,10 @@ from barnabas.storage.loading.directory_loading import LogManagerError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
+from tests.support.efforts import seeds
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
-CI_SEEDS = 60
-SLOW_SEEDS = 2000
 ROUNDS = 5
 SIZE = len(batch())
 CONFIG = LogConfig(
@@ -113,13 +112,7 @@ def check(machine: DeletionWorkload, log: Log) -> None:
         expected = header.next_offset
 
 
-@pytest.mark.parametrize(
-    "seed",
-    [
-        *range(CI_SEEDS),
-        *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(CI_SEEDS, SLOW_SEEDS)),
-    ],
-)
+@pytest.mark.parametrize("seed", seeds(60, 500, 2000))
 def test_deleted_records_stay_deleted_and_nothing_else_is_lost(seed: int) -> None:
     machine = DeletionWorkload(seed)
     for _ in range(ROUNDS):

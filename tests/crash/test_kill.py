@@ -17,8 +17,7 @@ from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
-KILLS = 5
-KILLS_SLOW = 50
+KILLS = 5, 15, 50
 CODECS = ("none", "zstd")
 TOPIC = "crash"
 SEGMENT_BYTES = 1024 * 1024  # the least Apache Kafka allows; a run rolls several
@@ -26,7 +25,7 @@ SEGMENT_BYTES = 1024 * 1024  # the least Apache Kafka allows; a run rolls severa
 Broker = BarnabasBroker | ApacheKafka
 
 
-def test_every_acknowledged_record_survives_kills(tmp_path: Path, slow: bool, rng: random.Random) -> None:
+def test_every_acknowledged_record_survives_kills(tmp_path: Path, effort: int, rng: random.Random) -> None:
     broker = under_test.make_broker(tmp_path / "broker")
     try:
         broker.start()
@@ -34,7 +33,7 @@ def test_every_acknowledged_record_survives_kills(tmp_path: Path, slow: bool, rn
         streams = [
             Stream(broker.bootstrap, TOPIC, partition, codec) for partition, codec in enumerate(CODECS)
         ]
-        for _ in range(KILLS_SLOW if slow else KILLS):
+        for _ in range(KILLS[effort]):
             for stream in streams:
                 stream.wait_for_acknowledged(1)
             time.sleep(rng.uniform(0, 0.5))

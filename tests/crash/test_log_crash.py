@@ -22,8 +22,7 @@ from tests.support.index_entries import wrong_entries
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import TOPIC_ID, batch
 
-CI_SEEDS = 50
-SLOW_SEEDS = 2000
+SEEDS = 50, 500, 2000
 ROUNDS = 6
 CONFIGS = [
     LogConfig(segment_bytes=2000, index_interval_bytes=200, retention_ms=-1, preallocate=preallocate)
@@ -184,7 +183,7 @@ def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert log is None or again.logs[TopicPartition(TOPIC, 0)].log_end_offset == log.log_end_offset
 
 
-@pytest.mark.parametrize("seed", range(CI_SEEDS))
+@pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_the_log_is_a_prefix_of_the_appends_and_has_every_flushed_one(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -222,10 +221,11 @@ def test_power_loss_while_a_log_restarts_at_a_new_offset_never_mixes_old_and_new
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_after_power_loss_the_log_is_a_prefix_over_thousands_of_seeds(
+def test_after_power_loss_the_log_is_a_prefix_over_many_seeds(
+    effort: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    for seed in range(CI_SEEDS, SLOW_SEEDS):
+    for seed in range(SEEDS[0], SEEDS[effort]):
         try:
             run(seed, monkeypatch)
         except BaseException:

@@ -18,6 +18,7 @@ from harness.batches import current_batch
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.wire import ClosedError, Wire
+from tests.support.efforts import amounts
 
 LOCK_S, LIMIT = 1, 3
 OVERRIDES = {
@@ -150,7 +151,7 @@ def run(brokers, topic_id, rounds, leader, recover):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("rounds", [2, pytest.param(20, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("rounds", amounts(2, 6, 20))
 def test_share_delivery_guarantees_hold_while_workers_and_a_single_broker_are_killed(tmp_path, rounds):
     with BarnabasBroker(tmp_path, overrides=OVERRIDES) as broker:
 

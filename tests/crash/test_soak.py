@@ -1,7 +1,7 @@
 """kill -9 every few seconds, under producers, committing consumers, compaction and retention.
 
 No record may be missing, duplicated or at another offset than was acknowledged. Committed offsets, high
-watermarks and log starts never decrease. It runs for thirty seconds, or ten minutes with --slow.
+watermarks and log starts never decrease. RUN_S says how long it runs at each effort.
 """
 
 import random
@@ -22,8 +22,7 @@ from tests.fast_path.paths import counts_of_brokers, is_taken
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
-RUN_S = 30
-RUN_S_SLOW = 600
+RUN_S = 30, 120, 600
 PAUSE_S = 0.025
 """Between each producer's bursts. A soak test needs duration, not two busy cores."""
 FOLLOW_S = 120
@@ -278,7 +277,7 @@ def check_keyed(bootstrap: str, sent: int) -> int:
 
 
 def test_a_repeatedly_killed_broker_loses_and_duplicates_nothing(
-    tmp_path: Path, slow: bool, rng: random.Random
+    tmp_path: Path, effort: int, rng: random.Random
 ) -> None:
     broker = BarnabasBroker(tmp_path / "broker", overrides=CONFIGS)
     broker.start()
@@ -294,7 +293,7 @@ def test_a_repeatedly_killed_broker_loses_and_duplicates_nothing(
             for (topic, _, _), stream in zip(places, streams, strict=True)
         ]
         keyed, watch = KeyedStream(broker.bootstrap), Watch(broker.bootstrap)
-        end, kills = time.monotonic() + (RUN_S_SLOW if slow else RUN_S), 0
+        end, kills = time.monotonic() + RUN_S[effort], 0
         paths = Counter()
         while time.monotonic() < end:
             time.sleep(rng.uniform(0.5, 4))

@@ -15,8 +15,7 @@ from tests.support import under_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
-KILLS = 3
-KILLS_SLOW = 30
+KILLS = 3, 10, 30
 PARTITIONS = 3
 ABORT_EVERY = 5
 BETWEEN_KILLS = 15
@@ -141,14 +140,14 @@ def check(bootstrap: str, writer: Writer) -> None:
     assert not writer.aborted & set(first), "an abort was forgotten"
 
 
-def test_transactions_are_atomic_after_kills(tmp_path: Path, slow: bool, rng: random.Random) -> None:
+def test_transactions_are_atomic_after_kills(tmp_path: Path, effort: int, rng: random.Random) -> None:
     broker = under_test.make_broker(tmp_path / "broker")
     try:
         broker.start()
         admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(30)
         writer = Writer(broker.bootstrap)
-        for _ in range(KILLS_SLOW if slow else KILLS):
+        for _ in range(KILLS[effort]):
             writer.wait_for_committed(BETWEEN_KILLS)
             time.sleep(rng.uniform(0, 0.1))
             broker.kill()

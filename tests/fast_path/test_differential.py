@@ -6,19 +6,17 @@ import pytest
 
 from barnabas.sim.disk import MemoryDisk
 from tests.fast_path.traffic import compare
-
-QUICK = range(6)
-SEEDS = [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.slow) for seed in range(200)]
+from tests.support.efforts import seeds
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", seeds(6, 32, 200))
 def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requests(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
     assert paths["Produce"][""] > 10
     assert paths["Fetch"][""] > 50
 
 
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 24))])
+@pytest.mark.parametrize("seed", seeds(1, 8, 24))
 def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monkeypatch):
     """The C extension cannot read simulated files, so only the Python path misses the page cache here."""
     operations = Counter()

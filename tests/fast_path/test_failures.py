@@ -16,6 +16,7 @@ from barnabas.replica.fetch import FetchIsolation, FetchParams
 from harness import toolchain
 from tests.fast_path.stage import Client, Coordinator, running, sizes, surviving_a_failure
 from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady, latest_offsets_request
+from tests.support.efforts import amounts
 
 
 def in_process_of_its_own(function, *arguments):
@@ -259,9 +260,7 @@ def leaks(directory, rounds):
         assert max(after - before for before, after in zip(*counts, strict=True)) < 300, counts
 
 
-@pytest.mark.parametrize(
-    "requests", [18_000, pytest.param(1_000_000, marks=[pytest.mark.slow, pytest.mark.timeout(1800)])]
-)
+@pytest.mark.parametrize("requests", amounts(18_000, 180_000, 1_000_000, pytest.mark.timeout(1800)))
 def test_requests_leak_no_memory_or_references(tmp_path, requests):
     in_process_of_its_own(leaks, str(tmp_path), requests // 18)
 

@@ -21,6 +21,7 @@ from barnabas.protocol.records import Record
 from harness import toolchain
 from harness.jvm import java
 from tests.support.batch_records import BASE_TIMESTAMP, GOLDEN, build, golden_records, random_records
+from tests.support.efforts import amounts
 from tests.support.framings import FRAMINGS, Read, generated_batches
 
 pytestmark = [pytest.mark.interop, pytest.mark.java]
@@ -120,7 +121,7 @@ def _verdict(batch: bytes) -> str:
     return f"{zlib.crc32(''.join(lines).encode()):x}"
 
 
-@pytest.mark.parametrize("count", [4000, pytest.param(100_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", amounts(4000, 20_000, 100_000))
 def test_we_read_every_compression_framing_that_kafka_reads(tmp_path: Path, count: int) -> None:
     """We accept more only where Java's result depends on its buffers, and recompress those at Produce."""
     batches = [one.batch() for one in FRAMINGS] + list(generated_batches(seed=1, count=count))

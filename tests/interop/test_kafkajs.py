@@ -10,8 +10,7 @@ from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, compare, make_
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
-RECORDS = 10_000
-RECORDS_SLOW = 100_000
+RECORDS = 10_000, 20_000, 100_000
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +30,7 @@ def test_other_clients_read_what_kafkajs_writes(
     idempotent: bool,
     reader: str,
     bootstrap: str,
-    slow: bool,
+    effort: int,
     client_named: Callable[[str], Client],
     make_topic: Callable[..., str],
     record_property: Callable[[str, object], None],
@@ -39,7 +38,7 @@ def test_other_clients_read_what_kafkajs_writes(
     record_property("matrix_producer", "kafkajs")
     record_property("matrix_consumers", reader)
     record_property("matrix_codec", codec)
-    count = RECORDS_SLOW if slow else RECORDS
+    count = RECORDS[effort]
     records = [kafkajs.sendable(record) for record in make_records(count, seed=3)]
     topic = make_topic(f"kafkajs-{codec}")
     settings = ProduceSettings(codec=codec, idempotent=idempotent)
@@ -58,7 +57,7 @@ def test_kafkajs_reads_what_others_write(
     codec: str,
     writer: str,
     bootstrap: str,
-    slow: bool,
+    effort: int,
     client_named: Callable[[str], Client],
     make_topic: Callable[..., str],
     record_property: Callable[[str, object], None],
@@ -67,7 +66,7 @@ def test_kafkajs_reads_what_others_write(
     record_property("matrix_consumers", "kafkajs")
     record_property("matrix_codec", codec)
     producer = kafkajs if writer == "kafkajs" else client_named(writer)
-    count = RECORDS_SLOW if slow else RECORDS
+    count = RECORDS[effort]
     records = [producer.sendable(record) for record in make_records(count, seed=6)]
     topic = make_topic(f"to-kafkajs-{codec}")
     producer.produce(bootstrap, topic, records, ProduceSettings(codec=codec))

@@ -16,8 +16,7 @@ from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, Record
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
-RECORDS = 10_000
-RECORDS_SLOW = 100_000
+RECORDS = 10_000, 20_000, 100_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
@@ -49,7 +48,7 @@ def _text_records(count: int) -> list[Record]:
 def test_kcat_prints_every_field_of_records_that_librdkafka_wrote(
     codec: str,
     bootstrap: str,
-    slow: bool,
+    effort: int,
     client_named: Callable[[str], Client],
     make_topic: Callable[..., str],
     record_property: Callable[[str, object], None],
@@ -58,7 +57,7 @@ def test_kcat_prints_every_field_of_records_that_librdkafka_wrote(
     record_property("matrix_consumers", "kcat")
     record_property("matrix_codec", codec)
     topic = make_topic(f"kcat-reads-{codec}")
-    records = _text_records(RECORDS_SLOW if slow else RECORDS)
+    records = _text_records(RECORDS[effort])
     client_named("librdkafka").produce(bootstrap, topic, records, ProduceSettings(codec=codec))
     for partition in range(PARTITIONS):
         said = kcat(bootstrap, "-C", "-t", topic, "-p", str(partition), "-o", "beginning", "-e", "-q", "-J")
@@ -79,7 +78,7 @@ def test_kcat_prints_every_field_of_records_that_librdkafka_wrote(
 def test_librdkafka_reads_what_kcat_writes(
     codec: str,
     bootstrap: str,
-    slow: bool,
+    effort: int,
     client_named: Callable[[str], Client],
     make_topic: Callable[..., str],
     record_property: Callable[[str, object], None],
@@ -88,7 +87,7 @@ def test_librdkafka_reads_what_kcat_writes(
     record_property("matrix_consumers", "librdkafka")
     record_property("matrix_codec", codec)
     topic = make_topic(f"kcat-writes-{codec}")
-    records = _text_records(RECORDS_SLOW if slow else RECORDS)
+    records = _text_records(RECORDS[effort])
     for partition in range(PARTITIONS):
         lines = [
             (record.key or b"none") + b"|" + (record.value or b"")

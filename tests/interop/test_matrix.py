@@ -12,8 +12,7 @@ from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, compare, make_
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
-RECORDS = 10_000
-RECORDS_SLOW = 100_000
+RECORDS = 10_000, 20_000, 100_000
 RECORDS_ACKS = 1_000
 
 ACKS = {
@@ -45,7 +44,7 @@ def test_every_record_field_survives_from_each_producer_and_codec_to_two_consume
     producer: str,
     codec: str,
     bootstrap: str,
-    slow: bool,
+    effort: int,
     client_named: ClientNamed,
     make_topic: MakeTopic,
     record_property: Callable[[str, object], None],
@@ -54,7 +53,7 @@ def test_every_record_field_survives_from_each_producer_and_codec_to_two_consume
     record_property("matrix_producer", producer)
     record_property("matrix_consumers", ",".join(consumers))
     record_property("matrix_codec", codec)
-    count = RECORDS_SLOW if slow else RECORDS
+    count = RECORDS[effort]
     client = client_named(producer)
     require_codec(client, codec)
     records = [client.sendable(record) for record in make_records(count, seed=CODECS.index(codec))]

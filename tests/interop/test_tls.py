@@ -21,7 +21,7 @@ from tests.interop.records import PARTITIONS, compare, make_records
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
-RECORDS, RECORDS_SLOW = 500, 20_000
+RECORDS = 500, 5_000, 20_000
 VALUES = [random.Random(number).randbytes(size) for number, size in enumerate((1, 100, 20_000, 700_000) * 4)]
 TIMEOUT_S = 60
 
@@ -143,7 +143,7 @@ class TlsJavaClient(JavaClient):
 
 @pytest.mark.java
 def test_the_java_client_reads_back_its_records_over_mutual_tls(
-    broker: BarnabasBroker, certificates: Certificates, make_tls_topic: Callable[[str], str], slow: bool
+    broker: BarnabasBroker, certificates: Certificates, make_tls_topic: Callable[[str], str], effort: int
 ) -> None:
     settings = {
         "security.protocol": "SSL",
@@ -154,7 +154,7 @@ def test_the_java_client_reads_back_its_records_over_mutual_tls(
     }
     topic = make_tls_topic("java")
     client = TlsJavaClient(settings)
-    records = [client.sendable(record) for record in make_records(RECORDS_SLOW if slow else RECORDS, seed=3)]
+    records = [client.sendable(record) for record in make_records(RECORDS[effort], seed=3)]
     try:
         client.produce(broker.bootstrap, topic, records, ProduceSettings(codec="lz4"))
         start = dict.fromkeys(range(PARTITIONS), 0)
@@ -169,13 +169,13 @@ def test_franz_go_reads_back_its_records_over_mutual_tls(
     certificates: Certificates,
     make_tls_topic: Callable[[str], str],
     monkeypatch: pytest.MonkeyPatch,
-    slow: bool,
+    effort: int,
 ) -> None:
     monkeypatch.setenv("BARNABAS_TLS_AUTHORITY", str(certificates.truststore))
     monkeypatch.setenv("BARNABAS_TLS_CLIENT", str(certificates.client_store))
     topic = make_tls_topic("franz-go")
     client = GoClient("franz-go")
-    records = [client.sendable(record) for record in make_records(RECORDS_SLOW if slow else RECORDS, seed=4)]
+    records = [client.sendable(record) for record in make_records(RECORDS[effort], seed=4)]
     try:
         client.produce(broker.bootstrap, topic, records, ProduceSettings(codec="snappy"))
         consumed = client.consume(broker.bootstrap, topic, len(records), dict.fromkeys(range(PARTITIONS), 0))

@@ -31,8 +31,7 @@ INTEROP = Path(__file__).parent
 ABORT_EVERY = 4
 DEADLINE_S = 90
 RECORDS_BETWEEN = 150
-INTERRUPTIONS = 5
-INTERRUPTIONS_SLOW = 200
+INTERRUPTIONS = 5, 20, 200
 
 Broker = BarnabasBroker | ApacheKafka
 
@@ -131,7 +130,7 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 @pytest.mark.parametrize("client", COPIERS)
 def test_a_topic_is_copied_exactly_once_although_copier_and_broker_are_killed(
-    client: str, broker: Broker, tmp_path: Path, slow: bool
+    client: str, broker: Broker, tmp_path: Path, effort: int
 ) -> None:
     seed = int(os.environ.get("BARNABAS_SEED", "7"))
     print(f"BARNABAS_SEED={seed}")
@@ -146,7 +145,7 @@ def test_a_topic_is_copied_exactly_once_although_copier_and_broker_are_killed(
     arguments = [broker.bootstrap, "copiers", "source", "target", str(ABORT_EVERY)]
     copier = Copier([*command, *arguments], tmp_path / "copier.log")
     try:
-        for _ in range(INTERRUPTIONS_SLOW if slow else INTERRUPTIONS):
+        for _ in range(INTERRUPTIONS[effort]):
             source.write(RECORDS_BETWEEN)
             seen = committed.values.total()
             copier.until(lambda seen=seen: committed.read().total() > seen, "some more is copied")  # type: ignore[misc]

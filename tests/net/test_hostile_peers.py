@@ -290,7 +290,7 @@ def test_disconnects_from_parked_fetches_leak_no_descriptors(broker: BarnabasBro
     asked = fetch_request("empty", 0)
     asked.max_wait_ms = 2**31 - 1
     waiting = [connect_and_send(broker, frame_of(asked, 12)) for _ in range(300)]
-    time.sleep(0.2)
+    wait_until(lambda: broker.parked_fetches() >= len(waiting), "the fetches to be parked")
     for wire in waiting:
         wire.close()
 

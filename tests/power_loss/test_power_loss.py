@@ -12,9 +12,8 @@ from tests.fast_path.paths import taking_the_fast_path
 from tests.power_loss.broken_rules import RULES, broken
 from tests.power_loss.replay import run_many, run_seed
 
-CI_SEEDS = 50
-SLOW_SEEDS = 2000
 SEEDS_UNTIL_NOTICED = 1000
+SEEDS = 50, SEEDS_UNTIL_NOTICED, 2000
 
 QUICKLY_NOTICED = (
     "appended_names_are_not_synced",
@@ -26,7 +25,7 @@ QUICKLY_NOTICED = (
 """Mutations that one of the first seeds detects; the others take up to a minute."""
 
 
-@pytest.mark.parametrize("seed", range(CI_SEEDS))
+@pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
     run_seed(seed)
 
@@ -58,6 +57,6 @@ def run_until_noticed() -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
-def test_the_broker_keeps_everything_it_guaranteed_over_thousands_of_seeds() -> None:
-    failed = run_many(range(CI_SEEDS, SLOW_SEEDS), jobs=2)
+def test_the_broker_keeps_everything_it_guaranteed_over_many_seeds(effort: int) -> None:
+    failed = run_many(range(SEEDS[0], SEEDS[effort]), jobs=2)
     assert not failed, "\n".join(f"{seed}: {said}" for seed, said in sorted(failed.items()))

@@ -22,8 +22,9 @@ from barnabas.registry.formats import json_patterns, protobuf_source
 from barnabas.registry.limits import Budget
 from tests.registry import evolution
 from tests.registry.memory import Memory, closed, parse, proto, record, valid
+from tests.support.efforts import amounts
 
-ROUNDS = [60, pytest.param(5000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
+ROUNDS = amounts(60, 1000, 5000, pytest.mark.timeout(1200))
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
 ENUM = {"type": "enum", "name": "E", "symbols": ["A", "B"]}
 ORDER = record(

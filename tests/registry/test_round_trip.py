@@ -12,8 +12,9 @@ from google.protobuf import message_factory
 from barnabas.registry.errors import AmbiguousMessageError, DataError
 from barnabas.registry.formats import Style
 from tests.registry.memory import parse, proto, record
+from tests.support.efforts import amounts
 
-ROUNDS = [150, pytest.param(20_000, marks=[pytest.mark.slow, pytest.mark.timeout(1200)])]
+ROUNDS = amounts(150, 3000, 20_000, pytest.mark.timeout(1200))
 TEXTS = ["", "A", "NaN", "1.50", "1970-01-02", "ab", "\0\n\xff", "long", "@long", "null"]
 NUMBERS = {
     "int": [0, 1, -(2**31)],

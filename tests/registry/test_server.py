@@ -28,6 +28,7 @@ from harness.console import Visitor, reserved_port
 from harness.security import PASSWORD, IdentityProvider, sasl_listener
 from harness.waiting import wait_until
 from tests.registry.memory import record, text
+from tests.support.efforts import amounts
 
 pytestmark = pytest.mark.timeout(600)
 JSON = {"Content-Type": "application/json", "Origin": ""}
@@ -294,7 +295,7 @@ def test_without_enough_replicas_known_ids_are_served_and_none_is_assigned():
             store.Store().write(client, registering(2))
 
 
-@pytest.mark.parametrize("kills", [1, pytest.param(30, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("kills", amounts(1, 8, 30))
 def test_three_registries_never_assign_an_id_twice_while_the_leader_is_killed(kills):
     given, stop = {}, threading.Event()
 

@@ -5,7 +5,6 @@ Segments are a few kilobytes here, so that what takes days takes seconds.
 
 import socket
 import struct
-import time
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -171,7 +170,7 @@ def test_f22_a_response_in_flight_is_complete_although_its_segments_are_unlinked
         expected = path.read_bytes()
         assert len(expected) > 3_500_000, "more than sockets hold"
         peer = fetch_unread(broker.port, 0, 8_000_000)
-        time.sleep(0.2)
+        assert peer.recv(1, socket.MSG_PEEK), "the response has begun"
         match manner:
             case "retention":
                 alter(broker, {"retention.bytes": str(SEGMENT_BYTES)})

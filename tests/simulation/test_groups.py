@@ -7,13 +7,13 @@ import pytest
 
 from tests.simulation.group_simulation import KINDS, GroupSimulation
 
-SEEDS = 65
-SLOW_SEEDS = 1000
+SEEDS = 65, 150, 1000
+"""A normal run spreads its seeds over the kinds. The others run theirs for each kind."""
 
 _KINDS = list(KINDS)
 
 
-@pytest.mark.parametrize(("seed", "kind"), [(seed, _KINDS[seed % len(_KINDS)]) for seed in range(SEEDS)])
+@pytest.mark.parametrize(("seed", "kind"), [(seed, _KINDS[seed % len(_KINDS)]) for seed in range(SEEDS[0])])
 def test_group_invariants_hold_under_failures(kind: str, seed: int) -> None:
     GroupSimulation(kind, seed).run()
 
@@ -21,8 +21,8 @@ def test_group_invariants_hold_under_failures(kind: str, seed: int) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("kind", KINDS)
-def test_group_invariants_hold_over_a_thousand_seeds(kind: str) -> None:
-    for seed in range(SLOW_SEEDS):
+def test_group_invariants_hold_over_many_seeds(kind: str, effort: int) -> None:
+    for seed in range(SEEDS[effort]):
         try:
             GroupSimulation(kind, seed).run()
         except AssertionError as error:

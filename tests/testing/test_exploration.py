@@ -14,6 +14,7 @@ from barnabas.testing.fault_search import Outcome, excerpt, search
 from barnabas.testing.processes import wait_while
 from harness import toolchain
 from harness.wire import Wire
+from tests.support.efforts import seeds
 from tests.support.user_commands import run_pytest
 
 EXAMPLE = Path(__file__).parents[2] / "examples/test_explore.py"
@@ -354,7 +355,7 @@ def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("repetition", range(20))
+@pytest.mark.parametrize("repetition", seeds(0, 2, 20))
 def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
     done, _ = explore(tmp_path, "-k", "fix")

@@ -1,4 +1,4 @@
-"""Tiered storage across new replicas and leader changes. With --slow, 5 GB under Kafka's controller."""
+"""Tiered storage across new replicas and leader changes. With --exhaustive, 5 GB under Kafka's controller."""
 
 import random
 import time
@@ -15,7 +15,11 @@ from harness.wire import produce_request
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     ("controller", "value_bytes", "per_segment", "moves"),
-    [(BARNABAS, 2000, 3, 2), pytest.param(KAFKA, 500_000, 50, 49, marks=pytest.mark.slow)],
+    [
+        (BARNABAS, 2000, 3, 2),
+        pytest.param(KAFKA, 500_000, 50, 5, marks=pytest.mark.slow),
+        pytest.param(KAFKA, 500_000, 50, 49, marks=pytest.mark.exhaustive),
+    ],
 )
 def test_new_replicas_copy_only_the_local_tier_and_serve_remote_offsets_too(
     tmp_path, s3, controller, value_bytes, per_segment, moves

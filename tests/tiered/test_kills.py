@@ -1,4 +1,4 @@
-"""Records survive kill -9 after every step of upload and deletion, and outages. With --slow, 5 GB of them."""
+"""Records survive kill -9 after every step of upload and deletion, and outages. With --exhaustive, 5 GB."""
 
 import hashlib
 import random
@@ -29,7 +29,11 @@ DELETION_STEPS = (r"put .*manifests", r"put .*manifests(.*\n)*delete .*segments"
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     ("value_bytes", "per_segment", "cycles"),
-    [(2000, 3, 1), pytest.param(500_000, 50, 9, marks=pytest.mark.slow)],
+    [
+        (2000, 3, 1),
+        pytest.param(500_000, 50, 1, marks=pytest.mark.slow),
+        pytest.param(500_000, 50, 9, marks=pytest.mark.exhaustive),
+    ],
 )
 def test_tiered_records_survive_outages_and_kills_during_uploads_and_deletions(
     tmp_path, s3, proxy, value_bytes, per_segment, cycles

@@ -25,6 +25,7 @@ from barnabas.tiered.store import MissingObjectError, ObjectExistsError, StoreEr
 from barnabas.tiered.task import PartitionTask
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.token_bucket import Bucket
+from tests.support.efforts import seeds
 from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import LogHarness, batch, marker
 
@@ -173,9 +174,7 @@ def world(tmp_path, monkeypatch):
         node.context.chunks.close()
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(25), *(pytest.param(n, marks=pytest.mark.slow) for n in range(25, 500))]
-)
+@pytest.mark.parametrize("seed", seeds(25, 100, 500))
 def test_no_record_is_lost_with_deposed_leaders_uploading_and_store_requests_failing(world, seed):
     rng = world.random
     rng.seed(seed)

@@ -1,0 +1,40 @@
+"""The areas of the slow tests, which `./dev test --area NAME` runs one at a time.
+
+Each is planned to take at most 20 minutes on two cores. Tests of one group in conftest.py run one after
+another, so tests/interop needs several areas.
+"""
+
+from pathlib import Path
+
+TESTS = Path(__file__).parent
+
+AREAS = {
+    "faults": "cluster/test_faults.py",
+    "cluster": "cluster",
+    "simulation": """
+        cluster/test_misbehaving_producers.py cluster/test_recovery.py cluster/test_simulation.py fast_path
+        fuzz simulation unit
+    """,
+    "durability": "crash damage power_loss",
+    "server": "console golden net registry security server tiered transcripts",
+    "testing": "testing",
+    "interop": "interop oracle",
+    "librdkafka": "interop/test_librdkafka_suite.py",
+    "streams": "interop/test_exactly_once_streams.py interop/test_stream_processing.py",
+    "takeover": """
+        interop/test_consumer_group_takeover.py interop/test_doctor.py interop/test_embedded_controller.py
+        interop/test_group_takeover.py interop/test_metadata_takeover.py interop/test_round_trip.py
+        interop/test_takeover.py interop/test_takeover_under_load.py interop/test_takeover_variants.py
+        interop/test_transaction_takeover.py
+    """,
+    "libraries": "clients install release/test_one_dependency.py smoke",
+    "release": "release",
+    "windows": "release/test_wine.py",
+}
+"""Area -> its folders and files in tests/. A listed file is not in the area of its folder."""
+
+AREA_OF_PATH = {TESTS / path: area for area, paths in AREAS.items() for path in paths.split()}
+
+
+def area_of(file: Path) -> str | None:
+    return next((AREA_OF_PATH[path] for path in (file, *file.parents) if path in AREA_OF_PATH), None)
