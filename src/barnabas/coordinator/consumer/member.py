@@ -7,11 +7,12 @@ they are replayed. A failed append therefore changes nothing, and detecting a ch
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum
 from types import MappingProxyType
 from typing import Final
 
+from barnabas.coordinator.runtime.copies import replace
 from barnabas.protocol import messages
 
 LEAVE_EPOCH: Final = -1

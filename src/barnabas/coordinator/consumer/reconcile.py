@@ -8,7 +8,7 @@ their owners release them. There is no group-wide barrier, and no partition ever
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -19,6 +19,7 @@ from barnabas.coordinator.consumer.member import (
     MemberState,
     PartitionEpochs,
 )
+from barnabas.coordinator.runtime.copies import replace
 
 _NONE: Final[Mapping[int, int]] = {}
 
@@ -114,6 +115,15 @@ def _without_unsubscribed(
     return _transition(member, member.member_epoch, member.state, kept, member.pending_revocation)
 
 
+def _has_exactly_its_target(member: ConsumerGroupMember, goal: Goal) -> bool:
+    if member.assigned.keys() != goal.target.keys():
+        return False
+    for topic_id, epochs in member.assigned.items():
+        if not epochs or topic_id not in goal.topic_ids or epochs.keys() != goal.target[topic_id]:
+            return False
+    return True
+
+
 def _next_assignment(
     member: ConsumerGroupMember, goal: Goal, owned: OwnedPartitions | None
 ) -> ConsumerGroupMember:
@@ -121,6 +131,8 @@ def _next_assignment(
 
     In the second case it gets those partitions of its target that no other member owns.
     """
+    if _has_exactly_its_target(member, goal):  # most members of a rebalance only move to the next epoch
+        return _transition(member, goal.target_epoch, MemberState.STABLE, member.assigned)
     kept: dict[bytes, Mapping[int, int]] = {}
     revoked: dict[bytes, Mapping[int, int]] = {}
     free: dict[bytes, list[int]] = {}

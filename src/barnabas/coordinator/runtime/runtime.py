@@ -18,6 +18,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from barnabas.base.clock import Clock
@@ -243,7 +244,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         reply: Reply[Any],
         failed: Callable[[ApiError], None],
     ) -> None:
-        self._run_in_order(lambda: self._run_one(hosted, operation, reply, failed))
+        self._run_in_order(partial(self._run_one, hosted, operation, reply, failed))
 
     def _run_in_order(self, run: Callable[[], None]) -> None:
         self._waiting.append(run)

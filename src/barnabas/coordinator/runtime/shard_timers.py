@@ -51,11 +51,13 @@ class ShardTimers:
     def schedule(self, key: Hashable, delay_ms: int, operation: Operation) -> None:
         if self._is_closed:
             return
-        before = self._timers.get(key)
-        if before is not None:
-            before.cancel()
-        timer = _ShardTimer(self._clock.monotonic_ms() + delay_ms, self, key, operation)
-        self._timers[key] = timer
+        deadline_ms = self._clock.monotonic_ms() + delay_ms
+        timer = self._timers.get(key)
+        if timer is None:
+            timer = self._timers[key] = _ShardTimer(deadline_ms, self, key, operation)
+        else:  # every heartbeat restarts a session's timer
+            timer.cancel()
+            timer.deadline_ms, timer.operation = deadline_ms, operation
         self._wheel.add_timer(timer)
 
     def cancel(self, key: Hashable) -> None:

@@ -8,10 +8,9 @@ its state stays in memory.
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.consumer.member import MemberState
+from barnabas.coordinator.runtime.copies import replace
 from barnabas.coordinator.streams.group import Holders
 from barnabas.coordinator.streams.member import NO_TASKS, StreamsGroupMember, Task, Tasks
 

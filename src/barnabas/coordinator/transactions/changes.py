@@ -11,10 +11,10 @@ while any change is being appended. Here appends are immediate, so only a prepar
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.runtime.copies import replace
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
 from barnabas.coordinator.transactions.state import (
     COMPLETED,
