@@ -15,6 +15,8 @@ Case = Callable[[Broker], contextlib.AbstractContextManager[Measure]]
 JIT_SHARE_MAX, IDLE_RUNS = 0.05, 3
 NEW_JVM_S = 60
 """Warm-up time for a new Apache Kafka process, in addition to that of its workloads."""
+RUN_OVERHEAD = 1.5
+"""How long a run is expected to take, with its topic, as a multiple of the time under load."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,7 +26,7 @@ class Workload:
     Attributes:
         metrics: heading by figure.
         own_metrics: the same for figures that only Barnabas's rounds have.
-        warm_up_s: Apache Kafka's warm-up budget for all cases together. The next workload gets what is left.
+        warm_up_s: Apache Kafka's warm-up budget for all cases together.
         starts_brokers: its cases get new brokers that are not running, and no warm-up.
         rounds: replaces `--rounds`.
         settings: for both brokers, with `starts_brokers`.
@@ -52,22 +54,30 @@ def is_idle(jit_shares: list[float]) -> bool:
 
 @dataclass
 class Comparison:
-    """Measures workloads on one set of brokers."""
+    """Measures workloads on one set of brokers.
+
+    Warm-up gets the time that a schedule leaves, so that the length of a run is predictable. A workload
+    inherits the time that earlier ones saved, and gives up at most half of its own to make up their delay.
+    """
 
     results: Results
     rounds: int
     seconds: float
     warm_up_factor: float
-    _warm_up_left_s: float = field(init=False)
+    _ends_at: float = field(init=False)
 
     def __post_init__(self) -> None:
-        self._warm_up_left_s = NEW_JVM_S * self.warm_up_factor
+        self._ends_at = time.monotonic() + NEW_JVM_S * self.warm_up_factor
 
     def run(self, name: str, workload: Workload, brokers: list[Broker]) -> None:
-        self._warm_up_left_s += workload.warm_up_s * self.warm_up_factor
+        warm_up_s = workload.warm_up_s * self.warm_up_factor
+        case_s = (2 * (workload.rounds or self.rounds) + 1) * self.seconds * RUN_OVERHEAD
+        self._ends_at = max(self._ends_at, time.monotonic() - warm_up_s / 2)
+        self._ends_at += warm_up_s + len(workload.cases) * case_s
         for index, case in enumerate(workload.cases):
+            cases_left = len(workload.cases) - index
             # Early cases get more than an even share: they also warm the code that all cases use.
-            limit_s = self._warm_up_left_s * 2 / (len(workload.cases) - index + 1)
+            limit_s = (self._ends_at - time.monotonic() - cases_left * case_s) * 2 / (cases_left + 1)
             # Apache Kafka is set up first, or Barnabas's group members would expire during its warm-up.
             runs = [self._steps(name, workload, case, broker, limit_s) for broker in reversed(brokers)]
             with contextlib.ExitStack() as stack:
@@ -115,7 +125,6 @@ class Comparison:
             run_began, jit_s = time.monotonic(), host.jit_cpu_s(broker.pid)
             measure(self.seconds)
             now = time.monotonic()
-            self._warm_up_left_s -= now - run_began
             jit_shares.append(round((host.jit_cpu_s(broker.pid) - jit_s) / (now - run_began), 3))
             if (idle := is_idle(jit_shares)) or now - began >= limit_s:
                 return {"flat": idle, "warm_up_s": now - began, "warm_up": jit_shares}

@@ -82,14 +82,14 @@ PROGRAMS = {
     "cluster": Program(
         title="Clusters",
         module="benchmarks.cluster",
-        options="--partitions 10000",
+        options="--partitions 1000",
         quick_options="--quick --partitions 1000",
         installs=True,
         method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
         " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. Rates are medians of"
         " three 1-second runs. For Kafka they follow warm-up runs as above, with a minute for the first row"
         " and 15 seconds for each other. The Produce rows keep one request in flight per connection. Catch-up"
-        " adds a replica to a partition of about 1 GB. The 10,000 partitions are idle. Failover is one"
+        " adds a replica to a partition of about 1 GB. The 1,000 partitions are idle. Failover is one"
         " `kill -9`, timed until every partition has a leader; the controller's 9-second session timeout is"
         " most of it. All processes share the CPUs, which favors the single-threaded broker.",
     ),
@@ -121,8 +121,9 @@ PROGRAMS = {
     "tiered": Program(
         title="Tiered storage",
         module="benchmarks.tiered",
+        options="--mib 512",
         quick_options="--mib 512 --rounds 1",
-        method="MinIO on loopback holds a topic of 1 GiB, four times the cache. A scan in fetches of 1 MiB"
+        method="MinIO on loopback holds a topic of 512 MiB, twice the cache. A scan in fetches of 1 MiB"
         " is compared with one GET of an object of the same size, first directly and then through a proxy"
         " that delays each GET by 50 ms. The p99 is that of 1,000 small local fetches a second. Figures are"
         " medians of three alternating rounds. Store, proxy, broker and client share the CPUs, and a scan"
