@@ -60,7 +60,8 @@ def topic(broker: BarnabasBroker) -> str:
 def ongoing(broker: BarnabasBroker, topic: str) -> Iterator[str]:
     """The transactional id of a producer with an open transaction in the first partition."""
     name = f"id-{uuid.uuid4().hex[:8]}"
-    producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": name})
+    config = {"transactional.id": name, "transaction.timeout.ms": 600_000}  # open however slow the machine is
+    producer = Producer({"bootstrap.servers": broker.bootstrap} | config)
     producer.init_transactions(30)
     producer.begin_transaction()
     producer.produce(topic, value=b"v", partition=0)

@@ -456,7 +456,13 @@ class Connection:
 
     def begin_stopping(self) -> None:
         """At shutdown, close once the output is sent. With requests in flight, their completion does that."""
-        if not self.requests_in_flight:
+        if self.requests_in_flight:
+            return
+        if self.requests_received <= (self.context is not None):  # at most ApiVersions
+            # franz-go takes the end of such a stream for missing credentials, and fails its buffered records.
+            self.transport.reset_on_close()
+            self.close("the broker is shutting down")
+        else:
             self.close_after_flush("the broker is shutting down")
 
     # Input

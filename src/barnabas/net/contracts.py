@@ -247,6 +247,9 @@ class Transport(Protocol):
     def finish_sending(self) -> None:
         """Close the sending half. The only error is BlockingIOError: retry when the socket is writable."""
 
+    def reset_on_close(self) -> None:
+        """Make `close` reset the connection instead of ending its stream."""
+
     def close(self) -> None:
         """Close the descriptor; harmless when repeated."""
 

@@ -19,6 +19,7 @@ from typing import cast
 from barnabas.net.distinguished_name import subject_of
 from barnabas.net.tls_usage import may_authenticate
 from barnabas.system.features import HAS_CORK
+from barnabas.system.sockets import reset_on_close
 
 Buffer = bytes | bytearray | memoryview
 
@@ -169,6 +170,10 @@ class TlsTransport:
         self._is_shut = True
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
+
+    def reset_on_close(self) -> None:
+        self._is_shut = True  # close_notify would end the stream
+        reset_on_close(self._socket)
 
     def close(self) -> None:
         if self._socket.fileno() >= 0:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from barnabas.system.features import HAS_CORK, HAS_SENDFILE, MSG_MORE, REFUSED
 from barnabas.system.file_calls import pread
-from barnabas.system.sockets import HAS_SENDMSG
+from barnabas.system.sockets import HAS_SENDMSG, reset_on_close
 
 Buffer = bytes | bytearray | memoryview
 
@@ -54,6 +54,9 @@ class PlaintextTransport:
     def finish_sending(self) -> None:
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_WR)
+
+    def reset_on_close(self) -> None:
+        reset_on_close(self._socket)
 
     def close(self) -> None:
         self._socket.close()

@@ -5,6 +5,7 @@ import json
 import os
 import select
 import socket
+import struct
 import sys
 from contextlib import ExitStack, suppress
 from typing import Final
@@ -32,6 +33,13 @@ def error_of(code: int) -> OSError:
     if sys.platform == "win32":
         return windows.error_of(code)
     return OSError(code, os.strerror(code))
+
+
+def reset_on_close(connected: socket.socket) -> None:
+    """Make `close` reset the connection instead of ending its stream. Unsent bytes are then dropped."""
+    with suppress(OSError):
+        linger = struct.pack("HH" if sys.platform == "win32" else "ii", 1, 0)
+        connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
 
 def host_name() -> str:
