@@ -1,6 +1,7 @@
 """A Java producer goes on with a new leader while its connection to the old one hangs, and retries later."""
 
 import io
+import operator
 import subprocess
 import sys
 import tarfile
@@ -37,15 +38,15 @@ def producing(cluster, replicas=ONE_PARTITION, config=None):
     history.check({name: [cluster.leader(*name).log_bytes(*name)] for name in CHECKED[:PARTITIONS]}, None)
 
 
-def wait_for_progress(java):
-    """Wait until the refreshing producer has three more acknowledgements in every partition."""
+def wait_for_progress(java, records=3, partitions=range(PARTITIONS)):
+    """Wait until the refreshing producer has this many more acknowledgements in each of the partitions."""
 
     def counts():
         own = [one for one, _, value in list(java.acknowledged) if value.startswith(b"refreshing")]
-        return [own.count(number) for number in range(PARTITIONS)]
+        return [own.count(number) for number in partitions]
 
-    before = counts()
-    eventually(lambda: all(now >= 3 + then for now, then in zip(counts(), before, strict=True)), "progress")
+    wanted = [count + records for count in counts()]
+    eventually(lambda: all(map(operator.ge, counts(), wanted)), "progress")
 
 
 def freeze_leader(cluster):
@@ -59,13 +60,18 @@ def freeze_leader(cluster):
     return frozen
 
 
-def end_hang(frozen):
-    time.sleep(12)  # for a metadata refresh, and more than five batches of each partition
+def end_hang(frozen, java):
+    """Kill the broker after several metadata refreshes, and far more than five batches of each partition.
+
+    The producer writes to its partitions in turn, and broker 1 never leads the last.
+    """
+    wait_for_progress(java, 3, [PARTITIONS - 1])  # the backlog of the freeze does not count
+    wait_for_progress(java, 40, [PARTITIONS - 1])
     frozen.kill()
 
 
 def end_hang_and_wait_for_timeout(frozen, java):
-    end_hang(frozen)
+    end_hang(frozen, java)
     eventually(lambda: java.errors, "the delivery timeout")
     assert "TimeoutException" in java.errors[0]
 
@@ -73,7 +79,7 @@ def end_hang_and_wait_for_timeout(frozen, java):
 @pytest.mark.parametrize("kind", [KAFKA, BARNABAS])
 def test_a_sequence_gap_holds_the_producer_back_until_it_has_retried(tmp_path, kind):
     with Cluster(tmp_path, [kind] * 4, [KAFKA]) as cluster, producing(cluster) as java:
-        end_hang(freeze_leader(cluster))
+        end_hang(freeze_leader(cluster), java)
     assert java.errors == []
     assert all(offset is not None for _, offset, _ in java.acknowledged)
 
@@ -122,7 +128,7 @@ def test_a_leader_of_release_0_4_stops_overlapping_requests_once_a_replica_is_up
         cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
         frozen = freeze_leader(cluster)
         assert cluster.leader(TOPIC) is cluster.brokers[2]
-        end_hang(frozen)
+        end_hang(frozen, java)
         frozen.program = cluster.brokers[2].program
         frozen.start()
         for node_id in (3, 4):
@@ -134,7 +140,7 @@ def test_upgrading_the_next_leader_while_one_of_release_0_4_hangs_fails_no_recor
     with cluster_of(tmp_path, release_0_4) as cluster, producing(cluster) as java:
         frozen = freeze_leader(cluster)
         upgrade(cluster, cluster.brokers[2])
-        end_hang(frozen)
+        end_hang(frozen, java)
     assert java.errors == []
 
 

@@ -19,6 +19,7 @@ from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.kafka import ApacheKafka
 from harness.waiting import poll, wait_until
+from harness.wire import Wire
 from tests.interop.retrying import DEADLINE_S, RETRIABLE, Broker, ask, find
 
 pytestmark = [pytest.mark.interop, pytest.mark.java, pytest.mark.slow, pytest.mark.timeout(300)]
@@ -164,7 +165,13 @@ def cut_last_batch(directory: Path) -> None:
 def kill_behind_a_decision(broker: Broker, decided: Producing) -> None:
     """Commit, then remove the marker and the completion record, leaving only the decision."""
     decided.end(broker, commit=True)
-    time.sleep(1)  # Apache Kafka responds before it writes the markers
+    # Apache Kafka responds before it writes the markers.
+    described = m.DescribeTransactionsRequest(transactional_ids=[decided.name])
+    with Wire(broker.port) as wire:
+        wait_until(
+            lambda: wire.ask(described, 0).transaction_states[0].transaction_state == "CompleteCommit",
+            "the completion record",
+        )
     broker.kill()
     segments = broker.data_dir.glob("__transaction_state-*/*.log")
     (coordinator,) = {one.parent for one in segments if decided.name.encode() in one.read_bytes()}
