@@ -1,5 +1,6 @@
 """Shared fixtures (Apache Kafka and Barnabas brokers), the handling of marks, and test scheduling."""
 
+import gc
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -38,7 +39,7 @@ ORACLE_FILES = ("_oracle", "_takeover")
 
 LONGEST_FIRST = (
     "clients", "interop", "cluster-faults", "oracle", "transactions", "groups", "crash", "net", "golden",
-    "compaction", "power_loss", "testing-exploration", "cluster-simulation",
+    "compaction", "power_loss", "testing-exploration", "cluster-simulation", "unit-cli-doctor-doctor_command",
 )  # fmt: skip
 """Groups that take 30 s or more start first and unit tests last, so that the workers finish together."""
 
@@ -95,6 +96,17 @@ def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
     if isinstance(val, bytes | str) and len(val) > ID_CHARS_MAX:
         return f"{argname} of {len(val)}"
     return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the cycle collector away from the modules and test items, which last for the whole run."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(tryfirst=True)

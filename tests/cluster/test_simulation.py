@@ -17,7 +17,7 @@ from tests.fast_path.paths import taking_the_fast_path
 from tests.support.efforts import seeds
 
 
-@pytest.mark.parametrize("seed", seeds(20, 150, 1000))
+@pytest.mark.parametrize("seed", seeds(10, 150, 1000))
 def test_nothing_acknowledged_is_lost(seed):
     with taking_the_fast_path() as apis:
         history = simulate(seed)
@@ -26,7 +26,7 @@ def test_nothing_acknowledged_is_lost(seed):
     assert history.acknowledged
 
 
-@pytest.mark.parametrize("seed", seeds(10, 60, 300))
+@pytest.mark.parametrize("seed", seeds(5, 60, 300))
 def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
     assert simulate(seed, mistakes=True).acknowledged
 

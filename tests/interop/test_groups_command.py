@@ -1,14 +1,17 @@
 """`barnabas groups` against a running broker, as a user runs it; groups are made by real consumers."""
 
 import json
+import time
 import uuid
 from collections.abc import Iterator
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.waiting import poll
+from harness.wire import Wire
 from tests.interop.command_line import Run
 
 pytestmark = pytest.mark.interop
@@ -18,10 +21,11 @@ RECORDS = 5
 
 
 @pytest.fixture
-def topic(run: Run) -> str:
+def topic(barnabas: BarnabasBroker) -> str:
     name = f"groups-{uuid.uuid4().hex[:8]}"
-    run("topics", "create", name, "--partitions", "2")
-    run("produce", name, "--partition", "0", stdin=b"record\n" * RECORDS)
+    with Wire(barnabas.port) as wire:
+        wire.make_topic(name, 2)
+        wire.append(name, build_batch([b"record"] * RECORDS, timestamp=time.time_ns() // 1_000_000))
     return name
 
 

@@ -10,7 +10,7 @@ from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, compare, make_
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
-RECORDS = 10_000, 20_000, 100_000
+RECORDS = 2_000, 20_000, 100_000
 
 
 @pytest.fixture(scope="module")

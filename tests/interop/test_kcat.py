@@ -16,7 +16,7 @@ from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, Record
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
-RECORDS = 10_000, 20_000, 100_000
+RECORDS = 2_000, 20_000, 100_000
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 

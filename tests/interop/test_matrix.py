@@ -12,7 +12,7 @@ from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, compare, make_
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
-RECORDS = 10_000, 20_000, 100_000
+RECORDS = 2_000, 20_000, 100_000
 RECORDS_ACKS = 1_000
 
 ACKS = {

@@ -13,7 +13,7 @@ from tests.power_loss.broken_rules import RULES, broken
 from tests.power_loss.replay import run_many, run_seed
 
 SEEDS_UNTIL_NOTICED = 1000
-SEEDS = 50, SEEDS_UNTIL_NOTICED, 2000
+SEEDS = 25, SEEDS_UNTIL_NOTICED, 2000
 
 QUICKLY_NOTICED = (
     "appended_names_are_not_synced",

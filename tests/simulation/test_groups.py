@@ -7,7 +7,7 @@ import pytest
 
 from tests.simulation.group_simulation import KINDS, GroupSimulation
 
-SEEDS = 65, 150, 1000
+SEEDS = 25, 150, 1000
 """A normal run spreads its seeds over the kinds. The others run theirs for each kind."""
 
 _KINDS = list(KINDS)

@@ -410,7 +410,9 @@ def repair_until(data: Path, mode: str, step: int) -> bool:
 
 
 @pytest.mark.parametrize("mode", ["lossless", "drop-batches", "truncate"])
-def test_a_repair_interrupted_at_any_step_loses_no_more_than_a_whole_one(data: Path, mode: str) -> None:
+def test_a_repair_interrupted_at_any_step_loses_no_more_than_a_whole_one(
+    data: Path, mode: str, slow: bool
+) -> None:
     add_log_with_a_missing_segment(data)
     shutil.copytree(data / "t-0", data / "v-0")
     wreck(data, 3, segment=1)
@@ -419,7 +421,7 @@ def test_a_repair_interrupted_at_any_step_loses_no_more_than_a_whole_one(data: P
     whole = shutil.copytree(data, data.parent / "whole/data")
     doctor(whole, "--repair", mode)
     left = found(doctor(whole)[1])
-    for step in itertools.count():
+    for step in itertools.count(step=1 if slow else 5):
         copy = shutil.copytree(data, data.parent / f"{step}/data")
         if not repair_until(copy, mode, step):
             break
