@@ -28,7 +28,7 @@ from harness.process_counters import read_counters
 from harness.wire import frame_of
 
 SECONDS = 1
-FIRST_WARM_UP_S, WARM_UP_S = 60, 15
+FIRST_WARM_UP_S, WARM_UP_S = 60, 10
 """Limits on Apache Kafka's warm-up, for the first row and for each other."""
 LOADS = {
     "one record": Produce(1, 1, connections=8),

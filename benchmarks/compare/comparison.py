@@ -27,6 +27,7 @@ class Workload:
         metrics: heading by figure.
         own_metrics: the same for figures that only Barnabas's rounds have.
         warm_up_s: Apache Kafka's warm-up budget for all cases together.
+        idle_runs: over how many runs its JIT compiler must be idle.
         starts_brokers: its cases get new brokers that are not running, and no warm-up.
         rounds: replaces `--rounds`.
         settings: for both brokers, with `starts_brokers`.
@@ -38,6 +39,7 @@ class Workload:
     cases: dict[str, Case]
     own_metrics: dict[str, str] = field(default_factory=dict)
     warm_up_s: float = 0
+    idle_runs: int = IDLE_RUNS
     starts_brokers: bool = False
     rounds: int | None = None
     settings: dict[str, str] = field(default_factory=dict)
@@ -47,9 +49,9 @@ def reason_of(error: Exception) -> str:
     return " ".join(f"{type(error).__name__}: {error}".split())[:300]
 
 
-def is_idle(jit_shares: list[float]) -> bool:
+def is_idle(jit_shares: list[float], runs: int = IDLE_RUNS) -> bool:
     """Whether the JIT compiler has finished, given the share of a core that it used in each run so far."""
-    return len(jit_shares) >= IDLE_RUNS and sum(jit_shares[-IDLE_RUNS:]) / IDLE_RUNS <= JIT_SHARE_MAX
+    return len(jit_shares) >= runs and sum(jit_shares[-runs:]) / runs <= JIT_SHARE_MAX
 
 
 @dataclass
@@ -98,7 +100,9 @@ class Comparison:
             with workload.cases[case](broker) as measure:
                 if self.warm_up_factor and not workload.starts_brokers:
                     if broker.name == PEER:
-                        self.results.add(**where, **self._warm_up(broker, measure, limit_s))
+                        self.results.add(
+                            **where, **self._warm_up(broker, measure, limit_s, workload.idle_runs)
+                        )
                     else:
                         measure(self.seconds / 2)
                 elif broker.name == PEER and not workload.starts_brokers:
@@ -118,7 +122,7 @@ class Comparison:
             self.results.add(**where, failed=reason)
             print(f"{case:51} {broker.name:14}failed: {reason}", flush=True)
 
-    def _warm_up(self, broker: Broker, measure: Measure, limit_s: float) -> dict[str, object]:
+    def _warm_up(self, broker: Broker, measure: Measure, limit_s: float, runs: int) -> dict[str, object]:
         began = time.monotonic()
         jit_shares: list[float] = []
         while True:
@@ -126,5 +130,5 @@ class Comparison:
             measure(self.seconds)
             now = time.monotonic()
             jit_shares.append(round((host.jit_cpu_s(broker.pid) - jit_s) / (now - run_began), 3))
-            if (idle := is_idle(jit_shares)) or now - began >= limit_s:
+            if (idle := is_idle(jit_shares, runs)) or now - began >= limit_s:
                 return {"flat": idle, "warm_up_s": now - began, "warm_up": jit_shares}

@@ -88,7 +88,7 @@ PROGRAMS = {
         method="Three Barnabas brokers and then three Apache Kafka brokers run under one Apache Kafka"
         " controller, with replication factor 3, `min.insync.replicas=2` and `acks=all`. Rates are medians of"
         " three 1-second runs. For Kafka they follow warm-up runs as above, with a minute for the first row"
-        " and 15 seconds for each other. The Produce rows keep one request in flight per connection. Catch-up"
+        " and 10 seconds for each other. The Produce rows keep one request in flight per connection. Catch-up"
         " adds a replica to a partition of about 1 GB. The 1,000 partitions are idle. Failover is one"
         " `kill -9`, timed until every partition has a leader; the controller's 9-second session timeout is"
         " most of it. All processes share the CPUs, which favors the single-threaded broker.",
@@ -112,10 +112,10 @@ PROGRAMS = {
     "registry": Program(
         title="Schema registry",
         module="benchmarks.schema_registry",
-        options="--schemas 5000",
+        options="--schemas 2000",
         quick_options="--rounds 1 --schemas 200",
         method="A test broker with a registry starts in alternation with `barnabas serve`. Then schemas are"
-        " looked up by id among 100 and among 5,000. Avro schemas of 33 KB are registered after a stored"
+        " looked up by id among 100 and among 2,000. Avro schemas of 33 KB are registered after a stored"
         " history, and a registered schema is looked up while four clients register schemas of 100 KB.",
     ),
     "tiered": Program(
@@ -142,10 +142,10 @@ PROGRAMS = {
     "scrub": Program(
         title="Scrub",
         module="benchmarks.scrub",
-        options="--seconds 0.3",
+        options="--rounds 5 --seconds 0.3",
         quick_options="--rounds 1 --seconds 0.1",
         method="Two brokers hold 200 MB in the page cache. One scrubs without a break at the default rate,"
-        " and the other never. Ratios are medians of nine alternating 0.3-second rounds of the application"
+        " and the other never. Ratios are medians of five alternating 0.3-second rounds of the application"
         " traffic, during which the other broker is suspended.",
     ),
     "console": Program(

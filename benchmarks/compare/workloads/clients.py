@@ -52,7 +52,7 @@ def cases(*, java: bool) -> dict[str, Case]:
         "100 partitions": partial(run, partitions=100),
         **{
             f"12 partitions, {codec}": partial(run, setting=f"compression.type={codec}")
-            for codec in ("gzip", "lz4", "zstd")
+            for codec in ("gzip", "zstd")
         },
     }
 
@@ -67,7 +67,7 @@ LIBRDKAFKA = Workload(
     metrics=METRICS,
     cases=cases(java=False)
     | {"12 partitions, idempotent": partial(pipeline, setting="enable.idempotence=true")},
-    warm_up_s=50,
+    warm_up_s=45,
 )
 JAVA = Workload(
     title="Java client",
@@ -75,18 +75,17 @@ JAVA = Workload(
     " by default. One client JVM serves all runs.",
     metrics=METRICS,
     cases=cases(java=True),
-    warm_up_s=45,
+    warm_up_s=55,
 )
-WITHOUT_LINGER = {
-    f"{rate:,} records/s, linger.ms=0": partial(pipeline, rate=rate, setting="linger.ms=0")
-    for rate in (5_000, 1_000)
-}
 LATENCY = Workload(
     title="End-to-end latency",
     method="The librdkafka program produces to 12 partitions at a fixed rate. Latency runs from the time a"
     " record was scheduled until the consumer receives it, so a stall counts for every record that it delays."
     " With default settings it includes the producer's linger of 5 ms.",
     metrics={"p50_us": "p50 µs", "p99_us": "p99 µs"},
-    cases=WITHOUT_LINGER | {"1,000 records/s, default settings": partial(pipeline, rate=1_000)},
-    warm_up_s=45,
+    cases={
+        "5,000 records/s, linger.ms=0": partial(pipeline, rate=5_000, setting="linger.ms=0"),
+        "1,000 records/s, default settings": partial(pipeline, rate=1_000),
+    },
+    warm_up_s=35,
 )

@@ -59,5 +59,5 @@ WORKLOAD = Workload(
         "Backlog in the page cache": partial(beside_reader, cold=False),
         "Backlog on disk": partial(beside_reader, cold=True),
     },
-    warm_up_s=10,
+    warm_up_s=5,
 )

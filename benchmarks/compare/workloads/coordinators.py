@@ -15,6 +15,8 @@ from benchmarks.operations import Step
 from harness.wire import Wire
 
 MEMBERS, PRODUCERS, COMPACTED_PARTITIONS = 200, 4, 20
+IDLE_RUNS = 8
+"""A Python client's few requests make code hot slowly, so the JIT compiler pauses before it has finished."""
 
 
 def repeat(broker: Broker, step: Step, seconds: float) -> Figures:
@@ -58,6 +60,7 @@ WORKLOAD = Workload(
     title="Transactions, groups and compaction",
     method="A Python client repeats each exchange, and checks every response. The broker is idle between its"
     " requests, so only CPU is compared."
+    f" Kafka's warm-up ends only after {IDLE_RUNS} runs with an idle compiler."
     f" {PRODUCERS} producers take turns. A transaction writes ten records to each partition and commits an"
     " offset for each. KIP-848 members send heartbeats until the group has settled, with"
     " `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12 offsets of each"
@@ -80,5 +83,6 @@ WORKLOAD = Workload(
         ),
         "Compact a small partition": compaction,
     },
-    warm_up_s=130,
+    warm_up_s=240,
+    idle_runs=IDLE_RUNS,
 )

@@ -170,7 +170,6 @@ VARIATIONS = Workload(
     metrics=METRICS,
     cases={
         "Produce, 100 partitions of 10 records": partial(produce, Produce(100, 10)),
-        "Fetch, one small batch from each of 100 partitions": partial(fetch, Fetch(100)),
         **{
             f"Produce, batches of 500, {codec.name.lower()}": partial(produce, Produce(1, 500, 4, codec))
             for codec in (Codec.GZIP, Codec.LZ4)
@@ -180,7 +179,7 @@ VARIATIONS = Workload(
         ),
         "OffsetCommit, 12 partitions": partial(commit, 12),
     },
-    warm_up_s=45,
+    warm_up_s=30,
 )
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
@@ -200,7 +199,7 @@ FEATURES = Workload(
         "ListOffsets, latest, 1,000 partitions": partial(list_offsets, 1000),
         SMALL_BATCHES_CASE: partial(fetch, Fetch(12, 10, connections=4, batches=86)),
     },
-    warm_up_s=35,
+    warm_up_s=45,
 )
 IDLE = Fetch(500, records=1, connections=1, offset=1)
 FETCH_PATH = Workload(
@@ -214,5 +213,5 @@ FETCH_PATH = Workload(
         "500 idle partitions, no session": partial(fetch, IDLE),
         "500 idle partitions, fetch session": partial(fetch_in_session, IDLE),
     },
-    warm_up_s=30,
+    warm_up_s=20,
 )

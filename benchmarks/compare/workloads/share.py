@@ -66,7 +66,7 @@ THROUGHPUT = Workload(
         "1 worker, 1 per poll": partial(queue, workers=1, batch=1, per_poll=1),
         "20 workers, 500 per poll": partial(queue, workers=20, batch=100),
     },
-    warm_up_s=45,
+    warm_up_s=30,
 )
 LATENCY = Workload(
     title="Share groups: latency",
@@ -74,5 +74,5 @@ LATENCY = Workload(
     " Latency runs from the time a record was scheduled until a worker's poll returns it.",
     metrics={"p50_us": "p50 µs", "p99_us": "p99 µs"},
     cases={name: partial(queue, workers=workers) for name, workers in WORKERS.items()},
-    warm_up_s=15,
+    warm_up_s=10,
 )

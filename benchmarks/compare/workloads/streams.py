@@ -12,7 +12,7 @@ from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import set_config, temporary_topic, wait_for_success
-from benchmarks.compare.workloads.coordinators import repeat
+from benchmarks.compare.workloads.coordinators import IDLE_RUNS, repeat
 from benchmarks.operations import new_group
 from benchmarks.traffic import BenchmarkError
 from harness.streams import StreamsMember, round_is_quiet, subtopology, topology
@@ -84,5 +84,6 @@ WORKLOAD = Workload(
         "Restart one member, all with endpoints": partial(rebalances, replaced=1, has_endpoints=True),
         "Restart all members": partial(rebalances, replaced=MEMBERS),
     },
-    warm_up_s=60,
+    warm_up_s=65,
+    idle_runs=IDLE_RUNS,
 )

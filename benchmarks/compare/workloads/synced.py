@@ -84,7 +84,7 @@ RAW = Workload(
     metrics=raw.METRICS,
     own_metrics={"limit_per_s": "Limit, requests/s", "limit_share": "Barnabas / limit"},
     cases={name: partial(beside_limit, shape) for name, shape in SHAPES.items()},
-    warm_up_s=45,
+    warm_up_s=35,
 )
 SLOW_DISK = Workload(
     title="Synced Produce on a slow disk",
@@ -96,7 +96,7 @@ SLOW_DISK = Workload(
         name: partial(on_slow_disk, SHAPES[name])
         for name in ("One record, 16 producers", "12 partitions of 10 records, 8 producers")
     },
-    warm_up_s=10,
+    warm_up_s=5,
 )
 JAVA = Workload(
     title="Java client, synced",
@@ -104,5 +104,5 @@ JAVA = Workload(
     " `flush.messages=1`.",
     metrics=clients.METRICS,
     cases={"12 partitions": partial(clients.pipeline, java=True, configs=CONFIGS)},
-    warm_up_s=15,
+    warm_up_s=10,
 )
