@@ -6,6 +6,7 @@ and prints its usual messages. argparse was rejected for `serve`: it has half of
 command's help would look different from the others.
 """
 
+import atexit
 import gc
 import sys
 from collections.abc import Sequence
@@ -20,6 +21,7 @@ def main(arguments: Sequence[str] | None = None) -> NoReturn:
     Args:
         arguments: without the program name; None uses sys.argv.
     """
+    atexit.register(gc.freeze)  # collecting garbage at exit takes a sixth of a short command
     try:
         _run(list(sys.argv[1:] if arguments is None else arguments))
     except KeyboardInterrupt:  # during imports; later, the commands and click handle it
