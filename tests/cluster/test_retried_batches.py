@@ -160,7 +160,7 @@ def test_after_a_restart_only_kafka_refuses_the_retry_of_a_timed_out_batch(tmp_p
 
 
 @pytest.mark.interop
-def test_a_default_java_producer_writes_no_duplicates_across_four_kills(tmp_path):
+def test_a_default_java_producer_writes_no_duplicates_across_kills(tmp_path, slow):
     with ExitStack() as stack:
         broker = BarnabasBroker(tmp_path)
         broker.port = stack.enter_context(reserved_port())
@@ -168,7 +168,7 @@ def test_a_default_java_producer_writes_no_duplicates_across_four_kills(tmp_path
         with Wire(broker.port) as wire:
             wire.make_topic(TOPIC, PARTITIONS, flush_messages="1")
         java = stack.enter_context(JavaClients(broker.bootstrap, [TOPIC], tmp_path / "java.log", pause_us=0))
-        for kills_left in reversed(range(5)):
+        for kills_left in reversed(range(5 if slow else 3)):
             wanted = len(java.acknowledged) + 10_000
             eventually(lambda n=wanted: java.assert_running() or len(java.acknowledged) > n, "progress")
             if kills_left:
