@@ -115,6 +115,7 @@ class Threads:
     def __init__(self, deliver, **_):
         self.run = lambda work, done: deliver(partial(run_inline, work, done))
         self.run_reads = self.run_syncs = self.run_housekeeping = self.run_computation = self.run
+        self.run_decompression = self.run
 
     def close(self):
         """Do nothing: there are no threads."""

@@ -7,6 +7,7 @@ from unittest import mock
 from barnabas.base.errors import ErrorCode, ProtocolError
 from barnabas.config.settings import load_settings
 from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
+from barnabas.handlers.decompression import Decompression
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.protocol import frames
@@ -130,6 +131,22 @@ class StagedBroker(SimulatedBroker):
     def paths(self, api):
         """Return an API's request counts by the reason that the fast path declined them; "" if it did not."""
         return self.services.fast_path.statistics()[api]
+
+    def postpone(self, run=lambda *_: None, bytes_min=0):
+        """Treat the broker as busy. Return a list that gets the (work, done) of each postponed request."""
+
+        class Eager(Decompression):
+            def is_worthwhile(self, _context):
+                return True
+
+        def hand_over(*job):
+            jobs.append(job)
+            run(*job)
+
+        jobs = []
+        self.replicas.grants.postponed_bytes_min = bytes_min
+        self.services.fast_path.produces.decompression = Eager(hand_over, self.services.clock)
+        return jobs
 
     def make_topic(self, name, partitions=1):
         topic = m.CreateTopicsRequestCreatableTopic(

@@ -16,6 +16,13 @@ def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requ
     assert paths["Fetch"][""] > 50
 
 
+@pytest.mark.parametrize("seed", seeds(2, 20, 60))
+def test_both_paths_agree_with_flush_messages_and_postponed_decompression(seed, tmp_path):
+    paths = compare(seed, 1500, tmp_path if seed % 2 else None, is_durable=True)
+    assert paths["Produce"][""] > 10
+    assert paths["postponed"] > 5
+
+
 @pytest.mark.parametrize("seed", seeds(1, 8, 24))
 def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monkeypatch):
     """The C extension cannot read simulated files, so only the Python path misses the page cache here."""

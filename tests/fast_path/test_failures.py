@@ -13,6 +13,7 @@ from barnabas.handlers.request import RequestContext
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
+from barnabas.system.worker import run_inline
 from harness import toolchain
 from tests.fast_path.stage import Client, Coordinator, running, sizes, surviving_a_failure
 from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady, latest_offsets_request
@@ -188,6 +189,36 @@ def failing_allocations_of_a_first_batch():
     assert outcomes == {(False, True), (False, False), (True, True)}
 
 
+def failing_allocations_of_a_synced_and_postponed_batch():
+    outcomes = set()
+    for number in range(1000):
+        with surviving_a_failure() as broker:
+            steady, grants = Steady(broker), broker.replicas.grants
+            broker.configure("t", "flush.messages", "1")
+            steady.produce()
+            grants.postponed_bytes_min, log = 0, steady.partition.log
+            context = object.__new__(RequestContext)
+            context.api_version, context.correlation_id = PRODUCE, 1
+            frame = memoryview(bytes(steady.produce_request(codec=Codec.GZIP).encode(PRODUCE)))
+            produce, now_ms = native.extension.produce, broker.services.clock.wall_ms()
+            first = ((context, frame, 0, None, True),)
+            with_failing_allocation(number, produce, grants, first, now_ms)
+            (postponed,) = produce(grants, first, now_ms)
+            summaries = broker.services.fast_path.produces.decompression._summaries(frame, postponed.batches)
+            second = ((context, frame, 0, None, summaries),)
+            served = with_failing_allocation(number, produce, grants, second, now_ms)
+            outcomes.add((served is not None, log.directory.online))
+            assert steady.partition.high_watermark == 2
+            if log.directory.online:
+                assert (log.log_end_offset, bool(log.durability.held)) == (
+                    (3, True) if served else (2, False)
+                )
+                assert sizes(broker) == [log.segments.active.size]
+        if served is not None:
+            break
+    assert outcomes == {(False, True), (False, False), (True, True)}
+
+
 def failing_fetch(number, steady):
     fast, context = steady.broker.services.fast_path._fetches, steady.client
     frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
@@ -200,16 +231,25 @@ def failing_fetch(number, steady):
     assert not steady.partition.log.segments.active.may_be_leased
 
 
-@pytest.mark.parametrize("run", [failing_allocations, failing_allocations_of_a_first_batch])
+@pytest.mark.parametrize(
+    "run",
+    [
+        failing_allocations,
+        failing_allocations_of_a_first_batch,
+        failing_allocations_of_a_synced_and_postponed_batch,
+    ],
+)
 def test_a_failed_allocation_leaves_the_log_consistent_or_offline(run):
     pytest.importorskip("_testcapi")
     in_process_of_its_own(run)
 
 
-def leaks(directory, rounds):
+def leaks(directory, rounds, is_durable=False):
     """Assert that a second series of mixed requests adds almost no memory or references."""
     coordinator = Coordinator()
-    with running(directory, segment_bytes=100_000) as broker, coordinator.installed():
+    settings = ["log.flush.interval.messages=1000000"] * is_durable
+    with running(directory, segment_bytes=100_000, settings=settings) as broker, coordinator.installed():
+        postponed = broker.postpone(run_inline) if is_durable else []
         steady, waiting, reader = Steady(broker), Client(broker, "waiting"), Client(broker, "reader")
         log, clients = steady.partition.log, (steady.client, waiting, reader)
         session_id = reader.ask(steady.fetch_request(session_epoch=0), FETCH).session_id
@@ -244,8 +284,8 @@ def leaks(directory, rounds):
             steady.end_transaction(producer_id=5, producer_epoch=epoch)
             if epoch == 29_999:
                 del log.producers.producers[5]  # before the epochs run out
-            for client in clients:
-                client.responses.clear()
+            for collected in (postponed, *(client.responses for client in clients)):
+                collected.clear()
             if number % 500 == 499:
                 log.roll()
                 log.advance_log_start(log.log_end_offset)
@@ -263,6 +303,10 @@ def leaks(directory, rounds):
 @pytest.mark.parametrize("requests", amounts(18_000, 180_000, 1_000_000, pytest.mark.timeout(1800)))
 def test_requests_leak_no_memory_or_references(tmp_path, requests):
     in_process_of_its_own(leaks, str(tmp_path), requests // 18)
+
+
+def test_synced_and_postponed_requests_leak_no_memory_or_references(tmp_path):
+    in_process_of_its_own(leaks, str(tmp_path), 500, True)
 
 
 def test_a_fetch_skips_no_records_when_an_index_entry_points_past_its_offset(tmp_path):

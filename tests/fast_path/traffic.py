@@ -19,6 +19,7 @@ from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.produce import AppendPartition
 from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.system.worker import run_inline
 from harness.wire import decode_response
 from tests.fast_path.stage import Client, Coordinator, running
 from tests.fast_path.steady import latest_offsets_request
@@ -457,6 +458,8 @@ def state_of(partition):
         log.log_end_offset_metadata,
         log.producers.map_end_offset,
         log.first_unstable_offset,
+        log.durability.held,
+        log.recovery_point,
         {key: (one.epoch, one.lowest_sequence) for key, one in log.producers._verifications.items()},
         {key: (one.producer_id, one.first_offset) for key, one in log.producers._open.items()},
         partition.high_watermark,
@@ -478,20 +481,23 @@ def load_into_page_cache(partitions):
             file.read()
 
 
-def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=()):
+def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=(), is_durable=False):
     """Return every step's result with the files at the end, and how many requests took which path.
 
     Args:
         directory: None for the simulated disk.
         cold_steps: the steps before which the simulated disk evicts all segments from its page cache.
+        is_durable: all topics have flush.messages, and most compressed batches take the worker threads' path.
     """
     settings = AUTHORIZER if seed % 2 else ()
+    settings += (f"log.flush.interval.messages={(1, 1, 1, 4, 30)[seed % 5]}",) * is_durable
     settings += (f"transaction.partition.verification.enable={seed % 5 != 4}",)
     segment_bytes = (4000, 20_000, 1 << 20)[seed % 3]
     with running(
         directory, seed=seed, is_fast=is_fast, segment_bytes=segment_bytes, settings=settings
     ) as broker:
         script = Script(broker, seed, is_fast, corruption_rate)
+        postponed = broker.postpone(run_inline, bytes_min=150) if is_durable and is_fast else ()
         trace = []
         with script.coordinator.installed():
             for number in range(steps):
@@ -504,6 +510,7 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=()
             if cold_steps:
                 broker.settle()  # a cold read in progress still holds its slice
         paths = is_fast and broker.services.fast_path.statistics() | {"replicated": script.replicated}
+        paths = paths and paths | {"postponed": len(postponed)}
         logs = [partition.log for partition in script.partitions()]
         assert not any(segment.may_be_leased for log in logs for segment in log.segments), (
             "a slice was not released"

@@ -241,9 +241,11 @@ def fuzz_fast_path(runs, first_seed):
     from tests.fast_path import traffic
 
     grants.extension, count = native.extension, 0
-    for seed in range(first_seed, first_seed + runs):
+    for number in range(runs + (runs + 1) // 2):
         with tempfile.TemporaryDirectory() as directory:
-            paths = traffic.compare(seed, 1500, Path(directory), corruption_rate=0.25)
+            paths = traffic.compare(
+                first_seed + number, 1500, Path(directory), corruption_rate=0.25, is_durable=number >= runs
+            )
         count += paths["Produce"][""] + paths["Fetch"][""]
     return count
 

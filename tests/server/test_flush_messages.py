@@ -38,7 +38,7 @@ class GatedFile(OsFile):
         self._disk = disk
 
     def sync(self) -> None:
-        if f"/{SYNCED}-0/" in self.path and self.path.endswith(".log"):
+        if f"/{SYNCED}-" in self.path and self.path.endswith(".log"):
             self._disk.pass_gate()
         super().sync()
 
@@ -261,6 +261,34 @@ def test_a_failed_sync_returns_kafka_storage_error_and_acknowledges_nothing(scen
     scene.disk.fails = True
     scene.disk.gate.set()
     assert [produced(client) for client in waiting] == [(STORAGE_ERROR, -1)] * 3
+
+
+def test_a_directory_whose_syncs_all_hang_or_fail_delays_no_other_directory(tmp_path):
+    disk, directories = GatedDisk(), [tmp_path / "with-metadata", tmp_path / "failing"]
+    broker = ThreadedBroker(",".join(map(str, directories)), disk=disk)
+    client, other = Wire(broker.port), Wire(broker.port)
+    for name, partitions in ((SYNCED, 24), (PLAIN, 2)):
+        client.make_topic(name, partitions, flush_messages="1")
+    hanging, working = (
+        [int(path.name.split("-")[1]) for path in directory.glob(f"{name}-*")]
+        for directory, name in zip(reversed(directories), (SYNCED, PLAIN), strict=True)
+    )
+    request = produce_request(SYNCED, build_batch([b"v"]), hanging[0])
+    request.topic_data += [produce_request(SYNCED, build_batch([b"v"]), n).topic_data[0] for n in hanging[1:]]
+    try:
+        client.send(request, PRODUCE_VERSION)
+        eventually(lambda: disk.syncs == 8, "every thread of one directory to hang")
+        other.send(produce_request(PLAIN, build_batch([b"v"]), working[0]), PRODUCE_VERSION)
+        assert produced(other) == (0, 0)
+        disk.fails = True
+    finally:
+        disk.gate.set()
+    assert produced(client) == (STORAGE_ERROR, -1)
+    other.send(produce_request(PLAIN, build_batch([b"v"]), working[0]), PRODUCE_VERSION)
+    assert produced(other) == (0, 1)
+    client.close()
+    other.close()
+    broker.stop()
 
 
 def test_shutdown_acknowledges_after_the_sync_and_startup_finds_the_record(

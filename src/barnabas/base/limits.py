@@ -109,6 +109,9 @@ FAST_PRODUCE_BYTES_MAX = 3 * 1024 * 1024
 The bytes include what its batches decompress to.
 """
 
+POSTPONED_BATCH_BYTES_MIN = 4 * 1024
+"""A busy broker decompresses a batch of this stored size on a worker thread."""
+
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 """An assignment's size is its partitions plus each member's topics. Larger ones run on a worker thread."""
 

@@ -22,6 +22,7 @@ from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
 from barnabas.fetch.session import INITIAL_EPOCH, next_session_epoch
 from barnabas.metadata.recovery_configs import AcceptedLoss
+from barnabas.net.contracts import Timer
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import HEADER_BYTES, parse_header
 from barnabas.replica.partition import Partition
@@ -33,6 +34,7 @@ from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
 
+_SYNC_CHECK_MS: Final = 50
 _FIRST_BACKOFF_MS: Final = 10
 
 _METADATA_IN_TRANSIT: Final = (
@@ -127,6 +129,7 @@ class ReplicaFetcher:
         self._changed: dict[Key, None] = {}  # to be named or forgotten by the next request
         self._is_running = False
         self._backoff_ms = 0
+        self._sync_wait: Timer | None = None
 
     def add(self, partition: Partition) -> None:
         """Follow a partition in its current leader epoch."""
@@ -189,7 +192,8 @@ class ReplicaFetcher:
                 continue
             log = one.partition.log
             if log.durability.held is not None:
-                self._call_later(1, self._fetch)  # a fetch would acknowledge unsynced records
+                log.watch.add(self)  # a fetch would acknowledge unsynced records
+                self._sync_wait = self._call_later(_SYNC_CHECK_MS, self.changed)
                 return
             one.requested = log.log_end_offset
             named[key[0]].append(
@@ -208,6 +212,13 @@ class ReplicaFetcher:
             m.FetchRequestForgottenTopic(topic_id=t, partitions=p) for t, p in forgotten.items()
         ]
         self._send(request, self._received)
+
+    def changed(self) -> None:
+        """Fetch again, if the fetcher waits for a log's sync."""
+        if (timer := self._sync_wait) is not None:
+            self._sync_wait = None
+            timer.cancel()
+            self._call_later(0, self._fetch)
 
     def _pause_if_throttled(self, one: Following) -> bool:
         if wait_ms := self._throttle.wait_ms(one.partition, self._replicas.local_id):

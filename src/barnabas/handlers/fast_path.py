@@ -17,6 +17,7 @@ from barnabas.replica.grants import Decline
 
 if TYPE_CHECKING:
     from barnabas.native._speedups import Extension
+    from barnabas.system.worker import RunBlocking
 
 _FETCH_BYTES_MAX: Final = ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 _PRODUCE: Final = int(ApiKey.PRODUCE)
@@ -30,11 +31,18 @@ class FastPath:
     Args:
         native: the extension; without it every request is declined.
         python_path: serves a Produce request that is declined.
+        run_decompression: runs work on other threads; without it, the event loop decompresses all batches.
     """
 
-    def __init__(self, services: Services, native: Extension | None, python_path: PythonPath) -> None:
+    def __init__(
+        self,
+        services: Services,
+        native: Extension | None,
+        python_path: PythonPath,
+        run_decompression: RunBlocking | None = None,
+    ) -> None:
         self.native = native
-        self.produces = FastProduces(native, services, python_path)  # type: ignore[arg-type]
+        self.produces = FastProduces(native, services, python_path, run_decompression)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:

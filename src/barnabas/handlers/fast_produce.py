@@ -6,6 +6,9 @@ write is most of what a small batch costs.
 A request that begins a transaction in a partition visits the extension twice. The first time it only yields
 the headers of those batches. The Python path's `Admission` asks the coordinator and checks them, and then the
 extension appends. After a decline, the Python path continues with that admission and does not ask again.
+
+On a busy broker, a request with large compressed batches visits it twice too. In between, a worker thread
+decompresses them while the connection waits.
 """
 
 from __future__ import annotations
@@ -15,24 +18,31 @@ from collections.abc import Callable, Mapping
 from itertools import starmap
 from typing import TYPE_CHECKING
 
+from barnabas.base.errors import ErrorCode
+from barnabas.handlers.decompression import Decompression, Summaries
 from barnabas.handlers.pipeline import have_no_other_replicas
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages
-from barnabas.replica.fast_results import Appended, FirstBatches
+from barnabas.replica.fast_results import Appended, FirstBatches, Postponed
 from barnabas.replica.grants import Decline
 from barnabas.replica.produce import AppendOutcome, AppendPartitionResult
 
 if TYPE_CHECKING:
     from barnabas.handlers.api.transactional_produce import Admission
     from barnabas.native._speedups import Extension
+    from barnabas.replica.delayed_produce import Undecided
+    from barnabas.system.worker import RunBlocking
 
 _UNCOUNTED_PARTITIONS_MAX = 4
+_FIRST_WITH_LOG_START = 5
+_NO_ERROR = ErrorCode.NONE
 
 PythonPath = Callable[[RequestContext, memoryview, int], None]
 
-DeferredProduce = tuple[RequestContext, memoryview, int, Mapping[str, bool] | None]
-"""Context, frame, body offset, and the cached Write permissions by topic (None without an authorizer)."""
+DeferredProduce = tuple[RequestContext, memoryview, int, Mapping[str, bool] | None, Summaries | bool]
+"""Context, frame, body offset, the cached Write permissions by topic (None without an authorizer), and either
+what a worker thread has found in the compressed batches, or whether they may be left to one."""
 
 
 class FastProduces:
@@ -43,7 +53,14 @@ class FastProduces:
         paths: counts requests by their `Decline`; None is the fast path.
     """
 
-    def __init__(self, native: Extension, services: Services, python_path: PythonPath) -> None:
+    def __init__(
+        self,
+        native: Extension,
+        services: Services,
+        python_path: PythonPath,
+        run_decompression: RunBlocking | None = None,
+    ) -> None:
+        self.decompression = run_decompression and Decompression(run_decompression, services.clock)
         self.deferred: list[DeferredProduce] = []
         self.paths: defaultdict[str | None, int] = defaultdict(int)
         self._native = native
@@ -56,15 +73,24 @@ class FastProduces:
         writable = None
         if services.authorizer is not None:
             writable = services.authorizer.access(connection.principal, connection.peer_host).writable
-        self.deferred.append((context, frame, offset, writable))
+        may_postpone = (
+            len(frame) > services.replicas.grants.postponed_bytes_min
+            and services.metering is None  # a request quota counts only the event loop's time
+            and self.decompression is not None
+            and self.decompression.is_worthwhile(context)
+        )
+        self.deferred.append((context, frame, offset, writable, may_postpone))
         # A request quota would charge the time of other clients' requests to this one.
         if services.metering is not None or not connection.defer(self.serve_deferred):
             self.serve_deferred()
 
     def serve_deferred(self) -> None:
         """Serve the queued Produce requests in order. An exception fails only those it may have affected."""
-        services = self._services
         requests, self.deferred = tuple(self.deferred), []
+        self._serve(requests)
+
+    def _serve(self, requests: tuple[DeferredProduce, ...]) -> None:
+        services = self._services
         while requests:
             try:
                 results = self._native.produce(services.replicas.grants, requests, services.clock.wall_ms())
@@ -73,7 +99,7 @@ class FastProduces:
                     request[0].connection.request_failed(error)
                 return
             for request, result in zip(requests, results, strict=False):
-                context, frame, offset, _ = request
+                context, frame, offset, _, _ = request
                 try:
                     if isinstance(result, str):
                         self.paths[result] += 1
@@ -82,17 +108,41 @@ class FastProduces:
                         self.paths[None] += 1
                         _complete(context, result)
                         _note_waiting(context, len(frame), result.acks)
+                    elif isinstance(result, Postponed):
+                        self._postpone(request, result)
                     else:
                         self._admit(request, result)
                 except Exception as error:
                     context.connection.request_failed(error)
             requests = requests[len(results) :]
 
+    def _postpone(self, request: DeferredProduce, postponed: Postponed) -> None:
+        context, frame, offset, writable, _ = request
+
+        def summarized(summaries: Summaries | Decline) -> None:
+            if isinstance(summaries, dict):
+                self._serve(((context, frame, offset, writable, summaries),))
+            else:
+                self.paths[summaries] += 1
+                try:
+                    self._python_path(context, frame, offset)
+                except Exception as error:
+                    context.connection.request_failed(error)
+            if postponed.acks:
+                context.connection.end_with_peer()
+            context.drop_if_disconnected()
+
+        assert self.decompression is not None
+        _note_waiting(
+            context, len(frame), acks=0
+        )  # this wait must not cost a departing peer its last requests
+        self.decompression.summarize(frame, postponed.batches, summarized)
+
     def _admit(self, request: DeferredProduce, first: FirstBatches) -> None:
         # Imported on first use, because most brokers never see a transaction.
         from barnabas.handlers.api.transactional_produce import Admission  # noqa: PLC0415
 
-        context, frame, _, _ = request
+        context, frame = request[:2]
         producer = next(iter(first.heads.values()))
         admission = Admission(context, producer.producer_id, producer.producer_epoch)
         for partition, head in first.heads.items():
@@ -108,8 +158,15 @@ class FastProduces:
         _note_waiting(context, len(frame) + ENTRY_BYTES * len(first.heads), first.acks)
 
     def _append_admitted(self, request: DeferredProduce, first: FirstBatches, admission: Admission) -> None:
-        services, (context, frame, offset, _) = self._services, request
-        result: Appended | FirstBatches | str = Decline.TRANSACTION
+        services, (context, frame, offset, writable, summaries) = self._services, request
+        request = (
+            context,
+            frame,
+            offset,
+            writable,
+            summaries is not True and summaries,
+        )  # it cannot wait again
+        result: Appended | FirstBatches | Postponed | str = Decline.TRANSACTION
         if all(starmap(admission.allows, first.heads.items())):
             now_ms = services.clock.wall_ms()
             (result,) = self._native.produce(services.replicas.grants, (request,), now_ms, first.heads)
@@ -129,7 +186,7 @@ def _complete(context: RequestContext, appended: Appended) -> None:
     for partition in appended.watched:
         context.services.replicas.appended(partition)
     if appended.waiting:
-        _respond_when_replicated(context, appended)
+        _respond_when_durable(context, appended)
     elif appended.acks:
         context.respond_parts((appended.response,))
     else:
@@ -145,21 +202,43 @@ def _note_waiting(context: RequestContext, kept_bytes: int, acks: int) -> None:
             context.hold(kept_bytes)
 
 
-def _respond_when_replicated(context: RequestContext, appended: Appended) -> None:
-    waiting, idempotent = appended.waiting, appended.idempotent
+def _respond_when_durable(context: RequestContext, appended: Appended) -> None:
+    """Respond once the batches are synced and replicated, as far as `flush.messages` and acks require."""
+    replicas, acks, idempotent = context.services.replicas, appended.acks, appended.idempotent
+    positions: list[int] = []
+    waiting: list[Undecided] = []
+    is_held = is_complete = False
+    for at, partition, offset in appended.waiting:
+        held = partition.log.durability.held
+        if held is not None and held.message_offset < offset:
+            is_held = True
+        elif acks != -1 or partition.high_watermark >= offset:
+            continue
+        positions.append(at)
+        waiting.append((AppendPartitionResult(_NO_ERROR, 0), partition, offset))
+    if not waiting:
+        context.respond_parts((appended.response,))
+        return
 
     def respond(outcome: AppendOutcome) -> None:
-        encoded = appended.response
-        for (at, _, _), result in zip(waiting, outcome.results, strict=True):
+        nonlocal is_complete
+        is_complete, encoded = True, appended.response
+        for at, result in zip(positions, outcome.results, strict=True):
             if result.error_code:
-                encoded = encoded[:at] + result.error_code.to_bytes(2, "big", signed=True) + encoded[at + 2 :]
+                failure = result.error_code.to_bytes(2, "big", signed=True)
+                if result.base_offset < 0:  # so are the append time and the log start offset
+                    failure += b"\xff" * (24 if context.api_version >= _FIRST_WITH_LOG_START else 16)
+                encoded = encoded[:at] + failure + encoded[at + len(failure) :]
         context.respond_parts((encoded,))
 
-    undecided = [(AppendPartitionResult(), partition, offset) for _, partition, offset in waiting]
-    is_complete = context.services.replicas.when_replicated(
-        undecided, appended.timeout_ms, respond, context.connection
-    )
+    if is_held:
+        results = [entry[0] for entry in waiting]
+        replicas.appends.respond_when_synced(
+            acks, appended.timeout_ms, waiting, results, respond, context.connection
+        )
+    else:
+        replicas.when_replicated(waiting, appended.timeout_ms, respond, context.connection)
     if not is_complete and len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
         context.hold(ENTRY_BYTES * len(waiting))
-    if not is_complete and have_no_other_replicas(context, idempotent):
+    if not is_complete and (not idempotent or have_no_other_replicas(context, idempotent)):
         context.allow_pipelining(is_idempotent=bool(idempotent))

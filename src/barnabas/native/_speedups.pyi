@@ -10,7 +10,7 @@ from barnabas.net.bulk_send import Span
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.protocol import messages
 from barnabas.protocol.frames import RequestHeader
-from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Read
+from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Postponed, Read
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchPartitionResult
 from barnabas.replica.grants import Grants
 from barnabas.replica.partition import Partition
@@ -33,7 +33,7 @@ class Extension(Protocol):
         now_ms: int,
         admitted: dict[Partition, BatchHead] = ...,
         /,
-    ) -> list[Appended | FirstBatches | str]: ...
+    ) -> list[Appended | FirstBatches | Postponed | str]: ...
     def encode_latest_offsets(
         self,
         grants: Grants,

@@ -146,8 +146,11 @@ void end_notes(PyObject *grant, const Batch *last) {
     PyObject *log = SLOT(grant, log), *segment = SLOT(grant, segment);
     int64_t fields[] = {last_offset + 1, INT(segment, base_offset), INT(segment, size)};
     PyObject *end = tuple_like(SLOT(log, log_end_offset_metadata), 3, fields);
+    PyObject *end_before = Py_XNewRef(SLOT(log, log_end_offset_metadata));
     SET(log, log_end_offset_metadata, end);
     SET_INT(SLOT(log, producers), map_end_offset, last_offset + 1);
+    if (IS_TRUE(grant, syncs)) Py_XDECREF(CALL(grant, "appended", "(O)", end_before));
+    Py_XDECREF(end_before);
 }
 
 void abandon_log(PyObject *grant) {

@@ -68,7 +68,8 @@ PyObject *producer_of(PyObject *grant, const Batch *batch);
 /* Whether a batch may be written at `position` of the grant's segment without a roll. */
 bool fits_segment(PyObject *grant, const Batch *batch, int64_t position);
 
-/* After a write: `note_batch` updates the segment and the producer for each batch, and `end_notes` the log end. */
+/* After a write: `note_batch` updates the segment and the producer for each batch, and `end_notes` the log end.
+ * With flush.messages, that also lets Python withhold the records. */
 void begin_notes(PyObject *grant);
 void note_batch(PyObject *grant, const Batch *batch);
 void end_notes(PyObject *grant, const Batch *last);

@@ -15,7 +15,9 @@ typedef struct {
     Py_ssize_t count, capacity;
     /* Of the current request */
     PyObject *context, *writable, *appended;
-    PyObject *transactional_id, *first_batches; /* owned, or NULL */
+    PyObject *summaries; /* None; True if large compressed batches may be postponed; or their summaries by position */
+    PyObject *transactional_id, *first_batches, *postponed; /* owned, or NULL */
+    const uint8_t *frame;
     bool may_transact;
     int64_t transactional_producer, transactional_epoch; /* -1 before the first transactional batch */
     int version;
@@ -33,25 +35,54 @@ static bool has_valid_timestamps(const Produce *p, PyObject *grant, const Batch 
            p->now_ms - lowest <= INT(grant, before_max_ms);
 }
 
-static bool has_valid_records(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
+static Decline check_summary(const Produce *p, PyObject *grant, const Batch *batch, const RecordSummary *summary) {
+    bool is_valid = summary->misplaced < 0 && (summary->keyless < 0 || !IS_TRUE(grant, needs_keys)) &&
+                    (batch->attributes & LOG_APPEND_TIME || has_valid_timestamps(p, grant, batch, summary));
+    return is_valid ? NULL : TEXT("records");
+}
+
+static Decline check_section(const Produce *p, PyObject *grant, const Batch *batch, Cursor section) {
     RecordSummary summary;
-    return summarize_records(&section, batch->count, &summary) == batch->count && section.at == section.end &&
-           summary.misplaced < 0 && (summary.keyless < 0 || !IS_TRUE(grant, needs_keys)) &&
-           (batch->attributes & LOG_APPEND_TIME || has_valid_timestamps(p, grant, batch, &summary));
+    bool is_whole = summarize_records(&section, batch->count, &summary) == batch->count && section.at == section.end;
+    return is_whole ? check_summary(p, grant, batch, &summary) : TEXT("records");
+}
+
+static bool count_decompressed(Produce *p, PyObject *grant, int64_t size) {
+    return (p->bytes_left -= size) >= 0 && size <= INT(grant, record_bytes_max);
+}
+
+/* Lists a compressed batch, for a worker thread to summarize. The rest is checked on the second visit. */
+static void postpone(Produce *p, const Batch *batch) {
+    if (!p->postponed) {
+        p->postponed = new_instance(SLOT(p->grants, postponed));
+        SET_INT(p->postponed, acks, p->acks);
+        SET(p->postponed, batches, PyList_New(0));
+    }
+    PyObject *batches = SLOT(p->postponed, batches);
+    Py_ssize_t start = batch->bytes.at + BATCH_HEADER_BYTES - p->frame, end = batch->bytes.end - p->frame;
+    int codec = batch->attributes & CODEC_MASK;
+    if (batches) append_new(batches, Py_BuildValue("nnii", start, end, codec, (int)batch->count));
 }
 
 static Decline check_records(Produce *p, PyObject *grant, const Batch *batch) {
     Cursor stored = {batch->bytes.at + BATCH_HEADER_BYTES, batch->bytes.end};
     int codec = batch->attributes & CODEC_MASK;
-    if (codec == 0) return has_valid_records(p, grant, batch, stored) ? NULL : TEXT("records");
+    if (codec == 0) return check_section(p, grant, batch, stored);
+    bool has_summaries = PyDict_Check(p->summaries);
+    PyObject *known = has_summaries ? look_up(p->summaries, PyLong_FromSsize_t(stored.at - p->frame)) : NULL;
+    if (known) {
+        RecordSummary summary = {field_of(known, 1), field_of(known, 2), field_of(known, 3), field_of(known, 4)};
+        if (!count_decompressed(p, grant, field_of(known, 0))) return TEXT("size");
+        return check_summary(p, grant, batch, &summary);
+    }
     PyObject *copy = PyBytes_FromStringAndSize((const char *)stored.at, stored.end - stored.at);
     PyObject *section = CALL(p->grants, "decompress", "iOi", codec, copy, (int)batch->count);
     Py_XDECREF(copy);
     Decline decline = TEXT("size");
     Py_buffer view;
     if (section && section != Py_None && PyObject_GetBuffer(section, &view, PyBUF_SIMPLE) == 0) {
-        if ((p->bytes_left -= view.len) >= 0 && view.len <= INT(grant, record_bytes_max))
-            decline = has_valid_records(p, grant, batch, reader_of(&view, 0, false).in) ? NULL : TEXT("records");
+        if (count_decompressed(p, grant, view.len))
+            decline = check_section(p, grant, batch, reader_of(&view, 0, false).in);
         PyBuffer_Release(&view);
     }
     Py_XDECREF(section);
@@ -152,6 +183,8 @@ static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *writ
     if ((decline = place_batch(p, batch, write))) return decline;
     if (is_first && !p->admitted) return list_first_batch(p, batch, write), NULL;
     if (is_first && !look_up(p->admitted, Py_XNewRef(SLOT(grant, partition)))) return TEXT("transaction");
+    if (codec && p->summaries == Py_True && batch->size >= INT(p->grants, postponed_bytes_min)) postpone(p, batch);
+    if (p->postponed) return NULL;
     if (!has_valid_crc(p->grants, batch)) return TEXT("records");
     stamp(p, batch, write);
     return check_records(p, grant, batch);
@@ -169,7 +202,7 @@ static void put_result(Produce *p, int64_t index, PyObject *grant, const Batch *
     PyObject *partition = SLOT(grant, partition);
     if (!partition) return;
     put_int(&p->out, 4, index);
-    if (p->acks == -1 && !IS_TRUE(grant, is_only_replica)) {
+    if ((p->acks == -1 && !IS_TRUE(grant, is_only_replica)) || (p->acks && IS_TRUE(grant, syncs))) {
         long long required_offset = batch->base_offset + batch->count;
         append_new(SLOT(p->appended, waiting), Py_BuildValue("nOL", p->out.size, partition, required_offset));
     }
@@ -259,11 +292,13 @@ static Decline check_request(Produce *p) {
     return decline || is_finished(&p->in) ? decline : TEXT("request");
 }
 
-/* A new reference to the decline of a request, to its `FirstBatches`, or to its `Appended`. */
+/* A new reference to the decline of a request, or to its `FirstBatches`, `Postponed` or `Appended`. */
 static PyObject *prepare(Produce *p, PyObject *request) {
     Py_buffer frame;
     Py_ssize_t offset;
-    if (!PyArg_ParseTuple(request, "Oy*nO", &p->context, &frame, &offset, &p->writable)) return NULL;
+    p->summaries = Py_None;
+    if (!PyArg_ParseTuple(request, "Oy*nO|O", &p->context, &frame, &offset, &p->writable, &p->summaries)) return NULL;
+    p->frame = frame.buf;
     p->version = (int)INT(p->context, api_version);
     p->first = p->count;
     p->bytes_left = INT(p->grants, produce_bytes_max);
@@ -277,12 +312,13 @@ static PyObject *prepare(Produce *p, PyObject *request) {
     SET(p->appended, idempotent, PyList_New(0));
     SET(p->appended, watched, PyList_New(0));
     Decline decline = PyErr_Occurred() ? NULL : check_request(p);
-    PyObject *instead = decline ? decline : p->first_batches;
+    PyObject *instead = decline ? decline : p->first_batches ? p->first_batches : p->postponed;
     if (!instead) SET(p->appended, response, take_bytes(&p->out));
     PyObject *result = PyErr_Occurred() ? NULL : Py_NewRef(instead ? instead : p->appended);
     if (instead) drop_writes(p, p->first);
     Py_XDECREF(p->appended);
     Py_CLEAR(p->first_batches);
+    Py_CLEAR(p->postponed);
     Py_CLEAR(p->transactional_id);
     PyBuffer_Release(&frame); /* `request` keeps the memoryview, and so the bytes */
     return result;
@@ -292,8 +328,9 @@ static void note_appended(const Write *write, const Batch *batch) {
     PyObject *grant = write->grant, *partition = SLOT(grant, partition), *traffic = SLOT(partition, traffic);
     begin_notes(grant);
     note_batch(grant, batch);
-    if (!write->is_followed) end_notes(grant, batch);
-    if (!write->is_followed && IS_TRUE(grant, is_only_replica) && !PyErr_Occurred())
+    bool syncs = IS_TRUE(grant, syncs);
+    if (!write->is_followed || syncs) end_notes(grant, batch);
+    if (!write->is_followed && !syncs && IS_TRUE(grant, is_only_replica) && !PyErr_Occurred())
         SET(partition, _high_watermark, Py_XNewRef(SLOT(SLOT(grant, log), log_end_offset_metadata)));
     ADD(traffic, produces, 1);
     ADD(traffic, messages_in, batch->count);

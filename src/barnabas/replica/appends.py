@@ -112,54 +112,56 @@ class Appends:
                 info.log_start_offset,
             )
             results.append(result)
+            required_offset = result.last_offset + 1
             if partition.log.durability.held is not None:
                 is_held = True
+                waiting.append((result, partition, required_offset))
             elif acks == -1:
-                required_offset = result.last_offset + 1
                 decided = partition.has_replicated(required_offset)
                 if decided is None:
                     waiting.append((result, partition, required_offset))
                 else:
                     result.error_code = decided
         if is_held and acks:
-            self._respond_when_synced(acks, timeout_ms, partitions, results, respond, owner)
-        elif waiting:
+            self.respond_when_synced(acks, timeout_ms, waiting, results, respond, owner)
+        elif waiting and not is_held:
             self._respond_when_replicated(timeout_ms, waiting, results, respond, owner)
         else:
             respond(
                 AppendOutcome(results, AppendReason.APPENDED if appended else AppendReason.NOTHING_APPENDED)
             )
 
-    def _respond_when_synced(  # noqa: PLR0917 - the arguments of `append`
+    def respond_when_synced(  # noqa: PLR0917 - the arguments of `append`
         self,
         acks: int,
         timeout_ms: int,
-        partitions: Sequence[AppendPartition],
+        waiting: list[Undecided],
         results: list[AppendPartitionResult],
         respond: Callable[[AppendOutcome], None],
         owner: Hashable | None,
     ) -> None:
-        by_name = self._partitions.by_name
-        appended = [
-            (result, by_name[request.topic, request.partition], result.last_offset + 1)
-            for request, result in zip(partitions, results, strict=True)
-            if result.error_code is ErrorCode.NONE
-        ]
-        to_replicate = [(entry, entry[1].leader_epoch) for entry in appended] if acks == -1 else []
+        """Respond once the `waiting` partitions are synced and, with acks=all, replicated."""
+        partitions = [entry[1] for entry in waiting]
+        epochs = [partition.leader_epoch for partition in partitions] if acks == -1 else ()
 
         def synced(parked_us: int) -> None:
-            for (result, partition, _), append_epoch in to_replicate:
-                if not result.error_code and partition.leader_epoch != append_epoch:
+            unreplicated = []
+            for entry, append_epoch in zip(waiting, epochs, strict=False):
+                result, partition, required_offset = entry
+                if result.error_code:
+                    continue
+                if partition.leader_epoch != append_epoch:
                     result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER  # R6
-            waiting = [entry for entry, _ in to_replicate if not entry[0].error_code]
-            if waiting:
-                self._respond_when_replicated(timeout_ms, waiting, results, respond, owner, parked_us)
+                elif (decided := partition.has_replicated(required_offset)) is None:
+                    unreplicated.append(entry)
+                else:
+                    result.error_code = decided
+            if unreplicated:
+                self._respond_when_replicated(timeout_ms, unreplicated, results, respond, owner, parked_us)
             else:
-                now_us = self._clock.monotonic_us()
-                respond(AppendOutcome(results, AppendReason.SYNCED, parked_us, now_us))
+                respond(AppendOutcome(results, AppendReason.SYNCED, parked_us, self._clock.monotonic_us()))
 
-        operation = DelayedSync(appended, synced, self._clock)
-        self._produces.try_complete_else_watch(operation, [entry[1] for entry in appended], owner)
+        self._produces.try_complete_else_watch(DelayedSync(waiting, synced, self._clock), partitions, owner)
 
     def _respond_when_replicated(  # noqa: PLR0917 - the arguments of `append`
         self,

@@ -15,7 +15,7 @@ from barnabas.replica.produce import AppendOutcome, AppendPartitionResult, Appen
 from barnabas.timing.purgatory import DelayedOperation
 
 SYNC_WAIT_MS_MAX: Final = 86_400_000
-"""The purgatory needs a deadline. No client waits this long."""
+"""The nominal deadline of a wait for a sync. No client waits this long."""
 
 Undecided = tuple[AppendPartitionResult, Partition, int]
 """A partition's result, the partition, and the offset that must be reached."""
@@ -95,6 +95,8 @@ class DelayedSync(DelayedOperation):
     """
 
     __slots__ = ("_parked_us", "_synced", "_waiting")
+
+    expires = False
 
     def __init__(self, waiting: Sequence[Undecided], synced: Callable[[int], None], clock: Clock) -> None:
         self._parked_us = clock.monotonic_us()

@@ -14,8 +14,8 @@ class Appended:
     """The fast path's result for a Produce request whose batches it appended.
 
     Attributes:
-        waiting: for each partition that awaits its replicas, the position of its error code in the response,
-            the partition, and the offset that it must reach.
+        waiting: for each partition that may await a sync or its replicas, the position of its error code in
+            the response, the partition, and the offset that it must reach.
         idempotent: the partitions whose batch has a producer id.
         watched: the partitions that have delayed operations.
     """
@@ -42,6 +42,19 @@ class FirstBatches:
     transactional_id: str
     acks: int
     heads: dict[Partition, BatchHead]
+
+
+class Postponed:
+    """The fast path's result for a Produce with large compressed batches: not appended until summarized.
+
+    Attributes:
+        batches: for each, the start and end of its records in the frame, its codec and its record count.
+    """
+
+    __slots__ = ("acks", "batches")
+
+    acks: int
+    batches: list[tuple[int, int, int, int]]
 
 
 class DecodedFetch:

@@ -23,7 +23,7 @@ from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decode_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Read
+from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Postponed, Read
 from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
@@ -81,6 +81,7 @@ class Grant:
         codec: the one that batches must have; -1 for any.
         stamps_time: batches get LogAppendTime.
         is_only_replica: an append advances the high watermark.
+        syncs: the topic has `flush.messages`, so `appended` decides about the high watermark.
         visit: identifies the last fetch that named the partition.
     """
 
@@ -88,7 +89,7 @@ class Grant:
         "after_max_ms", "batch_bytes_max", "before_max_ms", "codec", "config", "followers", "grants",
         "is_leader", "is_only_replica", "leader_epoch", "log", "may_have_aborts", "may_replicate",
         "needs_keys", "offset_max", "partition", "produce_decline", "record_bytes_max", "segment", "size_max",
-        "stamps_time", "timestamp_max", "visit",
+        "stamps_time", "syncs", "timestamp_max", "visit",
     )  # fmt: skip
 
     def __init__(self, grants: Grants, partition: Partition) -> None:
@@ -112,15 +113,14 @@ class Grant:
         Within them, an append is one write and changes nothing else about the log.
         """
         log, config, segment = self.log, self.config, self.segment
-        if config.flush_messages != INT64_MAX:
-            return Decline.CONFIG
+        self.syncs = config.flush_messages != INT64_MAX
         first_timestamp, epoch = segment.first_timestamp, log.leader_epochs.latest_epoch
         if (
             log.is_idle
             or log.directory.is_full
             or not log.topic_id_durable
             or log.durability.is_cut_unsynced
-            or log.durability.held is not None
+            or (log.durability.held is not None and not self.syncs)
             or not (epoch == self.leader_epoch if self.is_leader else 0 <= epoch <= self.leader_epoch)
             or not (segment.size and segment.is_loaded)
             or first_timestamp is None
@@ -173,6 +173,11 @@ class Grant:
         if head.is_transactional:
             self.log.update_first_unstable_offset()
 
+    def appended(self, end_before: LogOffsetMetadata) -> None:
+        """Withhold what C has appended if a sync is due; otherwise let it be read."""
+        if not self.log.withhold_if_due(end_before) and not self.followers:
+            self.partition.maybe_advance_high_watermark()
+
     def take_back(self) -> None:
         """Undo a failed append: truncate the file to the segment's size. If that fails, recovery does it."""
         with suppress(OSError):
@@ -203,6 +208,7 @@ class Grants:
     Attributes:
         appends_max, reads_max: the most partitions in one Produce or Fetch request.
         produce_bytes_max: limits a Produce request plus its decompressed records.
+        postponed_bytes_min: the smallest compressed batch that is worth a worker thread.
         copy_bytes_max: limits the records copied into one Fetch response.
         interrupted: the error that fails a log directory if a written append cannot be applied in memory.
         visit: counts requests, to detect a repeated partition and to limit the time for decompression.
@@ -212,8 +218,8 @@ class Grants:
         "_clock", "_decompressing", "appended", "appends_max", "batch_head", "batch_metadata",
         "client_without_rack", "cold_reads", "copy_bytes_max", "crc32c", "decoded_fetch", "fetch_params",
         "fetch_partition", "first_batches", "image", "interrupted", "null_uuid", "online", "partitions",
-        "produce_bytes_max", "read", "read_committed", "read_to_end", "read_uncommitted", "reads_max",
-        "recent_batches_max", "visit", "watchers",
+        "postponed", "postponed_bytes_min", "produce_bytes_max", "read", "read_committed", "read_to_end",
+        "read_uncommitted", "reads_max", "recent_batches_max", "visit", "watchers",
     )  # fmt: skip
 
     def __init__(
@@ -233,6 +239,7 @@ class Grants:
         self.appends_max = limits.FAST_APPENDS_MAX
         self.reads_max = limits.INLINE_FETCH_PARTITIONS_MAX
         self.produce_bytes_max = limits.FAST_PRODUCE_BYTES_MAX
+        self.postponed_bytes_min = limits.POSTPONED_BATCH_BYTES_MIN
         self.copy_bytes_max = JOIN_BYTES_MAX
         self.recent_batches_max = RECENT_BATCHES_MAX
         self.crc32c = crc32c
@@ -244,6 +251,7 @@ class Grants:
         self.client_without_rack = UNKNOWN_CLIENT
         self.appended = Appended
         self.first_batches = FirstBatches
+        self.postponed = Postponed
         self.decoded_fetch = DecodedFetch
         self.read = Read
         self.fetch_params = FetchParams

@@ -271,14 +271,15 @@ class ReplicaManager:
         """Advance the high watermark and wake requests after a sync that `flush.messages` required."""
         partition = self.partitions.by_name.get((log.topic, log.partition))
         if partition is not None and partition.log is log:
-            partition.maybe_advance_high_watermark()
+            if not partition.maybe_advance_high_watermark() and not partition.is_leader:
+                log.watch.advanced()  # its fetcher waits for the sync
             # Even if it did not move, because acks=1 waits only for the sync.
             self._wake(partition, True)
 
     def appended(self, partition: Partition) -> None:
         """Wake the delayed operations of a partition that the fast path has appended to."""
         partition.log.watch.advanced()
-        self._wake(partition, not partition.replica_set.followers)
+        self._wake(partition, not partition.replica_set.followers and partition.log.durability.held is None)
 
     def _wake(self, partition: Partition, high_watermark_moved: bool) -> None:
         self.fetch_purgatory.check_later(partition)

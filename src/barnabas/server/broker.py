@@ -111,7 +111,7 @@ class Broker:
         self._threads = WorkerThreads(
             self._reactor.call_soon_threadsafe,
             read_threads=settings.integer("cold.read.threads"),
-            flush_threads=settings.integer("log.flush.threads"),
+            flush_threads=settings.integer("log.flush.threads") * len(settings.log_dirs),
         )
         self._cold_reads = self._make_cold_reads()
         self._reactor.cold_reads = self._cold_reads
@@ -455,7 +455,10 @@ class Broker:
         )
         # The fast path would bypass the routes of strict mode.
         self.services.fast_path = FastPath(
-            self.services, None if settings.is_strict else native.extension, decode_and_serve
+            self.services,
+            None if settings.is_strict else native.extension,
+            decode_and_serve,
+            self._threads.run_decompression,
         )
         if settings.is_strict:
             from barnabas.handlers.strict import create_later  # noqa: PLC0415

@@ -111,6 +111,7 @@ def log_manager_config(settings: Settings) -> LogManagerConfig:
         producer_id_expiration_ms=settings.integer("producer.id.expiration.ms"),
         producer_id_expiration_check_interval_ms=settings.integer("producer.id.expiration.check.interval.ms"),
         producer_id_max_count=settings.integer("producer.id.max.count"),
+        flush_threads_per_data_dir=settings.integer("log.flush.threads"),
         recovery_threads_per_data_dir=settings.integer("num.recovery.threads.per.data.dir"),
         initial_task_delay_ms=settings.integer("log.initial.task.delay.ms"),
         scrub_bytes_per_second=settings.integer("log.scrub.bytes.per.second"),

@@ -3,7 +3,7 @@
 A general worker runs background writes and syncs, such as checkpoints and sealed segments. Readers load data
 that is not in the page cache (F44). Flushers run the syncs that producers wait for (flush.messages), which
 must not queue behind a large segment's sync or a consumer's read. A housekeeper deletes files, which is slow
-for large ones. Two more threads do CPU-heavy work. Threads start on first use.
+for large ones. Two threads do CPU-heavy work, and two decompress Produce requests. All start on first use.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ class WorkerThreads:
     __slots__ = (
         "_computation_pool",
         "_computing",
+        "_decompressors",
         "_flushers",
         "_housekeeper",
         "_readers",
@@ -44,6 +45,7 @@ class WorkerThreads:
         self._housekeeper = WorkerPool(deliver, threads_max=1, name="barnabas-housekeeper")
         # A request uses one thread at a time, which leaves the other for all other requests.
         self._computation_pool = WorkerPool(deliver, threads_max=2, name="barnabas-request")
+        self._decompressors = WorkerPool(deliver, threads_max=2, name="barnabas-decompressor")
         self._computing = 0
         self._switch_interval_s = sys.getswitchinterval()
 
@@ -76,6 +78,11 @@ class WorkerThreads:
         return self._flushers.run
 
     @property
+    def run_decompression(self) -> Callable[[Work, Done], None]:
+        """The function that runs short work which must not queue behind a long computation."""
+        return self._decompressors.run
+
+    @property
     def run_housekeeping(self) -> Callable[[Work, Done], None]:
         """The function that runs slow work on a worker thread: segment deletion and timestamp reads."""
         return self._housekeeper.run
@@ -83,6 +90,7 @@ class WorkerThreads:
     def close(self) -> None:
         """Stop all threads. Only the general worker finishes its queue, and no more callbacks run."""
         self._computation_pool.close(wait=False)  # they touch no files
+        self._decompressors.close(wait=False)
         if self._computing:
             sys.setswitchinterval(self._switch_interval_s)
         self._worker.close(drain=True)

@@ -57,7 +57,7 @@ from barnabas.storage.segment_replacement import SegmentReplacement, SegmentRepl
 from barnabas.storage.segments import Segments
 from barnabas.storage.truncation import LogTruncation
 from barnabas.system.cold_reads import ColdReadError
-from barnabas.system.disk import Buffer, FileReplacements
+from barnabas.system.disk import Buffer, DiskFile, FileReplacements
 from barnabas.timing.steps import Steps
 
 
@@ -104,6 +104,7 @@ class Log:
     """
 
     __slots__ = (
+        "_synced_file",
         "_topic_id_stored",
         "cleaning",
         "config",
@@ -176,6 +177,7 @@ class Log:
         self.topic_id_durable = topic_id_durable
         self.flushes: FlushTaker | None = None
         self.run: int | None = None
+        self._synced_file: DiskFile | None = None
         self.damage: str | None = None
         self.may_lack_start = False
         self.on_damage: Callable[[Log, bool], None] | None = None
@@ -213,7 +215,7 @@ class Log:
     @property
     def flush_is_due(self) -> bool:
         """Whether at least `flush.messages` offsets may be unsynced."""
-        return self.log_end_offset - self.durability.recovery_point >= self.config.flush_messages
+        return self.log_end_offset_metadata[0] - self.durability.recovery_point >= self.config.flush_messages
 
     @property
     def truncation(self) -> LogTruncation:
@@ -555,10 +557,15 @@ class Log:
         next_offset = last.last_offset + 1
         self.log_end_offset_metadata = LogOffsetMetadata(next_offset, segment.base_offset, segment.size)
         self.producers.map_end_offset = next_offset
-        if self.flush_is_due:
-            self._withhold_from(end_before)
+        self.withhold_if_due(end_before)
         append_time_ms = last.max_timestamp if last.attributes & TIMESTAMP_TYPE_BIT else NO_TIMESTAMP
         return AppendInfo(first_offset, next_offset - 1, append_time_ms, self.log_start_offset, size)
+
+    def withhold_if_due(self, end_before: LogOffsetMetadata) -> bool:
+        """After an append, apply `flush.messages`; return whether it requires a sync."""
+        if is_due := self.flush_is_due:
+            self._withhold_from(end_before)
+        return is_due
 
     def _withhold_from(self, end: LogOffsetMetadata) -> None:
         """Delay reads and acks of the records from `end` on until synced, as `flush.messages` requires.
@@ -787,6 +794,7 @@ class Log:
         self.durability.continue_in(directory.path, self.log_end_offset)
 
     def _update_paths(self, path: str) -> None:
+        self._close_synced_file()
         self.producers.move(path)
         self.leader_epochs.move(f"{path}/{LEADER_EPOCH_FILE}")
 
@@ -843,11 +851,17 @@ class Log:
             work.log_end = self.log_end_offset_metadata
         return work
 
-    def finish_flush(self, work: FlushWork, error: OSError | None = None) -> None:
-        """Advance the recovery point after `work` ran; if it failed, take the directory offline and raise."""
+    def finish_flush(
+        self, work: FlushWork, error: OSError | None = None, *, is_in_place: bool = False
+    ) -> None:
+        """Advance the recovery point after `work` ran; if it failed, take the directory offline and raise.
+
+        Args:
+            is_in_place: the caller has run `LogDirectory.require_in_place` after the syncs.
+        """
         work.release()
         directory = work.directory or self.directory
-        if error is None:
+        if error is None and not is_in_place:
             # Syncing an open file succeeds even if its directory was removed or unmounted.
             error = directory.absence()
         if error is not None:
@@ -860,13 +874,24 @@ class Log:
             self._release(work.log_end if is_same_log else None)
 
     def _note_offsets(self) -> None:
-        if self.run is not None:
-            offsets = log_notes.Synced(self.log_start_offset, self.recovery_point)
-            try:
-                log_notes.write_synced(self.directory.disk, self.path, self.run, offsets)
-            except OSError as error:
-                if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
-                    raise self.directory.failed(error, f"flushing {self.name}") from error
+        if self.run is None:
+            return
+        try:
+            file = self._synced_file = self._synced_file or log_notes.open_synced(
+                self.directory.disk, self.path
+            )
+            file.write_at(0, [log_notes.encode_synced(self.run, self.log_start_offset, self.recovery_point)])
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
+                raise self.directory.failed(error, f"flushing {self.name}") from error
+        finally:
+            if self.durability.held is None:  # with flush.messages, the next sync is probably soon
+                self._close_synced_file()
+
+    def _close_synced_file(self) -> None:
+        if (file := self._synced_file) is not None:
+            self._synced_file = None
+            file.close()
 
     def sync_cut(self) -> None:
         """Make the last truncation durable, if it is not yet. The recovery point stays. Raises as `flush`."""
@@ -946,5 +971,6 @@ class Log:
 
     def abandon(self) -> None:
         """Close all segment files without writing or syncing."""
+        self._close_synced_file()
         for segment in self.segments:
             segment.abandon()

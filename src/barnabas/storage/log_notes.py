@@ -12,7 +12,7 @@ from typing import NamedTuple
 from barnabas.protocol.checksum import crc32c
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.segment import TRANSACTION_INDEX_SUFFIX, LogSegment
-from barnabas.system.disk import Disk, rewrite
+from barnabas.system.disk import Disk, DiskFile, rewrite
 
 PREFIX = ".barnabas-"
 SYNCED_FILE = PREFIX + "synced"
@@ -40,9 +40,17 @@ def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
     Args:
         run: a number that every startup raises, whichever broker makes it.
     """
-    content = _SYNCED.pack(run, *offsets)
-    with closing(disk.open(f"{directory}/{SYNCED_FILE}", create=True)) as file:
-        file.write_at(0, [content + crc32c(content, 0).to_bytes(4)])
+    with closing(open_synced(disk, directory)) as file:
+        file.write_at(0, [encode_synced(run, *offsets)])
+
+
+def open_synced(disk: Disk, directory: str) -> DiskFile:
+    return disk.open(f"{directory}/{SYNCED_FILE}", create=True)
+
+
+def encode_synced(run: int, start: int, end: int) -> bytes:
+    content = _SYNCED.pack(run, start, end)
+    return content + crc32c(content, 0).to_bytes(4)
 
 
 def read_synced(disk: Disk, directory: str, last_run: int) -> Synced | None:

@@ -101,7 +101,9 @@ class LogRegistry:
         )
         self.placement = LogPlacement(directories)
         self.flush_times = DurationHistogram()
-        self.group_commit = GroupCommit(self.logs, run_syncs, call_at_turn_end, self.flush_times)
+        self.group_commit = GroupCommit(
+            self.logs, run_syncs, call_at_turn_end, self.flush_times, config.flush_threads_per_data_dir
+        )
         self.checkpoints = LogCheckpoints(directories, self.logs, run_blocking)
         self.make_future_logs: Callable[[PendingDeletions], FutureLogs] | None = None
         self.made_future_logs: FutureLogs | None = None

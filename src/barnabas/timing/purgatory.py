@@ -55,6 +55,9 @@ class DelayedOperation(Timer):
     is_done: bool
     """Whether it has completed, expired or been cancelled."""
 
+    expires = True
+    """False if the deadline is ignored, which saves a timer."""
+
     def __init__(self, deadline_ms: int) -> None:
         self.deadline_ms = deadline_ms
         self._bucket = None
@@ -190,7 +193,8 @@ class Purgatory:
         self._waiting += 1
         if operation.try_complete():
             return True
-        self._wheel.add_timer(operation)
+        if operation.expires:
+            self._wheel.add_timer(operation)
         return False
 
     def watch_also(self, operation: DelayedOperation, keys: Sequence[Hashable]) -> None:

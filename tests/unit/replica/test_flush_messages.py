@@ -122,9 +122,48 @@ def test_partitions_of_one_iteration_are_synced_in_parallel() -> None:
     assert broker.group_commit.statistics().rounds == 1
     broker.syncs.end(1)
     broker.settle()
-    assert [len(outcomes) for outcomes in waiting] == [0, 1, 0, 1, 0]
+    assert waiting == [[]] * 5, "another job of the round may still be in a sync"
     broker.end_syncs()
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 5
+
+
+def test_a_round_of_many_logs_takes_no_more_jobs_than_its_directory_has_threads() -> None:
+    broker = FlushedBroker(30)
+    waiting = [broker.append(number, settle=False) for number in range(30)]
+    assert broker.end_syncs() == 8
+    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 30
+    assert len({path for path in broker.synced if path.endswith(".log")}) == 30
+
+
+def test_a_log_does_not_wait_for_a_round_that_it_is_not_in() -> None:
+    broker = FlushedBroker(2)
+    slow, other = broker.append(0), broker.append(1)
+    broker.syncs.end(1)
+    broker.settle()
+    assert (slow, code(other)) == ([], ErrorCode.NONE)
+
+
+def test_logs_that_found_every_thread_busy_share_a_round_that_grows_as_threads_become_free() -> None:
+    broker = FlushedBroker(20)
+    waiting = [broker.append(number) for number in range(20)]
+    assert broker.syncs.begun == 8
+    for _ in range(8):
+        broker.syncs.end()
+        broker.settle()
+    assert (len(broker.syncs.waiting), broker.group_commit.statistics().rounds) == (8, 9)
+    broker.end_syncs()
+    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 20
+
+
+def test_f43_a_failed_sync_is_reported_while_another_of_its_round_hangs() -> None:
+    broker = FlushedBroker(2)
+    waiting = [broker.append(number, settle=False) for number in (0, 1)]
+    broker.settle()
+    broker.syncs.end(error=EIO)
+    broker.settle()
+    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.KAFKA_STORAGE_ERROR] * 2
+    broker.end_syncs()
+    assert [broker.partition(number).log.recovery_point for number in (0, 1)] == [0, 0]
 
 
 def test_appends_during_a_sync_share_the_next_one() -> None:

@@ -1,16 +1,20 @@
 """Group commit for `flush.messages`: appends share syncs, which run on worker threads.
 
 An append that reaches `flush.messages` is withheld (`Log._withhold_from`) and its log is queued here. At the
-end of the event loop iteration, each queued log starts one sync for all its appends. Appends that arrive
-during a sync share the next, which starts when that one ends. Logs are synced independently, and concurrent
-syncs share the file system's journal commits.
+end of the event loop iteration, the queued logs of a log directory start one round, which syncs each of them
+once and ends for all together. Appends that arrive during a log's round share its next one, so producers that
+write to the same partitions fall into step. Other logs do not wait for that round.
+
+A directory has its own share of the threads, so that a slow disk delays no other.
 """
 
 from __future__ import annotations
 
 import logging
+from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import TYPE_CHECKING
 
 from barnabas.base.durations import DurationHistogram
@@ -20,6 +24,7 @@ from barnabas.storage.topic_partition import TopicPartition
 if TYPE_CHECKING:
     from barnabas.storage.flush.work import FlushWork
     from barnabas.storage.log import Log
+    from barnabas.storage.log_directory import LogDirectory
     from barnabas.system.worker import RunBlocking
 
 _log = logging.getLogger(__name__)
@@ -46,6 +51,36 @@ class GroupCommitStatistics:
     due: int
 
 
+class _Round:
+    """The syncs of some logs of one directory. Each job takes the next that nobody has begun.
+
+    Attributes:
+        left: the syncs that nobody has begun.
+        jobs: those that have not ended.
+        error: the first of any job, which counts for all the logs.
+    """
+
+    __slots__ = ("directory", "error", "jobs", "left", "works")
+
+    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork]) -> None:
+        self.directory = directory
+        self.works = works
+        self.jobs = 0
+        self.error: OSError | None = None
+        self.left = deque(works.values())
+
+    def run(self) -> None:
+        """Run one job, on a worker thread."""
+        while True:
+            try:
+                work = self.left.popleft()
+            except IndexError:
+                break
+            work.run()
+        # Syncing an open file succeeds even if its directory was removed or unmounted.
+        self.directory.require_in_place()
+
+
 class GroupCommit:
     """Syncs the logs that reach `flush.messages`; many appends share one sync. Event loop only.
 
@@ -54,6 +89,7 @@ class GroupCommit:
         run_blocking: runs syncs, concurrently if it can.
         call_at_turn_end: runs a call at the end of this loop iteration. If None, a sync starts with the
             append.
+        threads: the most jobs that one directory runs at a time.
 
     Attributes:
         on_released: called when more of a log may be read and acknowledged.
@@ -69,8 +105,10 @@ class GroupCommit:
         "_round_is_scheduled",
         "_rounds",
         "_run_blocking",
+        "_running",
         "_syncing",
         "_syncs",
+        "_threads",
         "_times",
         "on_released",
     )
@@ -81,7 +119,10 @@ class GroupCommit:
         run_blocking: RunBlocking,
         call_at_turn_end: Callable[[Callable[[], None]], None] | None,
         times: DurationHistogram,
+        threads: int = 8,
     ) -> None:
+        self._threads = threads
+        self._running: defaultdict[LogDirectory, list[_Round]] = defaultdict(list)
         self._logs = logs
         self._run_blocking = run_blocking
         self._call_at_turn_end = call_at_turn_end
@@ -105,13 +146,8 @@ class GroupCommit:
             appended.flush()
             return
         self._due[appended] = None
-        if self._round_is_scheduled or appended in self._syncing:
-            return
-        if self._call_at_turn_end is None:
-            self._begin_round()
-        else:
-            self._round_is_scheduled = True
-            self._call_at_turn_end(self._begin_round)
+        if not self._round_is_scheduled and appended not in self._syncing:
+            self._schedule()
 
     def released(self, synced: Log) -> None:
         if self.on_released is not None:
@@ -119,48 +155,86 @@ class GroupCommit:
 
     # Rounds
 
-    def _begin_round(self) -> None:
-        self._round_is_scheduled = False
-        ready = [due for due in self._due if due not in self._syncing]
-        if ready:
-            self._rounds += 1
-        for due in ready:
-            self._begin(due)
+    def _schedule(self) -> None:
+        if self._call_at_turn_end is None:
+            self._begin_rounds()
+        else:
+            self._round_is_scheduled = True
+            self._call_at_turn_end(self._begin_rounds)
 
-    def _begin(self, due: Log) -> None:
-        del self._due[due]
+    def _begin_rounds(self) -> None:
+        self._round_is_scheduled = False
+        ready: dict[tuple[LogDirectory, int], list[Log]] = {}
+        for due in self._due:
+            if due not in self._syncing:
+                # A log with a higher setting has more to write, which the others should not wait for.
+                ready.setdefault((due.directory, due.config.flush_messages), []).append(due)
+        for (directory, _), logs in ready.items():
+            if self._free_threads(directory):  # otherwise the logs collect more appends
+                self._begin_round(directory, logs)
+
+    def _free_threads(self, directory: LogDirectory) -> int:
+        free = self._threads
+        for running in self._running[directory]:
+            free -= running.jobs
+        return free
+
+    def _begin_round(self, directory: LogDirectory, logs: list[Log]) -> None:
+        works = {}
+        for due in logs:
+            if self._due.pop(due, True) is None and (work := self._begin(due)):
+                works[due] = work
+                self._files += work.sync_count
+        if not works:
+            return
+        self._rounds += 1
+        self._syncs += len(works)
+        self._syncing |= works
+        begun = _Round(directory, works)
+        self._running[directory].append(begun)
+        self._add_jobs(begun)
+
+    def _add_jobs(self, running: _Round) -> None:
+        jobs = max(0, min(len(running.left) - running.jobs, self._free_threads(running.directory)))
+        running.jobs += jobs
+        for _ in range(jobs):
+            self._run_blocking(running.run, partial(self._job_ended, running))
+
+    def _begin(self, due: Log) -> FlushWork | None:
         if not self._is_online(due):
-            return  # its waiting requests have already failed
+            return None  # its waiting requests have already failed
         try:
-            work = due.begin_flush(with_epochs=False)
+            return due.begin_flush(with_epochs=False)
         except ApiError as error:
             _log.debug("syncing %s: %s", due.name, error)
-            return
-        if work is None:
-            return
-        self._syncs += 1
-        self._files += work.sync_count
-        self._syncing[due] = work
-        self._run_blocking(work.run, lambda error: self._synced(due, work, error))
+            return None
 
-    def _synced(self, synced: Log, work: FlushWork, error: OSError | None) -> None:
-        if self._syncing.pop(synced, None) is None:
-            return  # already abandoned
+    def _job_ended(self, ended: _Round, error: OSError | None) -> None:
+        ended.jobs -= 1
+        ended.error = ended.error or error
+        if ended.jobs:
+            if error is not None:  # the other jobs may hang
+                ended.directory.failed(error, "flushing a log")
+            return
+        rounds = self._running[ended.directory]
+        rounds.remove(ended)
+        for synced, work in ended.works.items():
+            if self._syncing.pop(synced, None):  # unless abandoned
+                self._finish(synced, work, ended.error)
+        for running in rounds[:]:
+            self._add_jobs(running)
+        if self._due and not self._round_is_scheduled:
+            self._schedule()
+
+    def _finish(self, synced: Log, work: FlushWork, error: OSError | None) -> None:
         if error is None:
             self._times.add(work.took_us)
         try:
-            synced.finish_flush(work, error)
-        except ApiError as failure:
+            synced.finish_flush(work, error, is_in_place=True)
+        except ApiError as failure:  # it may be online nevertheless, if it has moved to another directory
             _log.debug("syncing %s: %s", synced.name, failure)
-            if not self._is_online(synced):
-                self._due.pop(synced, None)
-                return
-            # The log has moved out of the directory that failed.
         if synced.durability.held is not None:
-            # More was appended, or a truncation or roll overtook the sync.
-            self._due[synced] = None
-            self._rounds += 1
-            self._begin(synced)
+            self._due[synced] = None  # more was appended, or a truncation or roll overtook the sync
         else:
             self._due.pop(synced, None)
 
