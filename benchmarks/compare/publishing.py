@@ -79,11 +79,9 @@ def readme_section(results: Results) -> str:
         for what, pick, column in (("lowest rate", min, RATE), ("highest CPU", max, CPU))
         if (worst := pick(everything[column], default=None))
     ]
-    if unfinished := (flat := results.select("flat")).count(False):
-        notes.append(
-            f"In {unfinished} of {len(flat)} single-node cases Kafka's JIT compiler was not yet idle, which"
-            " may favour Barnabas."
-        )
+    cluster = "".join(results.select("output", workload="cluster"))
+    if unfinished := results.select("flat").count(False) + cluster.count("†"):
+        notes.append(f"Cases in which Kafka was still warming up, which may favour Barnabas: {unfinished}.")
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
     version = ".".join(results.about().get(PEER, "").split(".")[:2])

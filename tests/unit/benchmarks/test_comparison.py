@@ -103,6 +103,7 @@ def test_publishing_rewrites_the_page_and_readme_ranges_that_include_lost_and_no
     assert "| Durable: Produce with `flush.messages=1` | 2 | 0.50 to 6.00 |" in after
     assert "| Three brokers with replication | 1 | 3.00 |" in after
     assert 'The lowest rate, 0.50, is in "Synced Produce: One record, one producer".' in after
+    assert "which may favour Barnabas: 1." in " ".join(after.split())
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
     assert (tmp_path / "docs" / "benchmarks.md").read_text() == render(results)
