@@ -11,6 +11,7 @@ def test_shutdown_resets_a_connection_that_has_only_asked_for_versions(tmp_path)
     """franz-go retries after a reset, but fails its buffered records if such a stream just ends."""
     with ThreadedBroker(tmp_path) as broker:
         silent, new, used = (Wire(broker.port) for _ in range(3))
+        new.ask(m.ApiVersionsRequest(), 0)
         for client in (new, used):
             client.ask(m.ApiVersionsRequest(client_software_name="a", client_software_version="1"), 3)
         used.ask(m.MetadataRequest(topics=[]), 12)

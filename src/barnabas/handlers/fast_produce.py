@@ -99,7 +99,7 @@ class FastProduces:
                     request[0].connection.request_failed(error)
                 return
             for request, result in zip(requests, results, strict=False):
-                context, frame, offset, _, _ = request
+                context, frame, offset, _, summaries = request
                 try:
                     if isinstance(result, str):
                         self.paths[result] += 1
@@ -107,7 +107,8 @@ class FastProduces:
                     elif isinstance(result, Appended):
                         self.paths[None] += 1
                         _complete(context, result)
-                        _note_waiting(context, len(frame), result.acks)
+                        is_counted = isinstance(summaries, dict)
+                        _note_waiting(context, 0 if is_counted else len(frame), result.acks)
                     elif isinstance(result, Postponed):
                         self._postpone(request, result)
                     else:

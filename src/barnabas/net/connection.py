@@ -143,6 +143,7 @@ class Connection:
         "sasl",
         "traffic",
         "transport",
+        "version_requests",
     )  # fmt: skip
 
     def __init__(
@@ -170,7 +171,7 @@ class Connection:
         self.sasl: SaslState | None = None
         self.pipeline: Pipeline | None = None
         self.frame_bytes_max = traffic.config.socket_request_max_bytes
-        self.requests_in_flight = 0
+        self.requests_in_flight = self.version_requests = 0
         self.outlives_peer = False
         self.active_ms = loop.now_ms
         self.idle_bucket = self.requests_received = self.bytes_received = self.bytes_sent = 0
@@ -458,9 +459,10 @@ class Connection:
         """At shutdown, close once the output is sent. With requests in flight, their completion does that."""
         if self.requests_in_flight:
             return
-        if self.requests_received <= (self.context is not None):  # at most ApiVersions
+        reset_on_close = getattr(self.transport, "reset_on_close", None)  # older transports lack it
+        if self.requests_received <= self.version_requests and reset_on_close:
             # franz-go takes the end of such a stream for missing credentials, and fails its buffered records.
-            self.transport.reset_on_close()
+            reset_on_close()
             self.close("the broker is shutting down")
         else:
             self.close_after_flush("the broker is shutting down")

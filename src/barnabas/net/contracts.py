@@ -49,6 +49,7 @@ class ClientConnection(Protocol):
         requests_in_flight: delivered and not yet completed; more than one only after `deliver_ahead`.
         outlives_peer: between `outlive_peer` and the completion of all requests in flight. Read-only.
         context: set by ApiVersions.
+        version_requests: counted by ApiVersions.
         is_token_authenticated: the client logged in with a delegation token.
         sasl: None unless the listener requires a login.
         pipeline: orders the responses of waiting Produce requests; None without any.
@@ -59,6 +60,7 @@ class ClientConnection(Protocol):
     principal: str = "User:ANONYMOUS"
     is_token_authenticated: bool = False
     requests_in_flight: int = 0
+    version_requests: int = 0
     outlives_peer: bool = False
     context: "ClientInformation | None" = None
     sasl: SaslState | None = None

@@ -88,9 +88,6 @@ class ScriptedTransport:
     def cork(self, on: bool) -> None:
         self.is_corked = on
 
-    def reset_on_close(self) -> None:
-        """Do nothing: only a real socket can tell a reset from the end of a stream."""
-
     def finish_sending(self) -> None:
         self.has_finished = True
 

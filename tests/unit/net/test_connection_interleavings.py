@@ -75,7 +75,6 @@ class ModelSocket:
     def cork(self, on: bool) -> None:
         self.is_corked = on
 
-    def reset_on_close(self) -> None: ...
     def finish_sending(self) -> None: ...
 
     def close(self) -> None:

@@ -155,6 +155,18 @@ def test_logs_that_found_every_thread_busy_share_a_round_that_grows_as_threads_b
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 20
 
 
+def test_a_waiting_log_takes_the_first_thread_that_a_round_no_longer_needs() -> None:
+    broker = FlushedBroker(9)
+    slow = [broker.append(number, settle=False) for number in range(8)]
+    broker.settle()
+    ninth = broker.append(8)
+    broker.syncs.end()
+    broker.settle()
+    broker.syncs.end(-1)
+    broker.settle()
+    assert (slow, code(ninth)) == ([[]] * 8, ErrorCode.NONE)
+
+
 def test_f43_a_failed_sync_is_reported_while_another_of_its_round_hangs() -> None:
     broker = FlushedBroker(2)
     waiting = [broker.append(number, settle=False) for number in (0, 1)]

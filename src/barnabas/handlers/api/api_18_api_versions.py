@@ -90,6 +90,7 @@ def _is_misrouted(context: RequestContext, request: messages.ApiVersionsRequest)
 
 
 def _served_apis(context: RequestContext) -> messages.ApiVersionsResponse:
+    context.connection.version_requests = getattr(context.connection, "version_requests", 0) + 1
     return messages.ApiVersionsResponse(
         api_keys=[
             messages.ApiVersionsResponseApiVersion(

@@ -212,18 +212,18 @@ class GroupCommit:
     def _job_ended(self, ended: _Round, error: OSError | None) -> None:
         ended.jobs -= 1
         ended.error = ended.error or error
-        if ended.jobs:
-            if error is not None:  # the other jobs may hang
-                ended.directory.failed(error, "flushing a log")
-            return
         rounds = self._running[ended.directory]
-        rounds.remove(ended)
-        for synced, work in ended.works.items():
-            if self._syncing.pop(synced, None):  # unless abandoned
-                self._finish(synced, work, ended.error)
+        if not ended.jobs:
+            rounds.remove(ended)
+            for synced, work in ended.works.items():
+                if self._syncing.pop(synced, None):  # unless abandoned
+                    self._finish(synced, work, ended.error)
+        elif error is not None:  # the other jobs may hang
+            ended.directory.failed(error, "flushing a log")
         for running in rounds[:]:
-            self._add_jobs(running)
-        if self._due and not self._round_is_scheduled:
+            if running is not ended and running.left and running.error is None:
+                self._add_jobs(running)
+        if not self._round_is_scheduled and not self._due.keys() <= self._syncing.keys():
             self._schedule()
 
     def _finish(self, synced: Log, work: FlushWork, error: OSError | None) -> None:
