@@ -144,7 +144,8 @@ class StagedBroker(SimulatedBroker):
             run(*job)
 
         jobs = []
-        self.replicas.grants.postponed_bytes_min = bytes_min
+        self.replicas.grants.postponed_bytes_min = (bytes_min,) * 5
+        self.services.fast_path.produces.large_bytes = bytes_min
         self.services.fast_path.produces.decompression = Eager(hand_over, self.services.clock)
         return jobs
 

@@ -196,7 +196,7 @@ def failing_allocations_of_a_synced_and_postponed_batch():
             steady, grants = Steady(broker), broker.replicas.grants
             broker.configure("t", "flush.messages", "1")
             steady.produce()
-            grants.postponed_bytes_min, log = 0, steady.partition.log
+            grants.postponed_bytes_min, log = (0,) * 5, steady.partition.log
             context = object.__new__(RequestContext)
             context.api_version, context.correlation_id = PRODUCE, 1
             frame = memoryview(bytes(steady.produce_request(codec=Codec.GZIP).encode(PRODUCE)))

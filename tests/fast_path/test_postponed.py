@@ -28,8 +28,10 @@ THREE = (1, 2, 3)
         ("abab", 10, {"codec": Codec.ZSTD, "value": LARGE}, 0),
         ("abab", 0, {"codec": Codec.ZSTD}, 0),
         ("abab", 0, {"value": LARGE}, 0),
+        ("abab", 0, {"codec": Codec.LZ4, "value": LARGE}, 0),
+        ("abab", 0, {"codec": Codec.LZ4, "value": random.Random(0).randbytes(140_000)}, 3),
     ],
-    ids=["busy", "one connection", "idle", "small", "uncompressed"],
+    ids=["busy", "one connection", "idle", "small", "uncompressed", "quick codec", "huge"],
 )
 def test_only_a_busy_broker_postpones_and_only_large_compressed_batches(senders, pause_ms, batch, postponed):
     with running() as broker:
@@ -47,7 +49,7 @@ def test_the_event_loop_decompresses_what_the_workers_have_no_room_for():
         steady = Steady(broker)
         clients = [Client(broker, str(number)) for number in range(30)]
         for client in clients:
-            client.send(steady.produce_request(codec=Codec.LZ4, value=LARGE), PRODUCE)
+            client.send(steady.produce_request(codec=Codec.GZIP, value=LARGE), PRODUCE)
         assert sum(client.requests_in_flight for client in clients) == decompression.PENDING_MAX
         broker.settle()
         assert steady.partition.high_watermark == 31

@@ -109,8 +109,11 @@ FAST_PRODUCE_BYTES_MAX = 3 * 1024 * 1024
 The bytes include what its batches decompress to.
 """
 
-POSTPONED_BATCH_BYTES_MIN = 4 * 1024
-"""A busy broker decompresses a batch of this stored size on a worker thread."""
+POSTPONED_BATCH_BYTES_MIN = (1 << 62, 8 * 1024, 128 * 1024, 128 * 1024, 16 * 1024)
+"""By codec id: a busy broker decompresses a batch of this stored size on a worker thread.
+
+Below it, the hand-over costs the event loop more than the decompression does.
+"""
 
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 """An assignment's size is its partitions plus each member's topics. Larger ones run on a worker thread."""

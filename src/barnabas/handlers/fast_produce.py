@@ -19,6 +19,7 @@ from itertools import starmap
 from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.limits import POSTPONED_BATCH_BYTES_MIN
 from barnabas.handlers.decompression import Decompression, Summaries
 from barnabas.handlers.pipeline import have_no_other_replicas
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
@@ -61,6 +62,7 @@ class FastProduces:
         run_decompression: RunBlocking | None = None,
     ) -> None:
         self.decompression = run_decompression and Decompression(run_decompression, services.clock)
+        self.large_bytes = min(POSTPONED_BATCH_BYTES_MIN)
         self.deferred: list[DeferredProduce] = []
         self.paths: defaultdict[str | None, int] = defaultdict(int)
         self._native = native
@@ -74,7 +76,7 @@ class FastProduces:
         if services.authorizer is not None:
             writable = services.authorizer.access(connection.principal, connection.peer_host).writable
         may_postpone = (
-            len(frame) > services.replicas.grants.postponed_bytes_min
+            len(frame) > self.large_bytes
             and services.metering is None  # a request quota counts only the event loop's time
             and self.decompression is not None
             and self.decompression.is_worthwhile(context)

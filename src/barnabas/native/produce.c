@@ -183,7 +183,8 @@ static Decline check_batch(Produce *p, Cursor records, Batch *batch, Write *writ
     if ((decline = place_batch(p, batch, write))) return decline;
     if (is_first && !p->admitted) return list_first_batch(p, batch, write), NULL;
     if (is_first && !look_up(p->admitted, Py_XNewRef(SLOT(grant, partition)))) return TEXT("transaction");
-    if (codec && p->summaries == Py_True && batch->size >= INT(p->grants, postponed_bytes_min)) postpone(p, batch);
+    if (codec && p->summaries == Py_True && batch->size >= field_of(SLOT(p->grants, postponed_bytes_min), codec))
+        postpone(p, batch);
     if (p->postponed) return NULL;
     if (!has_valid_crc(p->grants, batch)) return TEXT("records");
     stamp(p, batch, write);

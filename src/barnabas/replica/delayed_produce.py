@@ -115,7 +115,7 @@ class DelayedSync(DelayedOperation):
             error = partition.has_synced(required_offset)
             if error is None:
                 still_waiting.append(entry)
-            elif error is not ErrorCode.NONE:
+            elif error:
                 # The batch may not survive a restart, so none of its offsets is returned.
                 result.error_code = error
                 result.base_offset = result.last_offset = -1

@@ -208,7 +208,7 @@ class Grants:
     Attributes:
         appends_max, reads_max: the most partitions in one Produce or Fetch request.
         produce_bytes_max: limits a Produce request plus its decompressed records.
-        postponed_bytes_min: the smallest compressed batch that is worth a worker thread.
+        postponed_bytes_min: by codec, the smallest batch that is worth a worker thread.
         copy_bytes_max: limits the records copied into one Fetch response.
         interrupted: the error that fails a log directory if a written append cannot be applied in memory.
         visit: counts requests, to detect a repeated partition and to limit the time for decompression.

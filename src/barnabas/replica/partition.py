@@ -40,6 +40,7 @@ from barnabas.system.disk import Buffer
 
 NO_LEADER: Final = -1
 LATEST_PRODUCE_VERSION: Final = 13
+_ONLINE, _NO_ERROR = PartitionState.ONLINE, ErrorCode.NONE  # an enum's attributes are slow to look up
 
 
 class Partition:
@@ -427,11 +428,10 @@ class Partition:
 
     def has_synced(self, required_offset: int) -> ErrorCode | None:
         """Return None while an append awaits its `flush.messages` sync; otherwise its error code or NONE."""
-        error = self.access_error(NO_LEADER_EPOCH, only_leader=True)
-        if error is not ErrorCode.NONE:
-            return error
+        if self.state is not _ONLINE or self.leader_id != self.local_id:
+            return self.access_error(NO_LEADER_EPOCH, only_leader=True)
         held = self.log.durability.held
-        return None if held is not None and held.message_offset < required_offset else ErrorCode.NONE
+        return None if held is not None and held.message_offset < required_offset else _NO_ERROR
 
     def has_replicated(self, required_offset: int) -> ErrorCode | None:
         """Return the error code for an acks=all request, or None while it must keep waiting (P1)."""

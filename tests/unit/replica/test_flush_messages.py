@@ -167,6 +167,44 @@ def test_a_waiting_log_takes_the_first_thread_that_a_round_no_longer_needs() -> 
     assert (slow, code(ninth)) == ([[]] * 8, ErrorCode.NONE)
 
 
+def after_a_round(appends: int, took_ms: int) -> FlushedBroker:
+    broker = FlushedBroker(2)
+    broker.group_commit.timing = broker.clock, broker.wheel
+    waiting = [broker.append(settle=False) for _ in range(appends)]
+    broker.settle()
+    broker.pass_ms(took_ms)
+    broker.end_syncs()
+    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * appends
+    return broker
+
+
+def test_producers_that_shared_a_round_share_the_next_although_they_return_one_by_one() -> None:
+    broker = after_a_round(3, took_ms=4)
+    waiting = [broker.append(), broker.append()]
+    assert not broker.syncs.waiting
+    other = broker.append(1)
+    assert broker.end_syncs() == 1
+    assert code(other) is ErrorCode.NONE, "a log that was not in the round does not wait"
+    waiting.append(broker.append())
+    assert broker.end_syncs() == 1
+    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 3
+
+
+@pytest.mark.parametrize(
+    ("appends", "took_ms", "wait_ms"), [(3, 4, 3), (3, 60_000, 5), (3, 0, 0), (1, 60_000, 0)]
+)
+def test_a_log_waits_only_briefly_for_appends_and_not_after_a_quick_round_or_a_lone_producer(
+    appends: int, took_ms: int, wait_ms: int
+) -> None:
+    broker = after_a_round(appends, took_ms)
+    outcomes = broker.append()
+    for _ in range(wait_ms):
+        assert not broker.syncs.waiting
+        broker.pass_ms(1)
+    assert broker.end_syncs() == 1
+    assert code(outcomes) is ErrorCode.NONE
+
+
 def test_f43_a_failed_sync_is_reported_while_another_of_its_round_hangs() -> None:
     broker = FlushedBroker(2)
     waiting = [broker.append(number, settle=False) for number in (0, 1)]

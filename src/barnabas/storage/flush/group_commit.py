@@ -5,6 +5,10 @@ end of the event loop iteration, the queued logs of a log directory start one ro
 once and ends for all together. Appends that arrive during a log's round share its next one, so producers that
 write to the same partitions fall into step. Other logs do not wait for that round.
 
+Producers that a round has acknowledged usually send again at once. If several share its logs, those logs wait
+briefly for as many appends as the round had: otherwise the producers would split into two groups that take
+turns, and each would wait for the other's syncs.
+
 A directory has its own share of the threads, so that a slow disk delays no other.
 """
 
@@ -15,19 +19,24 @@ from collections import defaultdict, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.errors import ApiError
 from barnabas.storage.topic_partition import TopicPartition
 
 if TYPE_CHECKING:
+    from barnabas.base.clock import Clock
     from barnabas.storage.flush.work import FlushWork
     from barnabas.storage.log import Log
     from barnabas.storage.log_directory import LogDirectory
     from barnabas.system.worker import RunBlocking
+    from barnabas.timing.timer_wheel import Timer, TimerWheel
 
 _log = logging.getLogger(__name__)
+
+GATHER_MS_MAX: Final = 5
+"""After a round of a millisecond or more, its logs wait half as long for appends, but at most this long."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,14 +65,18 @@ class _Round:
 
     Attributes:
         left: the syncs that nobody has begun.
+        appends: those that it covers; once it has ended, how many its logs still wait for.
         jobs: those that have not ended.
         error: the first of any job, which counts for all the logs.
     """
 
-    __slots__ = ("directory", "error", "jobs", "left", "works")
+    __slots__ = ("appends", "began_us", "directory", "error", "jobs", "left", "timer", "works")
 
-    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork]) -> None:
+    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], appends: int) -> None:
         self.directory = directory
+        self.appends = appends
+        self.began_us = 0
+        self.timer: Timer
         self.works = works
         self.jobs = 0
         self.error: OSError | None = None
@@ -93,6 +106,7 @@ class GroupCommit:
 
     Attributes:
         on_released: called when more of a log may be read and acknowledged.
+        timing: the event loop's clock and timers. Without them, no log waits for appends.
     """
 
     __slots__ = (
@@ -100,6 +114,7 @@ class GroupCommit:
         "_call_at_turn_end",
         "_due",
         "_files",
+        "_gathering",
         "_is_stopping",
         "_logs",
         "_round_is_scheduled",
@@ -111,6 +126,7 @@ class GroupCommit:
         "_threads",
         "_times",
         "on_released",
+        "timing",
     )
 
     def __init__(
@@ -127,7 +143,9 @@ class GroupCommit:
         self._run_blocking = run_blocking
         self._call_at_turn_end = call_at_turn_end
         self._times = times
-        self._due: dict[Log, None] = {}
+        self._due: dict[Log, int] = {}  # and their appends
+        self._gathering: dict[Log, _Round] = {}
+        self.timing: tuple[Clock, TimerWheel] | None = None
         self._syncing: dict[Log, FlushWork] = {}
         self._round_is_scheduled = False
         self._is_stopping = False
@@ -145,8 +163,12 @@ class GroupCommit:
         if self._is_stopping:
             appended.flush()
             return
-        self._due[appended] = None
-        if not self._round_is_scheduled and appended not in self._syncing:
+        self._due[appended] = self._due.get(appended, 0) + 1
+        if last := self._gathering.get(appended):
+            last.appends -= 1
+            if not last.appends:
+                self._end_gathering(last)
+        elif not self._round_is_scheduled and appended not in self._syncing:
             self._schedule()
 
     def released(self, synced: Log) -> None:
@@ -166,7 +188,7 @@ class GroupCommit:
         self._round_is_scheduled = False
         ready: dict[tuple[LogDirectory, int], list[Log]] = {}
         for due in self._due:
-            if due not in self._syncing:
+            if due not in self._syncing and due not in self._gathering:
                 # A log with a higher setting has more to write, which the others should not wait for.
                 ready.setdefault((due.directory, due.config.flush_messages), []).append(due)
         for (directory, _), logs in ready.items():
@@ -180,17 +202,20 @@ class GroupCommit:
         return free
 
     def _begin_round(self, directory: LogDirectory, logs: list[Log]) -> None:
-        works = {}
+        works, appends = {}, 0
         for due in logs:
-            if self._due.pop(due, True) is None and (work := self._begin(due)):
+            if (count := self._due.pop(due, None)) is not None and (work := self._begin(due)):
                 works[due] = work
+                appends += count
                 self._files += work.sync_count
         if not works:
             return
         self._rounds += 1
         self._syncs += len(works)
         self._syncing |= works
-        begun = _Round(directory, works)
+        begun = _Round(directory, works, appends)
+        if self.timing is not None:
+            begun.began_us = self.timing[0].monotonic_us()
         self._running[directory].append(begun)
         self._add_jobs(begun)
 
@@ -218,13 +243,39 @@ class GroupCommit:
             for synced, work in ended.works.items():
                 if self._syncing.pop(synced, None):  # unless abandoned
                     self._finish(synced, work, ended.error)
+            self._gather(ended)
         elif error is not None:  # the other jobs may hang
             ended.directory.failed(error, "flushing a log")
         for running in rounds[:]:
             if running is not ended and running.left and running.error is None:
                 self._add_jobs(running)
-        if not self._round_is_scheduled and not self._due.keys() <= self._syncing.keys():
-            self._schedule()
+        self._schedule_if_ready()
+
+    def _schedule_if_ready(self) -> None:
+        if self._due and not self._round_is_scheduled:
+            for due in self._due:
+                if due not in self._syncing and due not in self._gathering:
+                    self._schedule()
+                    return
+
+    def _gather(self, ended: _Round) -> None:
+        if self.timing is None or not ended.appends:
+            return
+        clock, wheel = self.timing
+        took_us = clock.monotonic_us() - ended.began_us
+        if took_us >= 1000 and (
+            ended.appends > len(ended.works) or not self._due.keys().isdisjoint(ended.works)
+        ):
+            wait_ms = min(took_us // 2000 + 1, GATHER_MS_MAX)
+            ended.timer = wheel.add(clock.monotonic_ms() + wait_ms, partial(self._end_gathering, ended))
+            self._gathering |= dict.fromkeys(ended.works, ended)
+
+    def _end_gathering(self, ended: _Round) -> None:
+        ended.timer.cancel()
+        del ended.timer
+        for known in ended.works:
+            del self._gathering[known]
+        self._schedule_if_ready()
 
     def _finish(self, synced: Log, work: FlushWork, error: OSError | None) -> None:
         if error is None:
@@ -234,7 +285,7 @@ class GroupCommit:
         except ApiError as failure:  # it may be online nevertheless, if it has moved to another directory
             _log.debug("syncing %s: %s", synced.name, failure)
         if synced.durability.held is not None:
-            self._due[synced] = None  # more was appended, or a truncation or roll overtook the sync
+            self._due.setdefault(synced, 0)  # more was appended, or a truncation or roll overtook the sync
         else:
             self._due.pop(synced, None)
 
