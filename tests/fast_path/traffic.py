@@ -78,7 +78,7 @@ class Script:
                 Reader(client, version, replica_id, rng.randrange(2), number % 2 or number > 3)
             )
         self.exporter = Client(broker, "exporter")
-        self.undo = []
+        self.undo, self.limit_weight = [], 0.2
         self.replicated = Counter()
         self.epochs = Counter()
         self.coordinator = Coordinator()
@@ -431,7 +431,8 @@ class Script:
         weights = {
             self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3.5,
             self.admit: 8, self.end_transaction: 5, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2,
-            self.limit: 0.2, self.cut: 0.8, self.roll: 0.2, self.evict: 0.3, self.recreate: 0.1,
+            self.limit: self.limit_weight, self.cut: 0.8, self.roll: 0.2, self.evict: 0.3,
+            self.recreate: 0.1,
         }  # fmt: skip
         (action,) = self.rng.choices(list(weights), list(weights.values()))
         action()
@@ -506,6 +507,8 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=()
                 if number in cold_steps:
                     for path in segment_paths(script.partitions()):
                         broker.machine.disk.evict(path)
+                if is_durable:  # the first quota ends all postponing
+                    script.limit_weight = 0.2 * (3 * number > 2 * steps)
                 trace.append(script.step())
             if cold_steps:
                 broker.settle()  # a cold read in progress still holds its slice
