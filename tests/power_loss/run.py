@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from barnabas.config.settings import Settings, load_settings
+from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from tests.power_loss.check import Checker
 from tests.power_loss.clients import (
     Action,
@@ -67,7 +68,7 @@ class PowerLossRun:
         self._crashes = crashes
         self._answers: deque[Callable[[], None]] = deque()
         self._under_way: dict[Client, Action] = {}
-        self._is_dead = False
+        self._is_dead = self._has_started = False
         self._administrator = Administrator(self, "admin")
         self.transactional = [TransactionalProducer(self, f"t{n}") for n in range(2)]
         self.committers = [Committer(self, f"g{n}") for n in range(2)]
@@ -168,6 +169,7 @@ class PowerLossRun:
         self.machine.broker = broker
         self.machine.preempt = None
         broker.start()
+        self._has_started = True
         found = self.checker.check_recovered()
         if not self.random.randrange(4):
             self._start_again(found)
@@ -194,10 +196,12 @@ class PowerLossRun:
     def _stop_again(self) -> None:
         """Shut down immediately and restart: the next startup must finish this one's work."""
         self.trace("stopped at once and started again")
+        self._has_started = False
         expect(self.broker.stop_at_once(), "the stop was not clean")
         self.checker.before_start()
         broker = self.machine.broker = SimulatedBroker(self.settings, self.machine)
         broker.start()
+        self._has_started = True
         self.checker.check_recovered()
 
     def _stop(self) -> None:
@@ -212,7 +216,11 @@ class PowerLossRun:
         keep_all = not stopped and not self.random.randrange(4)
         self.trace(f"crash{' of the process only' if keep_all else ''}{' after the stop' if stopped else ''}")
         self.checker.record_written(all_kept=keep_all or stopped)
+        disk, marker = self.machine.disk, f"{ROOT}/{CLEAN_SHUTDOWN_FILE}"
+        is_unmarked = self._has_started and not disk.exists(marker)
+        self._has_started = False
         self.machine.lose_power(keep_all=keep_all)
+        expect(not (is_unmarked and disk.exists(marker)), "the clean shutdown marker has come back")
 
     def _create_first_topics(self) -> None:
         admin = self._administrator
