@@ -22,7 +22,10 @@ from statistics import median
 from typing import Any
 
 from barnabas.protocol import messages as m
+from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, RECOVERY_POINT_FILE, write_offsets
 from barnabas.storage.producer_state import snapshots
+from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.disk import OsDisk
 from benchmarks import operations
 from benchmarks.compare import host
 from benchmarks.compare.brokers import ISOLATED, SETTINGS, install
@@ -142,10 +145,13 @@ def backlog(broker: Subject, size: int) -> Iterator[Load]:
         if not full.exists():
             shutil.copytree(first, full, copy_function=os.link)
         for index in range(size):
-            for file in full.glob("0*"):
+            for file in (*full.glob("0*"), full / LEADER_EPOCH_FILE):
                 target = first.with_name(f"{topic.name}-{index}") / file.name
                 target.unlink(missing_ok=True)
                 target.hardlink_to(file)
+        # Startup scans a log that does not fit its leader epochs or its recovery point.
+        ends = {TopicPartition(topic.name, index): (batches + 1) * shape.records for index in range(size)}
+        write_offsets(OsDisk(), str(broker.data_dir / RECOVERY_POINT_FILE), ends)
     topic, position = Topic(topic.name, topic.id, broker.connect()), 0
 
     def step() -> int:
