@@ -25,8 +25,6 @@ BUSY_US: Final = 2000
 PENDING_MAX: Final = 8
 """With this many requests at the workers, the event loop decompresses the next one itself."""
 
-_CODECS: Final = tuple(Codec)
-
 Summaries = dict[int, tuple[int, int, int, int, int]]
 """By the position of a batch's records in its frame: their decompressed size, then a `RecordsSummary`."""
 
@@ -80,7 +78,7 @@ class Decompression:
             if found and (bytes_left < 0 or self._clock.monotonic_us() > until_us):
                 return Decline.SIZE
             try:
-                section, is_portable = decode_quickly(_CODECS[codec], frame[start:end], count)
+                section, is_portable = decode_quickly(Codec(codec), frame[start:end], count)
                 if section is None or not is_portable:
                     return Decline.SIZE
                 found[start] = (len(section), *walk_records(section, count))

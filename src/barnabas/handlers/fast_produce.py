@@ -136,9 +136,8 @@ class FastProduces:
             context.drop_if_disconnected()
 
         assert self.decompression is not None
-        _note_waiting(
-            context, len(frame), acks=0
-        )  # this wait must not cost a departing peer its last requests
+        # As for acks=0, this wait must not cost a departing peer its last requests.
+        _note_waiting(context, len(frame), acks=0)
         self.decompression.summarize(frame, postponed.batches, summarized)
 
     def _admit(self, request: DeferredProduce, first: FirstBatches) -> None:
@@ -161,14 +160,8 @@ class FastProduces:
         _note_waiting(context, len(frame) + ENTRY_BYTES * len(first.heads), first.acks)
 
     def _append_admitted(self, request: DeferredProduce, first: FirstBatches, admission: Admission) -> None:
-        services, (context, frame, offset, writable, summaries) = self._services, request
-        request = (
-            context,
-            frame,
-            offset,
-            writable,
-            summaries is not True and summaries,
-        )  # it cannot wait again
+        services, (context, frame, offset, writable, _) = self._services, request
+        request = context, frame, offset, writable, False  # it cannot wait again
         result: Appended | FirstBatches | Postponed | str = Decline.TRANSACTION
         if all(starmap(admission.allows, first.heads.items())):
             now_ms = services.clock.wall_ms()
@@ -243,5 +236,5 @@ def _respond_when_durable(context: RequestContext, appended: Appended) -> None:
         replicas.when_replicated(waiting, appended.timeout_ms, respond, context.connection)
     if not is_complete and len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
         context.hold(ENTRY_BYTES * len(waiting))
-    if not is_complete and (not idempotent or have_no_other_replicas(context, idempotent)):
+    if not is_complete and have_no_other_replicas(context, idempotent):
         context.allow_pipelining(is_idempotent=bool(idempotent))
