@@ -482,13 +482,16 @@ def load_into_page_cache(partitions):
             file.read()
 
 
-def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=(), is_durable=False):
+def play(
+    seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=(), is_durable=False, quotas_from=0
+):
     """Return every step's result with the files at the end, and how many requests took which path.
 
     Args:
         directory: None for the simulated disk.
         cold_steps: the steps before which the simulated disk evicts all segments from its page cache.
         is_durable: all topics have flush.messages, and most compressed batches take the worker threads' path.
+        quotas_from: the first step that may set a quota, which ends all postponing.
     """
     settings = AUTHORIZER if seed % 2 else ()
     settings += (f"log.flush.interval.messages={(1, 1, 1, 4, 30)[seed % 5]}",) * is_durable
@@ -507,8 +510,7 @@ def play(seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=()
                 if number in cold_steps:
                     for path in segment_paths(script.partitions()):
                         broker.machine.disk.evict(path)
-                if is_durable:  # the first quota ends all postponing
-                    script.limit_weight = 0.2 * (3 * number > 2 * steps)
+                script.limit_weight = 0.2 * (number >= quotas_from)
                 trace.append(script.step())
             if cold_steps:
                 broker.settle()  # a cold read in progress still holds its slice
