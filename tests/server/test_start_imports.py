@@ -10,6 +10,7 @@ import barnabas
 
 KEPT_OUT = (
     "asyncio", "click", "cramjam", "difflib", "importlib.metadata", "pathlib", "rich", "shutil", "tempfile",
+    "barnabas.config.java_regex", "barnabas.replica.offset_requests", "barnabas.replica.replica_statistics",
 )  # fmt: skip
 
 START = """

@@ -9,7 +9,6 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from barnabas.config.java_regex import compile_java
 from barnabas.config.sources import ReadText, SettingsError, as_latin_1, from_file, read_file
 
 _PACKAGE: Final = "org.apache.kafka.common.config.provider."
@@ -69,6 +68,8 @@ def resolve(text: str, texts: Mapping[str, str], environ: Mapping[str, str], rea
 
 
 def _variable(name: str, pattern: str | None, environ: Mapping[str, str]) -> str:
+    from barnabas.config.java_regex import compile_java  # noqa: PLC0415
+
     try:
         if pattern is not None and not compile_java(pattern).fullmatch(name):
             raise SettingsError(f"{name} does not match the provider's allowlist.pattern")

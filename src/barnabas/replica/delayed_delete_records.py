@@ -3,14 +3,19 @@
 Followers get the new offset in a Fetch response and report their own in the next request.
 """
 
+from __future__ import annotations
+
 from collections.abc import Callable
 from enum import Enum
+from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ErrorCode
 from barnabas.replica.fetch import NO_LEADER_EPOCH
-from barnabas.replica.offset_requests import DeleteRecordsResult
 from barnabas.replica.partition import Partition
 from barnabas.timing.purgatory import DelayedOperation
+
+if TYPE_CHECKING:
+    from barnabas.replica.offset_requests import DeleteRecordsResult
 
 
 class DeleteRecordsReason(Enum):

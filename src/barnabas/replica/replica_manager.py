@@ -4,8 +4,12 @@ Purgatories are checked at the end of an event loop iteration, so a produce to a
 hundred produces in one iteration, try each waiting fetch once.
 """
 
+from __future__ import annotations
+
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
@@ -26,16 +30,8 @@ from barnabas.replica.fetch import (
 )
 from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions, LogStore
-from barnabas.replica.list_offsets import OffsetsByTime, end_offset_for_leader_epoch
-from barnabas.replica.offset_requests import (
-    DeleteRecordsPartition,
-    DeleteRecordsResult,
-    EpochEndOffset,
-    LeaderEpochPartition,
-)
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import INTERNAL_TOPICS, AppendOutcome, AppendPartitionResult, AppendReason
-from barnabas.replica.replica_statistics import ReplicaManagerStatistics, WaitingStatistics
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -43,6 +39,15 @@ from barnabas.system.cold_reads import ColdReads
 from barnabas.timing.purgatory import TRIES_MAX_PER_TURN, Purgatory
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
+
+if TYPE_CHECKING:  # imported with their first request
+    from barnabas.replica.offset_requests import (
+        DeleteRecordsPartition,
+        DeleteRecordsResult,
+        EpochEndOffset,
+        LeaderEpochPartition,
+    )
+    from barnabas.replica.replica_statistics import ReplicaManagerStatistics, WaitingStatistics
 
 
 class ReplicaManager:
@@ -90,7 +95,6 @@ class ReplicaManager:
             now_ms=clock.monotonic_ms,
             call_soon=call_soon,
         )
-        self.list_offsets = OffsetsByTime(self.partitions, self.cold_lookups, self.steps).list_offsets
         self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn)
         self._produces = Purgatory("Produce", wheel, call_soon, tries_max=tries_max_per_turn)
         self.appends = Appends(self.partitions, self._produces, clock, self._wake)
@@ -143,6 +147,8 @@ class ReplicaManager:
 
     def statistics(self) -> ReplicaManagerStatistics:
         """Count the hosted, led, offline and under-min-ISR partitions; visits each."""
+        from barnabas.replica.replica_statistics import ReplicaManagerStatistics  # noqa: PLC0415
+
         leading = [partition for partition in self.partitions if partition.is_leader]
         return ReplicaManagerStatistics(
             partition_count=len(self.partitions),
@@ -153,6 +159,8 @@ class ReplicaManager:
 
     def waiting_statistics(self) -> WaitingStatistics:
         """Return the purgatory metrics without walking the partitions."""
+        from barnabas.replica.replica_statistics import WaitingStatistics  # noqa: PLC0415
+
         return WaitingStatistics(
             fetches_by_reason=dict(self.fetch_reasons),
             fetch_purgatory=self.fetch_purgatory.statistics(),
@@ -213,7 +221,17 @@ class ReplicaManager:
 
     # Offsets
 
+    @cached_property
+    def list_offsets(self) -> Callable[..., None]:
+        """See `OffsetsByTime.list_offsets`."""
+        from barnabas.replica.list_offsets import OffsetsByTime  # noqa: PLC0415
+
+        return OffsetsByTime(self.partitions, self.cold_lookups, self.steps).list_offsets
+
     def offset_for_leader_epoch(self, partitions: Sequence[LeaderEpochPartition]) -> list[EpochEndOffset]:
+        from barnabas.replica.list_offsets import end_offset_for_leader_epoch  # noqa: PLC0415
+        from barnabas.replica.offset_requests import EpochEndOffset  # noqa: PLC0415
+
         results = []
         for request in partitions:
             try:
@@ -234,6 +252,8 @@ class ReplicaManager:
 
         The new offsets are checkpointed before the response, so a crash cannot bring the records back.
         """
+        from barnabas.replica.offset_requests import DeleteRecordsResult  # noqa: PLC0415
+
         deadline_ms = self.clock.monotonic_ms() + timeout_ms
         results: list[DeleteRecordsResult] = []
         moved: list[tuple[DeleteRecordsResult, Partition, int]] = []
