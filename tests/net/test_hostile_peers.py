@@ -124,6 +124,13 @@ def connect_and_send(broker: BarnabasBroker, data: bytes, *, timeout_s: float = 
     return wire
 
 
+def let_the_event_loop_run(broker: BarnabasBroker) -> None:
+    """Wait for 25 iterations, all after the earlier connections were accepted."""
+    with Wire(broker.port) as wire:
+        for _ in range(25):
+            wire.ask(m.ApiVersionsRequest(), 0)
+
+
 def served_frames() -> list[bytes]:
     """One valid request of every served API in its first and last version, with its length."""
     frames = []
@@ -160,7 +167,7 @@ def test_incomplete_frames_do_not_allocate_their_declared_length(broker: Barnaba
         connect_and_send(broker, FRAME_BYTES_MAX.to_bytes(4, "big") + bytes((0, 0, 0, 9)) + b"x" * (i % 50))
         for i in range(400)
     ]
-    time.sleep(0.3)
+    let_the_event_loop_run(broker)
     assert broker.rss_bytes() - before < RSS_GROWTH_MAX, "memory by a length that nobody sent"
     for wire in held:
         wire.close()
@@ -247,7 +254,8 @@ def test_large_fetch_responses_that_are_never_read_use_bounded_memory(broker: Ba
     before = broker.rss_bytes()
     asked = frame_of(fetch_request("large", 0, max_bytes=10 << 20), 12)
     held = [connect_and_send(broker, asked * 20) for _ in range(60)]
-    time.sleep(1)
+    wait_until(lambda: all(wire.is_readable(0) for wire in held), "each first response has begun")
+    let_the_event_loop_run(broker)
     assert broker.rss_bytes() - before < RSS_GROWTH_MAX
     for wire in held:
         wire.close()

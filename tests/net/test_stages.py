@@ -4,7 +4,6 @@ The test steps the reactor, so everything that the clients have sent by then bel
 """
 
 import socket
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
@@ -13,6 +12,7 @@ from barnabas.net.connection import GATHERED_RESPONSES_MAX, Connection
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.reactor import STAGE_REQUESTS_MAX, Reactor
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.waiting import wait_until
 from tests.net.running import TIMEOUT_S, Client, Handler, echo
 
 
@@ -38,13 +38,12 @@ class Stepped:
         """Send one request from each client in order, waiting for each to arrive."""
         for client, request in zip(self.clients, requests, strict=True):
             client.send(request)
-            self._wait_for(self.handler.opened[self.clients.index(client)].fd)
+            self.wait_for(self.clients.index(client), 1)
 
-    @staticmethod
-    def _wait_for(fd: int) -> None:
-        with socket.socket(fileno=socket.dup(fd)) as received:
+    def wait_for(self, client: int, unread_bytes: int) -> None:
+        with socket.socket(fileno=socket.dup(self.handler.opened[client].fd)) as received:
             received.settimeout(TIMEOUT_S)
-            assert received.recv(1, socket.MSG_PEEK)
+            wait_until(lambda: len(received.recv(unread_bytes, socket.MSG_PEEK)) == unread_bytes, "the bytes")
             received.setblocking(False)
 
 
@@ -151,7 +150,7 @@ def test_an_earlier_request_is_handled_before_another_connections_pipelined_ones
     with stepped(3) as made:
         made.all_ask(b"1", b"2", b"4")
         made.clients[1].send(b"3")
-        time.sleep(0.05)  # both are read at once, or the order is the same anyway
+        made.wait_for(1, 2 * 5)
         while len(made.handler.received) < 4:
             made.reactor.run_turn()
         assert made.handler.received.index(b"1") < made.handler.received.index(b"2")
