@@ -90,6 +90,7 @@ def test_client_guarantees_hold_through_a_short_fixed_series_of_faults(
 
 
 def run_faults(directory, brokers, kinds):
+    """Inject (kind, victim's kind of broker) pairs in a shuffled order. A victim of None is any broker."""
     if os.geteuid() or not shutil.which("ip"):
         pytest.skip("network namespaces need root and iproute2")
     chance, began = random.Random(19), time.monotonic()
@@ -101,11 +102,11 @@ def run_faults(directory, brokers, kinds):
         Workload(cluster) as workload,
     ):
         faults = Faults(cluster, workload)
-        for number, kind in enumerate(kinds):
+        for number, (kind, of) in enumerate(kinds):
             if number % 2 == 0:  # every other fault hits a cluster that has not recovered
                 cluster.live[0].ask(m.ElectLeadersRequest(topic_partitions=None))
                 workload.wait_for_progress(of_all=number % 10 == 0)
-            victim = chance.randint(1, brokers.count(BARNABAS) if kind in MISTAKES else len(brokers))
+            victim = chance.choice([node for node, one in enumerate(brokers, 1) if of in (None, one)])
             print(f"{time.strftime('%X')} fault {number}: {kind}, broker {victim}", flush=True)
             faults.inject(kind, victim, chance.uniform(1, 7))
         workload.wait_for_progress(of_all=True)
@@ -127,7 +128,12 @@ def run_faults(directory, brokers, kinds):
 @pytest.mark.parametrize("brokers", [OURS, MIXED], ids=["ours", "mixed"])
 def test_client_guarantees_hold_through_each_fault_once(tmp_path, brokers):
     left_out = NOT_WITH_KAFKA if KAFKA in brokers else ()
-    run_faults(tmp_path, brokers, [kind for kind in FAILURES | MISTAKES if kind not in left_out])
+    kinds = [(kind, BARNABAS) for kind in FAILURES | MISTAKES if kind not in left_out]
+    if KAFKA in brokers:
+        kinds += [
+            (kind, KAFKA) for kind in FAILURES if kind not in (*left_out, "kill_controller", "kill_all")
+        ]
+    run_faults(tmp_path, brokers, kinds)
 
 
 @pytest.mark.slow
@@ -150,7 +156,7 @@ def test_client_guarantees_hold_through_200_shuffled_faults(tmp_path, brokers):
     if KAFKA in brokers:
         kinds = ["kill" if kind in NOT_WITH_KAFKA else kind for kind in kinds]
     assert len(kinds) >= 200
-    run_faults(tmp_path, brokers, kinds)
+    run_faults(tmp_path, brokers, [(kind, BARNABAS if kind in MISTAKES else None) for kind in kinds])
 
 
 @pytest.mark.timeout(600)

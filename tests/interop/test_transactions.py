@@ -31,7 +31,9 @@ INTEROP = Path(__file__).parent
 ABORT_EVERY = 4
 DEADLINE_S = 90
 RECORDS_BETWEEN = 150
-INTERRUPTIONS = 5, 20, 200
+KINDS = "copier", "copier", "broker", "both", "restart"
+ROUNDS = 1, 4, 40
+"""How often each of KINDS interrupts the copy."""
 
 Broker = BarnabasBroker | ApacheKafka
 
@@ -145,11 +147,11 @@ def test_a_topic_is_copied_exactly_once_although_copier_and_broker_are_killed(
     arguments = [broker.bootstrap, "copiers", "source", "target", str(ABORT_EVERY)]
     copier = Copier([*command, *arguments], tmp_path / "copier.log")
     try:
-        for _ in range(INTERRUPTIONS[effort]):
+        for kind in rng.sample(KINDS * ROUNDS[effort], len(KINDS) * ROUNDS[effort]):
             source.write(RECORDS_BETWEEN)
             seen = committed.values.total()
             copier.until(lambda seen=seen: committed.read().total() > seen, "some more is copied")  # type: ignore[misc]
-            _interrupt(rng, copier, broker)
+            _interrupt(kind, rng, copier, broker)
         source.write(RECORDS_BETWEEN)
         copier.until(lambda: committed.read().total() >= source.count, "all is copied")
         before = copier.aborted
@@ -162,9 +164,8 @@ def test_a_topic_is_copied_exactly_once_although_copier_and_broker_are_killed(
     _check(broker.bootstrap, committed, source.count, aborted=copier.aborted)
 
 
-def _interrupt(rng: random.Random, copier: Copier, broker: Broker) -> None:
+def _interrupt(chosen: str, rng: random.Random, copier: Copier, broker: Broker) -> None:
     time.sleep(rng.random() * 0.2)
-    chosen = rng.choice(("copier", "copier", "broker", "both", "restart"))
     if chosen in ("copier", "both"):
         copier.kill()
     if chosen in ("broker", "both"):
