@@ -1,6 +1,8 @@
 """`python -m barnabas` is the `barnabas` command."""
 
-from barnabas.cli.main import main
+from barnabas.cli.main import command, main
+
+__all__ = ["main"]
 
 if __name__ == "__main__":
-    main()
+    command()

@@ -6,6 +6,8 @@ import json
 import logging
 import lzma
 import pickle
+import subprocess
+import sys
 from enum import EnumType
 from operator import attrgetter
 from types import FunctionType
@@ -58,6 +60,25 @@ def test_an_old_import_path_gives_the_same_module_as_the_new_one():
     assert old is producer
     assert producer.__spec__.name == "barnabas.client.producer"
     assert pickle.loads(b"cbarnabas.cli.client.producer\nProducer\n.") is producer.Producer
+
+
+def test_names_that_are_now_imported_on_first_use_remain_in_their_modules():
+    from barnabas.config import java_regex, providers
+    from barnabas.replica import offset_requests, replica_manager
+
+    assert replica_manager.DeleteRecordsPartition is offset_requests.DeleteRecordsPartition
+    assert providers.compile_java is java_regex.compile_java
+
+
+def test_a_program_that_calls_main_still_gets_its_open_files_flushed(tmp_path):
+    program = (
+        "from barnabas.__main__ import main\n"
+        "log = open('log', 'w')\n"
+        "def go(): log.write('started'); main(['--version'])\n"
+        "go()"
+    )
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, capture_output=True)
+    assert (tmp_path / "log").read_text() == "started"
 
 
 def test_the_released_start_codecs_still_define_classes_and_codecs():

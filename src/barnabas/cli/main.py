@@ -15,13 +15,21 @@ from typing import NoReturn
 from barnabas.cli.exit_codes import EXIT_INTERRUPTED
 
 
+def command() -> NoReturn:
+    """Run `main` as the whole program, and skip the last garbage collection: a sixth of a short command.
+
+    A program that calls `main` itself needs that collection, which flushes the files that it left open.
+    """
+    atexit.register(gc.freeze)
+    main()
+
+
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
     """Run the command line and exit: 0 success, 1 failure, 2 usage error, 130 interrupted.
 
     Args:
         arguments: without the program name; None uses sys.argv.
     """
-    atexit.register(gc.freeze)  # collecting garbage at exit takes a sixth of a short command
     try:
         _run(list(sys.argv[1:] if arguments is None else arguments))
     except KeyboardInterrupt:  # during imports; later, the commands and click handle it

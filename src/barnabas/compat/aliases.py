@@ -199,6 +199,14 @@ NAMES: dict[str, dict[str, str]] = {
     "storage.log_registry": {".storage.log_registry": "PartitionLogs=LogRegistry"},
     "replica.replicated_partition": {".replica.partition": "NO_LEADER ReplicatedPartition=Partition"},
     "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
+    "replica.replica_manager": {
+        ".replica.list_offsets": "OffsetsByTime end_offset_for_leader_epoch",
+        ".replica.offset_requests": "DeleteRecordsPartition DeleteRecordsResult EpochEndOffset "
+        "LeaderEpochPartition",
+        ".replica.replica_statistics": "ReplicaManagerStatistics WaitingStatistics",
+    },
+    "replica.delayed_delete_records": {".replica.offset_requests": "DeleteRecordsResult"},
+    "config.providers": {".config.java_regex": "compile_java"},
     "replica.manager": {".compat.adapters": "ReplicaManager"},
     "handlers.api.api_01_fetch": {".compat.adapters": "FIRST_WITH_ZSTD fetch_params"},
     "replica.fetch": {".compat.fetch": "SharedOutcome", "": "UNTOLD_CLIENT=UNKNOWN_CLIENT"},
