@@ -138,6 +138,14 @@ MISSING = {
 TEST_TIMEOUT_S = 400
 
 
+def cases(tests: dict[str, str]) -> list:
+    """Deal the tests out to three groups. They mostly wait for timeouts, so they run well side by side."""
+    return [
+        pytest.param(number, id=f"{number} {about}", marks=pytest.mark.xdist_group(f"librdkafka-{place % 3}"))
+        for place, (number, about) in enumerate(tests.items())
+    ]
+
+
 @pytest.fixture(scope="module")
 def program() -> Path:
     return toolchain.built_librdkafka_tests(Path(__file__).parent / "node")
@@ -153,7 +161,7 @@ def four_partitions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Barnab
         yield broker
 
 
-@pytest.mark.parametrize("number", PASSING, ids=lambda number: f"{number} {PASSING[number]}")
+@pytest.mark.parametrize("number", cases(PASSING))
 def test_librdkafkas_own_test_passes(
     number: str, program: Path, four_partitions: BarnabasBroker, tmp_path: Path
 ) -> None:
@@ -161,9 +169,7 @@ def test_librdkafkas_own_test_passes(
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    "number", ON_THREE_BROKERS, ids=lambda number: f"{number} {ON_THREE_BROKERS[number]}"
-)
+@pytest.mark.parametrize("number", cases(ON_THREE_BROKERS))
 def test_librdkafkas_own_test_passes_on_three_brokers(number: str, program: Path, tmp_path: Path) -> None:
     overrides = {"num.partitions": "4", "replica.selector.class": RACK_AWARE_SELECTOR}
     overrides["group.share.min.record.lock.duration.ms"] = "1000"
