@@ -106,6 +106,17 @@ func sayCommitted(offsets map[int32]int64, err error) {
 	say("committed", "offsets", told)
 }
 
+// isClosing is guarded by the mutex under which a member's goroutines take records.
+var isClosing bool
+
+// sayClosing waits for the record that is being taken. No other is taken afterwards.
+func sayClosing(pausing *sync.Mutex) {
+	pausing.Lock()
+	defer pausing.Unlock()
+	isClosing = true
+	say("closing")
+}
+
 func sleepAsTold(seconds string) {
 	duration, err := time.ParseDuration(seconds + "s")
 	if err != nil {

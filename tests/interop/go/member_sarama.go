@@ -50,6 +50,9 @@ func (h *saramaHandler) ConsumeClaim(session sarama.ConsumerGroupSession, claim 
 func (h *saramaHandler) take(session sarama.ConsumerGroupSession, seen *sarama.ConsumerMessage) {
 	h.pausing.Lock()
 	defer h.pausing.Unlock()
+	if isClosing {
+		return
+	}
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
 	sayRecord(seen.Partition, seen.Offset, seen.Value)
@@ -99,7 +102,7 @@ func saramaMember(settings memberSettings, commands <-chan []string) {
 	for words := range commands {
 		switch words[0] {
 		case "close":
-			say("closing")
+			sayClosing(&handler.pausing)
 			if err := group.Close(); err != nil {
 				fail(err)
 			}

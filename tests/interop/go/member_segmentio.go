@@ -43,6 +43,9 @@ func (t segmentioTaker) run(ctx context.Context, partition int, offset int64) {
 func (t segmentioTaker) take(seen kafka.Message) {
 	t.pausing.Lock()
 	defer t.pausing.Unlock()
+	if isClosing {
+		return
+	}
 	sayRecord(int32(seen.Partition), seen.Offset, seen.Value)
 	next := seen.Offset + 1
 	err := t.generation.CommitOffsets(map[string]map[int]int64{t.settings.topic: {seen.Partition: next}})
@@ -76,7 +79,7 @@ func segmentioMember(settings memberSettings, commands <-chan []string) {
 	for words := range commands {
 		switch words[0] {
 		case "close":
-			say("closing")
+			sayClosing(&pausing)
 			if err := group.Close(); err != nil {
 				fail(err)
 			}

@@ -12,7 +12,7 @@ and lost (partitions), record (partition, offset, value), committed and commit-f
 of each partition), commit-sent (the same, where the library does not report a commit's result), paused,
 resumed, closing, closed, failed (message). A member commits what it got after each batch, before it polls
 again. `revoked` is printed before the client replies to the broker, `assigned` after the response, so that
-the times of two members can be compared.
+the times of two members can be compared. After `closing`, a member takes no record.
 """
 
 import json

@@ -25,6 +25,8 @@ const consumer = kafka.consumer({
 });
 let owned = [];
 let pause = Promise.resolve();
+let taking = Promise.resolve();
+let isClosing = false;
 const positions = {};
 
 // The library has no listener to ask before partitions are given back, but says so before it joins anew.
@@ -56,7 +58,7 @@ async function takeBatch({ batch, resolveOffset, heartbeat, isRunning, isStale }
   await pause;
   const taken = {};
   for (const message of batch.messages) {
-    if (!isRunning() || isStale() || !owned.includes(batch.partition)) break;
+    if (isClosing || !isRunning() || isStale() || !owned.includes(batch.partition)) break;
     const offset = Number(message.offset);
     say('record', { partition: batch.partition, offset, value: message.value.toString() });
     taken[batch.partition] = offset + 1;
@@ -69,6 +71,8 @@ async function takeBatch({ batch, resolveOffset, heartbeat, isRunning, isStale }
 
 const commands = {
   async close() {
+    isClosing = true;
+    await taking.catch(() => {});
     say('closing');
     await consumer.disconnect();
     say('closed');
@@ -89,7 +93,8 @@ async function main() {
   await consumer.connect();
   await consumer.subscribe({ topics: [settings.topic], fromBeginning: true });
   say('started');
-  await consumer.run({ autoCommit: false, eachBatchAutoResolve: false, eachBatch: takeBatch });
+  const eachBatch = (payload) => (taking = takeBatch(payload));
+  await consumer.run({ autoCommit: false, eachBatchAutoResolve: false, eachBatch });
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const [command, ...words] = line.split(' ');
     await commands[command](...words);
