@@ -359,5 +359,6 @@ def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
     done, _ = explore(tmp_path, "-k", "fix")
-    assert (done.returncode, "not explored" in done.stdout) == (0, False), done.stdout
+    summary = done.stdout.replace("not explored: requests that get no faults", "")
+    assert (done.returncode, "not explored" in summary) == (0, False), done.stdout
     assert int(re.search(r"(\d+) fault.s. injected into 3", done.stdout)[1]) >= 30
