@@ -23,7 +23,6 @@ from tools.release.workspace import HERE
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(3600),
-    pytest.mark.xdist_group("release"),
     pytest.mark.skipif((sys.platform, platform.machine()) != ("linux", "x86_64"), reason="Wine needs x86-64"),
 ]
 
