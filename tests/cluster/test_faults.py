@@ -66,7 +66,7 @@ def settings(directory, brokers):
                 "reset_controllers",
             ),
         ),
-        (MIXED, KAFKA, ()),
+        pytest.param(MIXED, KAFKA, (), marks=pytest.mark.slow),  # .ci/run has it
     ],
     ids=["ours", "mixed"],
 )
