@@ -1,6 +1,6 @@
 """The areas of the slow tests, which `./dev test --area NAME` runs one at a time.
 
-Each is planned to take at most 20 minutes on two cores. Tests of one group in conftest.py run one after
+Each must take at most 20 minutes on two cores. Tests of one group in conftest.py run one after
 another, so tests/interop needs several areas.
 """
 
