@@ -34,6 +34,11 @@ consumer.on(consumer.events.REBALANCING, () => {
   say('revoked', { partitions: owned });
   owned = [];
 });
+// After a crash it has stopped consuming, and restarts as a new member.
+consumer.on(consumer.events.CRASH, () => {
+  if (owned.length > 0) say('lost', { partitions: owned });
+  owned = [];
+});
 consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
   if (owned.length > 0) say('lost', { partitions: owned });
   owned = [...(payload.memberAssignment[settings.topic] ?? [])].sort((one, other) => one - other);
