@@ -128,14 +128,14 @@ def test_librdkafka_stores_a_duplicate_when_a_gap_makes_it_bump_its_epoch(tmp_pa
         history.check(logs, None)
 
 
-def test_sarama_loses_only_batches_with_the_sequences_of_one_of_its_last_five(tmp_path, kind, effort):
+def test_sarama_loses_only_batches_with_the_sequences_of_one_of_its_last_five(tmp_path, kind):
     """After a failed send it resets its sequences, but queued records keep theirs under the new epoch."""
     with Cluster(tmp_path, [kind] * 3, [KAFKA]) as cluster:
         configs = {"min_insync_replicas": "2", "message_timestamp_type": "LogAppendTime"}
         cluster.create_topic(TOPIC, [(1, 2, 3)] * PARTITIONS, **configs)
         log_path = tmp_path / "sarama.log"
         with GoProducer("sarama", cluster.bootstrap, [TOPIC], log_path, pause_us=3000) as sarama:
-            for _ in range(12 if effort > 1 else 4):
+            for _ in range(12):
                 wanted = len(sarama.acknowledged) + 200
                 eventually(
                     lambda n=wanted: sarama.assert_running() or len(sarama.acknowledged) > n, "progress"

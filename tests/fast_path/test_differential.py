@@ -9,21 +9,21 @@ from tests.fast_path.traffic import compare
 from tests.support.efforts import seeds
 
 
-@pytest.mark.parametrize("seed", seeds(6, 16, 200))
+@pytest.mark.parametrize("seed", seeds(6, 32, 200))
 def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requests(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
     assert paths["Produce"][""] > 10
     assert paths["Fetch"][""] > 50
 
 
-@pytest.mark.parametrize("seed", seeds(2, 8, 60))
+@pytest.mark.parametrize("seed", seeds(2, 20, 60))
 def test_both_paths_agree_with_flush_messages_and_postponed_decompression(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 2 else None, is_durable=True, quotas_from=1001)
     assert paths["Produce"][""] > 10
     assert paths["postponed"] > 5
 
 
-@pytest.mark.parametrize("seed", seeds(1, 8, 60))
+@pytest.mark.parametrize("seed", seeds(1, 20, 60))
 def test_both_paths_agree_with_flush_messages_and_early_quotas(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 2 else None, is_durable=True)
     assert paths["Produce"][""] > 10

@@ -196,11 +196,11 @@ def test_many_short_connections_leak_no_descriptors(broker: BarnabasBroker, slow
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 def test_garbage_after_a_valid_header_disturbs_no_other_client(
-    broker: BarnabasBroker, rng: random.Random, effort: int
+    broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
     for key in (*range(96), -1, 127, 32_767):
         for version in range(-1, 20) if key in ROUTES else (0, 1):
-            for _ in range((1, 3, 10)[effort]):
+            for _ in range(10 if slow else 1):
                 header = (
                     key.to_bytes(2, "big", signed=True)
                     + version.to_bytes(2, "big", signed=True)
@@ -223,10 +223,10 @@ def test_arrays_and_strings_longer_than_the_frame_disturb_no_other_client(broker
 
 @pytest.mark.usefixtures("beside_a_calm_client")
 def test_mutated_requests_of_real_clients_disturb_no_other_client(
-    broker: BarnabasBroker, rng: random.Random, effort: int
+    broker: BarnabasBroker, rng: random.Random, slow: bool
 ) -> None:
     recorded = [exchange.request for exchange in load() if exchange.key in ROUTES and exchange.key != 20]
-    for frame in rng.choices(recorded, k=(400, 5_000, 20_000)[effort]):
+    for frame in rng.choices(recorded, k=20_000 if slow else 400):
         changed = bytearray(frame)
         for _ in range(rng.choice((1, 1, 2, 8))):
             place = rng.randrange(4, len(changed))

@@ -355,7 +355,7 @@ def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 
 @pytest.mark.slow
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("repetition", seeds(0, 1, 20))
+@pytest.mark.parametrize("repetition", seeds(0, 2, 20))
 def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
     done, _ = explore(tmp_path, "-k", "fix")
