@@ -359,6 +359,9 @@ def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
     done, _ = explore(tmp_path, "-k", "fix")
-    summary = done.stdout.replace("not explored: requests that get no faults", "")
-    assert (done.returncode, "not explored" in summary) == (0, False), done.stdout
+    left_out = [line for line in done.stdout.splitlines() if "not explored" in line]
+    assert (done.returncode, len(left_out)) == (0, 1), done.stdout
+    apis = set(left_out[0].removeprefix("not explored: requests that get no faults: ").split(", "))
+    repeated = {f"{api} after the first" for api in ("Fetch", "FindCoordinator", "Heartbeat")}
+    assert apis - repeated == {"LeaveGroup", "Metadata"}
     assert int(re.search(r"(\d+) fault.s. injected into 3", done.stdout)[1]) >= 30
