@@ -124,11 +124,12 @@ def connect_and_send(broker: BarnabasBroker, data: bytes, *, timeout_s: float = 
     return wire
 
 
-def let_the_event_loop_run(broker: BarnabasBroker) -> None:
-    """Wait for 25 iterations, all after the earlier connections were accepted."""
+def let_the_event_loop_run(broker: BarnabasBroker, seconds: float) -> None:
+    """Wait for 25 iterations after the earlier connections were accepted, then give memory time to grow."""
     with Wire(broker.port) as wire:
         for _ in range(25):
             wire.ask(m.ApiVersionsRequest(), 0)
+    time.sleep(seconds)
 
 
 def served_frames() -> list[bytes]:
@@ -167,7 +168,7 @@ def test_incomplete_frames_do_not_allocate_their_declared_length(broker: Barnaba
         connect_and_send(broker, FRAME_BYTES_MAX.to_bytes(4, "big") + bytes((0, 0, 0, 9)) + b"x" * (i % 50))
         for i in range(400)
     ]
-    let_the_event_loop_run(broker)
+    let_the_event_loop_run(broker, 0.3)
     assert broker.rss_bytes() - before < RSS_GROWTH_MAX, "memory by a length that nobody sent"
     for wire in held:
         wire.close()
@@ -255,7 +256,7 @@ def test_large_fetch_responses_that_are_never_read_use_bounded_memory(broker: Ba
     asked = frame_of(fetch_request("large", 0, max_bytes=10 << 20), 12)
     held = [connect_and_send(broker, asked * 20) for _ in range(60)]
     wait_until(lambda: all(wire.is_readable(0) for wire in held), "each first response has begun")
-    let_the_event_loop_run(broker)
+    let_the_event_loop_run(broker, 1)
     assert broker.rss_bytes() - before < RSS_GROWTH_MAX
     for wire in held:
         wire.close()
