@@ -244,7 +244,12 @@ def fuzz_fast_path(runs, first_seed):
     for number in range(runs + (runs + 1) // 2):
         with tempfile.TemporaryDirectory() as directory:
             paths = traffic.compare(
-                first_seed + number, 1500, Path(directory), corruption_rate=0.25, is_durable=number >= runs
+                first_seed + number,
+                1500,
+                Path(directory),
+                corruption_rate=0.25,
+                is_durable=number >= runs,
+                quotas_from=1001 if number >= runs else 0,
             )
         count += paths["Produce"][""] + paths["Fetch"][""]
     return count
