@@ -231,3 +231,14 @@ def test_r26_a_copy_waits_for_room_beside_the_quarantine(is_open, caplog, monkey
         assert (2 in stage.state.isr, quarantined_in(stage.disks[2], PATH)) == (False, [])
         assert caplog.text.count("has no room for a second") == 1
         wait_until_healed(stage)
+
+
+@pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
+def test_r26_a_replica_with_a_corrupt_batch_keeps_its_log_and_stays_in_sync(victim):
+    with filled() as stage:
+        corrupt(stage, victim, 4)
+        size = stage.replica(victim).log.size
+        scrub(stage, victim)
+        for _ in range(30):
+            stage.run_for(100)
+            assert (stage.replica(victim).log.size, len(stage.state.isr)) == (size, 3)

@@ -37,8 +37,8 @@ _log = logging.getLogger(__name__)
 _INTERVAL_MS: Final = 100
 _RETRY_MS: Final = 1000
 _OPENED_PER_STEP: Final = 4
-COPIES_MAX: Final = 3
-"""Per partition and run. Each keeps a quarantine, and a fault that every replica has would never end."""
+COPIES_MAX: Final = 0
+"""Per partition and run. None, because a second fault during a copy loses the records that were given up."""
 
 
 class ReplicaRepair:
