@@ -121,7 +121,7 @@ def command(
         )
         _show(found, output)
         code = EXIT_OK if found.is_clean else EXIT_FAILURE
-        if repair is not None and (restore or not found.is_clean):
+        if repair is not None and (restore or copy_from or not found.is_clean):
             code = _repair(
                 found, repair, backup_to, output, copy=restore or copy_from, replaces=bool(restore)
             )
@@ -137,15 +137,16 @@ def _repair(
     found: Examination, mode: str, backup_to: str | None, output: str, *, copy: str | None, replaces: bool
 ) -> int:
     from barnabas.offline.doctor.repair import CannotRepairError, repair
-    from barnabas.offline.doctor.restore import batches_from, restore_partition
+    from barnabas.offline.doctor.restore import repair_from, restore_partition
 
     findings = _summary_json(found)["findings"]
     try:
         if copy is not None and replaces:
             done = restore_partition(found, os.path.abspath(copy), backup_to)
+        elif copy is not None:
+            done = repair_from(found, os.path.abspath(copy), mode, backup_to)
         else:
-            batches = None if copy is None else batches_from(found, os.path.abspath(copy))
-            done = repair(found, mode=mode, backup_to=backup_to, batches=batches)
+            done = repair(found, mode=mode, backup_to=backup_to)
     except (CannotRepairError, OSError) as error:
         for line in (str(error), *getattr(error, "__notes__", ())):
             print_notice(line)

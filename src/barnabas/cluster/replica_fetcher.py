@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
@@ -18,6 +17,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.client.errors import error_name
 from barnabas.cluster.channel import Channel, OnResponse
 from barnabas.cluster.peers import Peers
+from barnabas.cluster.repair_sources import fetch_range, list_offset_request
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
 from barnabas.fetch.session import INITIAL_EPOCH, next_session_epoch
@@ -28,8 +28,13 @@ from barnabas.protocol.record_batch import HEADER_BYTES, parse_header
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.replica.truncation import restart, truncate
+from barnabas.storage.batch_scan import parse_head
+from barnabas.storage.log import Log
 from barnabas.storage.offset_lookup import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
-from barnabas.storage.quarantine import find_batches
+from barnabas.storage.quarantine import quarantine
+from barnabas.storage.repair.ranges import require_room
+from barnabas.storage.segment import LOG_SUFFIX
+from barnabas.system.disk import Buffer
 from barnabas.timing.steps import Steps, in_thread, wait_for
 
 _log = logging.getLogger(__name__)
@@ -59,7 +64,8 @@ class Following:
         lag: how far the log end offset is below the leader's high watermark.
         is_restoring: the replica's state is being rebuilt from tiered storage.
         has_more: it has committed records that the leader lacks (R21).
-        salvage_tried_at: the log end offset at which the quarantine was last searched.
+        salvage_tried_at: has no effect.
+        confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
     """
@@ -77,6 +83,11 @@ class Following:
     salvage_tried_at: int = -1
     problem: str | None = None
     failing_since_ms: int | None = None
+    confirmed_gap: int = -1
+
+
+class _DoubtfulGapError(Exception):
+    """The first fetched batch follows a gap, and nothing shows yet that its base offset is right."""
 
 
 class ReplicaFetcher:
@@ -277,11 +288,12 @@ class ReplicaFetcher:
                             yield from self._prepare_write(one, data.records)
                         if (start := _earlier_start(one.partition, data.records)) is not None:
                             yield from self._restart(one, start)
-                        self._apply(one, data)
+                        try:
+                            self._apply(one, data)
+                        except _DoubtfulGapError:
+                            yield from self._confirm_gap(one, data)
                 except Exception as error:
                     self._pause(one, error)
-                    if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:
-                        yield from self._salvage(one)
                     paused[one.backoff_ms].append(one)
                 yield None
         for backoff_ms, partitions in paused.items():
@@ -311,14 +323,13 @@ class ReplicaFetcher:
     def _apply(self, one: Following, data: Any) -> None:
         partition = one.partition
         log = partition.log
-        if log.may_lack_start and 0 <= data.log_start_offset < log.log_start_offset:
-            log.report_damage(f"offsets {data.log_start_offset} to {log.log_start_offset - 1} are missing")
-        log.may_lack_start = False
         if log.directory.is_full:  # the append is refused, but retention must go on
             partition.follow_watermarks(data.high_watermark, data.log_start_offset)
         if data.records:
             size_bytes = self._replicas.grants.append_fetched(partition, data.records)
-            if not (size_bytes := size_bytes or partition.append_as_follower(data.records)):
+            if not (
+                size_bytes := size_bytes or partition.append_as_follower(_without_doubt(one, data.records))
+            ):
                 raise ApiError(
                     ErrorCode.UNKNOWN_LEADER_EPOCH, "the next batch is partial or of a later epoch"
                 )
@@ -332,30 +343,25 @@ class ReplicaFetcher:
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
         one.has_fetched, one.has_more = True, False
 
-    def _salvage(self, one: Following) -> Steps[None]:
-        """Append from this replica's quarantine what is corrupt on the leader (R26).
+    def _confirm_gap(self, one: Following, data: Any) -> Steps[None]:
+        """Ask for a batch by the offset that it claims. If that is wrong, the leader returns another (R27).
 
-        The next fetch checks the batches' leader epoch against the leader's log, as after any append.
+        Without a clear response, as above the high watermark, the batch is taken as Apache Kafka would.
         """
-        log = one.partition.log
-        end, disk = log.log_end_offset, log.directory.disk
-        if one.salvage_tried_at == end or (log.topic, log.partition) not in self._replicas.logs.copying:
-            return
-        one.salvage_tried_at = end
-        with suppress(OSError, ApiError):
-            search = partial(find_batches, disk, log.path, end, may_skip=log.config.compact)
-            records = yield from in_thread(search)
-            is_wanted = self.following.get(one.key) is one and log.log_end_offset == end
-            if not records or not is_wanted:
-                return
-            if parse_header(records).partition_leader_epoch >= log.leader_epochs.latest_epoch:
-                one.partition.append_as_follower(records)
-                one.backoff_ms = _FIRST_BACKOFF_MS
-                self._request.session_epoch = INITIAL_EPOCH  # a full response brings the high watermark
-                _log.warning(
-                    "%s: offsets %d to %d are taken from its quarantine, because broker %d has corrupt ones",
-                    log.name, end, log.log_end_offset - 1, self._leader_id,
-                )  # fmt: skip
+        data.records = claimed = bytes(data.records)
+        offset, name = parse_header(claimed).base_offset, (one.partition.topic, one.key[1])
+        try:
+            found = yield from fetch_range(self._send, one.key[0], name, offset, 1)
+            is_wrong = len(found) >= HEADER_BYTES and found[:HEADER_BYTES] != claimed[:HEADER_BYTES]
+        except ApiError as error:
+            is_wrong = error.code in (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.CORRUPT_MESSAGE)
+        if is_wrong:
+            raise ApiError(
+                ErrorCode.CORRUPT_MESSAGE, f"the leader's next batch wrongly claims offset {offset}"
+            )
+        one.confirmed_gap = offset
+        yield from self._prepare_write(one)
+        self._apply(one, data)
 
     def _truncate(self, one: Following, offset: int, leader_end_offset: int) -> Steps[None]:
         """Truncate the log, unless that loses committed records without consent: then only raise (R21)."""
@@ -372,6 +378,8 @@ class ReplicaFetcher:
                     f"the leader lacks {lost}, so this replica keeps its log; run `barnabas cluster recover`",
                 )
             _log.warning("%s: discarding %s, which broker %d lacks", partition.log.name, lost, leader)
+        if (partition.topic, partition.partition) in self._replicas.logs.copying:
+            yield from _quarantine_from(partition.log, offset)  # its high watermark protects nothing yet
         yield from truncate(
             partition, offset, self._replicas.logs, lambda: self.following.get(one.key) is one
         )
@@ -433,11 +441,8 @@ class ReplicaFetcher:
             one.partition.follow_watermarks(log.log_end_offset, log.log_start_offset)
 
     def _leader_offset(self, one: Following, timestamp: int) -> Steps[int]:
-        partition = m.ListOffsetsRequestListOffsetsPartition(
-            partition_index=one.key[1], current_leader_epoch=one.leader_epoch, timestamp=timestamp
-        )
-        topic = m.ListOffsetsRequestListOffsetsTopic(name=one.partition.topic, partitions=[partition])
-        request = m.ListOffsetsRequest(replica_id=self._replicas.local_id, topics=[topic])
+        name, own = (one.partition.topic, one.key[1]), self._replicas.local_id
+        request = list_offset_request(name, timestamp, one.leader_epoch, own)
         return int((yield from self._request_from_leader(one, request)).offset)
 
     def _request_from_leader(self, one: Following, request: m.Message) -> Steps[Any]:
@@ -468,7 +473,8 @@ class ReplicaFetcher:
             one.problem = str(error)
             _log.error(
                 "%s cannot be replicated from broker %d: %s",
-                one.partition.log.name, self._leader_id, error, exc_info=code is None,
+                one.partition.log.name, self._leader_id, error,
+                exc_info=not isinstance(error, ApiError | OSError),
             )  # fmt: skip
 
 
@@ -479,6 +485,43 @@ def epoch_end_request(name: tuple[str, int], epoch: int, current_epoch: int, rep
     )
     topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=name[0], partitions=[partition])
     return m.OffsetForLeaderEpochRequest(replica_id=replica_id, topics=[topic])
+
+
+def _without_doubt(one: Following, records: Buffer) -> Buffer:
+    """Return fetched records up to a batch whose base offset, which no CRC covers, may have risen (R27).
+
+    Raises:
+        ApiError, _DoubtfulGapError: that is the first batch.
+    """
+    log, position = one.partition.log, 0
+    due, view = log.log_end_offset, memoryview(records)
+    while len(view) - position >= HEADER_BYTES and (head := parse_head(view, position, position)):
+        end = position + head.size
+        if head.base_offset > due and end <= len(view):
+            following = int.from_bytes(view[end : end + 8]) if len(view) - end >= HEADER_BYTES else None
+            is_wrong = following is not None and following <= head.last_offset
+            is_doubtful = (
+                following is None and not log.config.compact and head.base_offset != one.confirmed_gap
+            )
+            if position and (is_wrong or is_doubtful):
+                return view[:position]
+            if is_wrong:
+                raise ApiError(
+                    ErrorCode.CORRUPT_MESSAGE, f"the batch at offset {head.base_offset} overlaps the next"
+                )
+            if is_doubtful:
+                raise _DoubtfulGapError
+        position, due = end, head.last_offset + 1
+    return records
+
+
+def _quarantine_from(log: Log, offset: int) -> Steps[None]:
+    """Keep the records from `offset` on. Raises OSError if there is no room for them."""
+    disk = log.directory.disk
+    for segment in log.segments.from_floor(offset):
+        if (found := segment.find(offset)) is not None:
+            require_room(disk, log.path, segment.size - found[0])
+            yield from in_thread(partial(quarantine, disk, segment.path(LOG_SUFFIX), found[0], segment.size))
 
 
 def _earlier_start(partition: Partition, records: Any) -> int | None:

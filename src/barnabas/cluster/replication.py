@@ -18,6 +18,7 @@ from barnabas.metadata.recovery_configs import PartitionId, chosen_replica, stor
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.repair.log_repair import LogRepair
 
 
 class Replication:
@@ -58,14 +59,18 @@ class Replication:
         controller.assignments.is_offline = self._is_offline
         replicas.partitions.on_changed = self._partition_changed
 
-    def repair_damaged(self, logs: LogManager, report: Callable[[Iterable[PartitionId]], None]) -> None:
-        """From now on, copy damaged replicas again. `report` tells the controller their directories."""
+    def repair_damaged(
+        self,
+        logs: LogManager,
+        report: Callable[[Iterable[PartitionId]], None],
+        ranges: LogRepair | None = None,
+    ) -> None:
+        """From now on, repair replicas from the others. `report` tells the controller their directories."""
         repair = ReplicaRepair(
             self.controller, self._replicas, logs.registry, self.fetchers,
-            peers=self._peers, consent=self._consent,
+            peers=self._peers, consent=self._consent, ranges=ranges,
         )  # fmt: skip
         repair.report, self._withheld = report, repair.withheld
-        logs.registry.on_damage = lambda _: repair.start()
         self.isr_changes.on_no_progress = lambda partition, offset: logs.scrub.check_soon(
             partition.log, offset
         )

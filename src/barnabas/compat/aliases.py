@@ -268,7 +268,13 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "offline.doctor.examination": {"": "Tell=OnProgress"},
     "offline.doctor.partition": {"": "PartitionQuestion=PartitionToExamine"},
-    "offline.doctor.rewriting": {"": "SegmentMending=SegmentRewrite", ".compat.adapters": "mend_segment"},
+    "offline.doctor.batches": {".storage.repair.survey": "WHOLE_BATCH_BYTES_MAX WINDOW_BYTES"},
+    "storage.quarantine": {".compat.storage": "find_batches"},
+    "offline.doctor.rewriting": {
+        "": "SegmentMending=SegmentRewrite",
+        ".compat.adapters": "mend_segment",
+        ".protocol.lost_offsets": "ATTRIBUTES_POSITION HEADER HEADER_BYTES LOG_OVERHEAD_BYTES MAGIC crc32c",
+    },
     "cli.group_offsets": {"": "Held=PartitionOffsets"},
     "config.broker_checks": {"": "FIXED_HERE=STARTUP_ONLY_KEYS"},
     "controller.elections": {"": "answer_election=election_results"},
@@ -279,7 +285,11 @@ NAMES: dict[str, dict[str, str]] = {
     "storage.compaction.task_json": {"": "decode_answer=decode_reply"},
     "storage.log_cleaner.trouble": {"": "NO_ROOM=DISK_FULL NOT_THE_DISK=RESOURCE_SHORTAGES"},
     "storage.segment_age": {"": "SegmentAge=MaxTimestamp read_age=read_max_timestamp"},
-    "storage.slice_check": {"": "SliceQuestion=SliceToCheck"},
+    "storage.slice_check": {
+        "": "SliceQuestion=SliceToCheck",
+        ".protocol.record_batch": "ATTRIBUTES_POSITION HEADER_BYTES LOG_OVERHEAD_BYTES MAGIC",
+        ".storage.batch_scan": "Struct crc_matches_at",
+    },
     "system.child_process": {"": "be_humble=lower_priority", ".system.signals": "signal"},
     "net.local_listener": {".system.file_calls": "reachable"},
     "web.metrics_process": {
@@ -334,6 +344,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
             "truncation": "prepare_truncation=prepare restart_after_remote restart_step truncate_fully "
             "truncate_step truncate_to",
             "replacer": "replace_segments=begin step_replacement=step",
+            ".compat.storage": "may_lack_start",
         }
     },
     "storage.log_manager": {

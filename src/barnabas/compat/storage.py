@@ -6,8 +6,10 @@ from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage.batch_scan import BatchHead
+from barnabas.storage.log import HOLE
 from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED, BatchMetadata
 from barnabas.storage.producer_state.replay import replay_in_steps
+from barnabas.storage.repair.replacement import FileSource, quarantined_segments
 from barnabas.storage.segments import Segments
 from barnabas.timing.steps import StepRunner
 
@@ -36,6 +38,18 @@ class Appends:
 def replay_some(producers: Any, segments: Segments, end_offset: int) -> bool:
     """Run one step of `replay_in_steps` and return whether batches may be left."""
     return any(True for _ in replay_in_steps(producers, segments, end_offset))
+
+
+class Log:
+    """Removed members of the `storage` class of this name, which the import hook adds back."""
+
+    may_lack_start = property(lambda self: any(at[1] == HOLE for at in self.findings), _ignore)
+
+
+def find_batches(disk: Any, directory: str, offset: int, *, may_skip: bool) -> bytes:
+    """Return the intact batches from `offset` that a quarantine has; with `may_skip`, only the first."""
+    source = FileSource(disk, quarantined_segments(disk, directory))
+    return source.read(offset, 1 if may_skip else 1024 * 1024)
 
 
 class LogOpening:

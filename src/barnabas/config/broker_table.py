@@ -780,6 +780,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Space that each log directory holds to start on a full disk, plus some per partition; 0 for none."),
     ("log.flush.threads", INT, "8", LOW, "1..64", "own", APPLIED,
      "Worker threads of each log directory for flushes that producers wait for (flush.messages)."),
+    ("log.repair.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
+     "Repair corrupt batches from their checksums or from other replicas. If false, they are only reported."),
     ("log.scrub.bytes.per.second", LONG, "8388608", LOW, "0..", "own", APPLIED,
      "Rate at which the background scrub verifies the logs; 0 turns it off."),
     ("log.scrub.interval.ms", LONG, "86400000", LOW, "1..", "own", APPLIED,

@@ -36,7 +36,7 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     state = local.reactor.state.name.lower()
     if state != "running":
         problems.append(f"the broker is {state}")
-    damaged = sorted(services.logs.registry.damaged().items())
+    damaged = sorted((services.logs.registry.problems | services.logs.registry.damaged()).items())
     return {
         # One damaged partition must not make a load balancer withhold all the others.
         "ready": not problems,

@@ -100,15 +100,18 @@ class FetchVerifier:
             if again.records is None:
                 return again
             return self.verified(partition, request, params, again, read_again)
-        corruption = checked.damage
+        corruption, at = checked.damage, (segment.base_offset, checked.good_end)
         if corruption is None and (
             checked.misled or self._follows_corruption(partition, segment, request, records)
         ):
             corruption = f"offset {request.fetch_offset} should be before byte {records.position}"
+            before = partition.log.segments.floor(request.fetch_offset) or segment
+            at = before.base_offset, records.position if before is segment else before.size
             checked = CheckedSlice(
                 good_end=records.position, damage=corruption, misled=True, guard=checked.guard
             )
         if corruption is not None:
+            partition.log.report_damage(f"{records.path}: {corruption}", at=at)
             self._report(partition, records.path, checked.good_end, corruption)
         return self._cut(result, records, checked)
 
@@ -168,7 +171,6 @@ class FetchVerifier:
         return result
 
     def _report(self, partition: Partition, path: str, position: int, corruption: str) -> None:
-        partition.log.report_damage(f"{path}: {corruption}")
         if (path, position) in self._reported:
             return
         self.statistics.damaged += 1
@@ -176,7 +178,7 @@ class FetchVerifier:
             del self._reported[next(iter(self._reported))]
         self._reported[path, position] = None
         _log.error(
-            "%s is corrupt and not served from byte %d of %s on: %s; see `barnabas doctor`",
+            "%s is corrupt and not served from byte %d of %s on: %s",
             partition.log.name, position, path, corruption,
         )  # fmt: skip
 
@@ -187,7 +189,7 @@ def _check_request(
     log = partition.log
     higher = log.segments.higher(segment.base_offset)
     epochs = log.leader_epochs.entries
-    known = log.leader_epochs.epoch_for(segment.base_offset)
+    known = log.leader_epochs.epoch_for(segment.base_offset) if log.epochs_fit else -1
     return SliceToCheck(
         position=records.position,
         length=length,
@@ -196,7 +198,6 @@ def _check_request(
         base_offset=segment.base_offset,
         fetch_offset=request.fetch_offset,
         offset_limit=log.log_end_offset if higher is None else higher.base_offset,
-        may_skip=log.config.compact,
         # Epochs cannot be checked if the epoch at the start of the segment is unknown.
         epochs=tuple([entry for entry in epochs if entry.epoch >= known]) if known >= 0 else (),
     )

@@ -17,7 +17,7 @@ static bool check_batches(PyObject *grants, Write *write) {
     Batch batch;
     for (; read_batch(&in, &batch); position += batch.size) {
         if (batch.leader_epoch != epoch || batch.attributes & CONTROL ||
-            batch.base_offset < next_offset || !fits_segment(grant, &batch, position) ||
+            batch.base_offset != next_offset || !fits_segment(grant, &batch, position) ||
             (batch.producer_id < 0 && batch.attributes & TRANSACTIONAL) || !has_valid_crc(grants, &batch))
             return false;
         next_offset = batch.base_offset + batch.last_delta + 1;

@@ -119,6 +119,8 @@ class Store:
                     "configs may be missing; skipping the ids and versions that they may have held"
                 )
 
+        if state is not self.state and state.next_offset:  # compaction never moves the log start offset
+            on_lost(range(state.next_offset))
         for record in _records(cluster, state.next_offset, end, on_lost):
             offset = record.offset
             if state.size_bytes > 2 * STATE_BYTES_MAX:

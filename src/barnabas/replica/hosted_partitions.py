@@ -63,7 +63,7 @@ class LogStore(Protocol):
 
     @property
     def copying(self) -> Collection[TopicPartition]:
-        """The damaged logs that were emptied, and have not caught up."""
+        """The damaged logs that were emptied or have lost their end, and have not caught up."""
 
     def get_or_create(
         self, topic: str, partition: int, topic_id: bytes, config: LogConfig, *, is_new: bool
@@ -409,8 +409,14 @@ class HostedPartitions:
         self.on_changed(partition)
         self._report_opened([(partition.topic_id, partition.partition)])
 
+    def forget(self, name: tuple[str, int]) -> None:
+        """Treat an offline partition as one whose log could not be opened, so that `reopen` can follow."""
+        self.retired_traffic.add(self.by_name.pop(name).traffic)
+        self.removals += 1
+        self._unopened.add(name)
+
     def reopen(self, name: tuple[str, int]) -> None:
-        """Open a partition whose log could not be opened before, and has been emptied."""
+        """Open a partition whose log could not be opened before, and has been repaired or emptied."""
         topic = self._image.topics[name[0]]
         config = self.log_config_for(topic.name)
         self._apply_partition(topic, name[1], topic.partitions[name[1]], config, is_new=True)

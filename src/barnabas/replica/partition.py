@@ -7,6 +7,7 @@ operations.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -361,9 +362,12 @@ class Partition:
         return result
 
     def _read_failed(self, failure: ApiError, offset: int) -> None:
-        is_local = offset >= self.log.local_log_start_offset  # all replicas share the remote tier
-        if failure.code is ErrorCode.CORRUPT_MESSAGE and is_local:
-            self.log.report_damage(failure.message or str(failure))
+        segment = self.log.segments.floor(offset)  # all replicas share the remote tier
+        if failure.code is ErrorCode.CORRUPT_MESSAGE and segment is not None:
+            position = 0
+            with suppress(ApiError, OSError):
+                position = segment.index_at_offset(offset).lookup(offset)[1]
+            self.log.report_damage(failure.message or str(failure), at=(segment.base_offset, position))
 
     def diverging_epoch(self, last_fetched_epoch: int, fetch_offset: int) -> tuple[int, int] | None:
         """Return the epoch and end offset at which a reader's log diverges, or None if it does not (F16).

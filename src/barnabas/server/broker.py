@@ -11,7 +11,7 @@ import logging
 import os
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, cast
 
 from barnabas import native
@@ -61,6 +61,7 @@ from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import descriptors
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk, OsDisk
@@ -72,6 +73,7 @@ from barnabas.timing.timer_wheel import TimerWheel
 if TYPE_CHECKING:
     from barnabas.server.cluster_member import ClusterMember
     from barnabas.server.tiering import Tiering
+    from barnabas.storage.repair.log_repair import LogRepair
 
 _log = logging.getLogger(__name__)
 
@@ -399,9 +401,22 @@ class Broker:
         )
         self._cleaning.start()
         self._controller.subscribe(self._metadata_changed)
+        self._logs.registry.on_damage = lambda log: self._repair.start(
+            TopicPartition(log.topic, log.partition)
+        )
         if self._cluster and self._cluster.replication:
-            self._cluster.replication.repair_damaged(self._logs, self._moves.report_directories)
+            self._cluster.replication.repair_damaged(self._logs, self._moves.report_directories, self._repair)
+        if self._logs.registry.repairable():
+            self._repair.start()
         self._moves.report_all_directories()
+
+    @cached_property
+    def _repair(self) -> LogRepair:
+        from barnabas.storage.repair.log_repair import LogRepair  # noqa: PLC0415 - rarely needed
+
+        repair = LogRepair(self._logs, self._clock, self._reactor.call_later)
+        repair.listeners.append(lambda _: self.coordinators.load_soon() if self.coordinators else None)
+        return repair
 
     def _serve(self, formatted: LogDirs, advertised: dict[str, Endpoint]) -> None:
         """Build the handlers' services; start tiering, ACLs, quotas, the admin socket and periodic tasks."""

@@ -115,6 +115,7 @@ def log_manager_config(settings: Settings) -> LogManagerConfig:
         recovery_threads_per_data_dir=settings.integer("num.recovery.threads.per.data.dir"),
         initial_task_delay_ms=settings.integer("log.initial.task.delay.ms"),
         scrub_bytes_per_second=settings.integer("log.scrub.bytes.per.second"),
+        repairs=settings.boolean("log.repair.enable"),
         scrub_interval_ms=settings.integer("log.scrub.interval.ms"),
         sealed_files_max=max(512, descriptors.limit() * 3 // 4),  # connections can displace them
         trusts_future_timestamps=settings.text("log.retention.future.timestamps") == "keep",

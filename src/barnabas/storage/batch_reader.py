@@ -6,7 +6,8 @@ The memory needed is one buffer, or the largest batch. To walk headers alone, se
 from collections.abc import Iterator
 
 from barnabas.base.errors import ApiError, DecodeError, ErrorCode
-from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader, crc_matches, iter_batches, parse_header
+from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader, parse_header
+from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import DiskFile
 
 
@@ -62,19 +63,12 @@ class BatchReader:
         Raises:
             CorruptBatchError: a batch is malformed, fails its CRC, is out of order or is outside `offsets`.
         """
-        content = self.read(position, self._read_size(position, self.header_at(position).size_bytes))
-        end, next_offset = 0, offsets.start
-        try:
-            for start, header in iter_batches(content, allow_partial_tail=True):
-                if not crc_matches(content, start, header):
-                    raise DecodeError("the checksum is wrong")
-                first, last = header.base_offset, header.last_offset
-                if not next_offset <= first <= last < offsets.stop:
-                    expected = f"{next_offset} to {offsets.stop - 1}"
-                    raise DecodeError(f"the batch has offsets {first} to {last}, not within {expected}")
-                end, next_offset = start + header.size_bytes, last + 1
-                yield content[start:end], header
-        except DecodeError as error:
-            raise CorruptBatchError(self._file, position + end, str(error)) from None
-        if not end:
-            raise CorruptBatchError(self._file, position, "the file ends inside a batch")
+        end = position + self._read_size(position, self.header_at(position).size_bytes)
+        verifier = Verifier(
+            self.read, self._size, position=position, next_offset=offsets.start, limit=offsets.stop,
+            piece_bytes=end - position,
+        )  # fmt: skip
+        for _, header, batch in verifier.batches(end):
+            yield bytes(batch), BatchHeader._make(header)
+        if verifier.flaw is not None:
+            raise CorruptBatchError(self._file, verifier.position, verifier.flaw.what)

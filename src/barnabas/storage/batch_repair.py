@@ -23,6 +23,7 @@ from barnabas.protocol.record_batch import (
     records_section,
 )
 from barnabas.protocol.record_walk import summarize_records
+from barnabas.storage.verifier import is_flip, one_bit
 from barnabas.system.disk import DiskFile
 
 ONE_BIT_BYTES_MAX = 1024 * 1024 + 4096
@@ -42,16 +43,6 @@ class Patch:
 
     position: int
     content: bytes
-
-
-def one_bit(value: int) -> bool:
-    return value != 0 and value & (value - 1) == 0
-
-
-def is_flip(wrong: int, right: int) -> bool:
-    """Whether a field differs in one bit, and not because a lost write left that byte zero."""
-    bit = (wrong ^ right) & (2**64 - 1)
-    return one_bit(bit) and bool(wrong >> ((bit.bit_length() - 1) // 8 * 8) & 0xFF)
 
 
 def has_flipped_bit(file: DiskFile, position: int) -> bool:

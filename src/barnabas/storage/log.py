@@ -13,7 +13,9 @@ method reports an OSError to the log directory and raises ApiError KAFKA_STORAGE
 """
 
 import errno
-from collections.abc import Callable, Sequence
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -60,6 +62,17 @@ from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.disk import Buffer, DiskFile, FileReplacements
 from barnabas.timing.steps import Steps
 
+log = logging.getLogger(__name__)
+
+WHOLE_LOG = -1, 0
+"""The place of a finding that has none."""
+HOLE = -1
+"""The position of a finding that an empty first segment stands for missing ones."""
+
+_FINDINGS_MAX = 1000
+"""The scrub finds any further ones again."""
+_NO_FINDINGS: Mapping[tuple[int, int], str] = MappingProxyType({})
+
 
 class FlushTaker(Protocol):
     """Syncs logs that reach `flush.messages`, so that an append does not wait for the disk."""
@@ -98,9 +111,11 @@ class Log:
         topic_id: 16 bytes, or None for a log without partition.metadata.
         flushes: if None, an append that reaches `flush.messages` syncs before it returns.
         run: if set, each sync and new start is recorded under this number; see `log_notes.write_synced`.
-        damage: what was found corrupt since startup, or None. Its batches are then verified when read.
-        may_lack_start: after a crash, nothing showed that retention had deleted its first segments.
-        on_damage: called when `damage` is set; see `report_damage`.
+        damage: one of the findings about its bytes, or None. Its batches are then verified when read.
+        findings: what is or may be corrupt, by (segment's base offset, position); see WHOLE_LOG and HOLE.
+        on_damage: called when a finding is added; see `report_damage`.
+        repairs: rises with each repair, after which what failed on the log may try again.
+        epochs_fit: False once the batches contradict the leader epoch cache. It then judges none of them.
     """
 
     __slots__ = (
@@ -111,18 +126,20 @@ class Log:
         "damage",
         "directory",
         "durability",
+        "epochs_fit",
+        "findings",
         "first_unstable_offset",
         "flushes",
         "is_idle",
         "leader_epochs",
         "log_end_offset_metadata",
         "log_start_offset",
-        "may_lack_start",
         "on_damage",
         "partition",
         "places_from",
         "producers",
         "remote",
+        "repairs",
         "replacement",
         "run",
         "segment_factory",
@@ -179,7 +196,9 @@ class Log:
         self.run: int | None = None
         self._synced_file: DiskFile | None = None
         self.damage: str | None = None
-        self.may_lack_start = False
+        self.findings: Mapping[tuple[int, int], str] = _NO_FINDINGS
+        self.repairs = 0
+        self.epochs_fit = True
         self.on_damage: Callable[[Log, bool], None] | None = None
 
     def __repr__(self) -> str:
@@ -234,13 +253,24 @@ class Log:
             "producers": len(self.producers.producers),
         }
 
-    def report_damage(self, reason: str, *, rescan: bool = True) -> None:
-        """Record that the log is corrupt, unless that is known. With `rescan`, the next startup checks it."""
-        if self.damage is None:
-            self.damage = reason
-            self.watch.notify()
+    def report_damage(self, reason: str, *, rescan: bool = True, at: tuple[int, int] = WHOLE_LOG) -> None:
+        """Record a finding, unless it is known. With `rescan`, it outlasts a restart."""
+        if at not in self.findings and len(self.findings) < _FINDINGS_MAX:
+            self.set_findings({**self.findings, at: reason})
             if self.on_damage is not None:
                 self.on_damage(self, rescan)
+
+    def set_findings(self, findings: Mapping[tuple[int, int], str]) -> None:
+        self.findings = findings
+        self.damage = next((reason for at, reason in findings.items() if at[1] != HOLE), None)
+        self.watch.notify()
+
+    def doubt_epochs(self) -> None:
+        if self.epochs_fit:
+            self.epochs_fit = False
+            log.warning(
+                "%s: the leader epochs do not fit the batches; check it with barnabas doctor", self.name
+            )
 
     # Reading -----------------------------------------------------------------------------------
 
@@ -713,7 +743,7 @@ class Log:
             self.leader_epochs.truncate_from_start(offset)
             self.producers.log_start_advanced(offset)
             self.update_first_unstable_offset()
-            self._note_offsets()
+            self.note_offsets()
         self.delete_segments_before_start()
 
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
@@ -868,19 +898,19 @@ class Log:
             raise directory.failed(error, f"flushing {self.name}") from error
         point = self.recovery_point
         is_same_log = self.durability.finish(work)
-        if self.recovery_point > point:
-            self._note_offsets()
+        if self.recovery_point > point and self.run is not None:
+            self.note_offsets()
         if self.durability.held is not None:
             self._release(work.log_end if is_same_log else None)
 
-    def _note_offsets(self) -> None:
-        if self.run is None:
-            return
+    def note_offsets(self) -> None:
+        """Record the log start offset with a checksum, and with `run` the recovery point."""
+        run, end = (log_notes.NO_RUN, 0) if self.run is None else (self.run, self.recovery_point)
         try:
             file = self._synced_file = self._synced_file or log_notes.open_synced(
                 self.directory.disk, self.path
             )
-            file.write_at(0, [log_notes.encode_synced(self.run, self.log_start_offset, self.recovery_point)])
+            file.write_at(0, [log_notes.encode_synced(run, self.log_start_offset, end)])
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # retention must work on a full disk
                 raise self.directory.failed(error, f"flushing {self.name}") from error

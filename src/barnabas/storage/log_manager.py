@@ -98,7 +98,7 @@ class LogManager:
         self._disk = disk
         self._clock = clock
         self._entropy = entropy
-        self._config_for = config_for
+        self.config_for = config_for
         self._topic_id_for = topic_id_for
         self._topic_name_for = topic_name_for
         self._on_directory_failure = on_directory_failure
@@ -117,7 +117,7 @@ class LogManager:
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
         self._due_ms["scrub"] = first_ms
         self._scrub: Scrub | None = None
-        self._run_housekeeping = run_housekeeping or run_blocking
+        self.run_housekeeping = run_housekeeping or run_blocking
         self.retention = Retention(
             disk=disk,
             clock=clock,
@@ -260,7 +260,7 @@ class LogManager:
 
     def _opening(self) -> LogOpening:
         return LogOpening(
-            config_for=self._config_for,
+            config_for=self.config_for,
             clock=self._clock,
             cache=self.registry.cache,
             deletions=self.registry.deletions,
@@ -271,6 +271,7 @@ class LogManager:
             topic_id_for=self._topic_id_for,
             topic_name_for=self._topic_name_for,
             only_copy=self.only_copy,
+            repairs=self.registry.config.repairs,
         )
 
     @property
@@ -335,7 +336,7 @@ class LogManager:
             from barnabas.storage.scrub import Scrub  # noqa: PLC0415
 
             logs = self.registry.logs
-            self._scrub = Scrub(self._disk, logs, self._run_housekeeping, self._entropy.random_below)
+            self._scrub = Scrub(self._disk, logs, self.run_housekeeping, self._entropy.random_below)
         return self._scrub
 
     def _continue_scrub(self) -> None:
@@ -419,6 +420,7 @@ class LogManager:
             "logs": len(self.registry.logs),
             "offline_directories": sum(not directory.online for directory in self.directories),
             "damaged_logs": len(self.registry.damaged()),
+            "repaired_ranges": self.registry.repaired_ranges,
             "quarantined_bytes": self.registry.quarantined_bytes(),
             "scrubbed_bytes": self._scrub.checked_bytes if self._scrub else 0,
             "scrub_passes": self._scrub.passes if self._scrub else 0,

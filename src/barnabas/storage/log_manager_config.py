@@ -25,3 +25,4 @@ class LogManagerConfig:
     scrub_bytes_per_second: int = 8 * 1024 * 1024
     scrub_interval_ms: int = 86_400_000
     trusts_future_timestamps: bool = True
+    repairs: bool = True

@@ -1,9 +1,10 @@
 """The `.barnabas-*` files in a partition's directory: what its other files cannot show.
 
 Apache Kafka and earlier releases ignore them and may change the log, so none is believed on its own. The
-synced offsets count only for the run that wrote them. The other files can only make startup scan more.
+synced end counts only for the run that wrote it, and the log start is one of three copies.
 """
 
+import re
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from struct import Struct
@@ -19,9 +20,15 @@ SYNCED_FILE = PREFIX + "synced"
 SEGMENTS_FILE = PREFIX + "segments"
 SUSPECT_FILE = PREFIX + "suspect"
 """The log is damaged, or its derived files are being rebuilt, so startup must scan all of it."""
+DAMAGED_FILE = PREFIX + "damaged"
+"""The places of the findings that are not repaired yet, so that the next run looks there again."""
 COPYING_FILE = PREFIX + "copying"
-"""The replica was emptied to be copied again, and must not be elected before it has caught up."""
+"""The replica was emptied or has lost its end, and must not be elected before it has caught up."""
 CLEAN, UNCOMPACTED, UNTIERED = "clean", "uncompacted", "untiered"
+RESTORED = "restored"
+"""A fact of SUSPECT_FILE: the segments came back from the quarantine, so no flaw in them is a torn end."""
+NO_RUN = -1
+"""The run of a note that vouches only for the log start offset."""
 
 _SYNCED = Struct(">qqq")
 _SEGMENT = Struct(">qqqI")
@@ -103,7 +110,7 @@ def write_segments(disk: Disk, directory: str, notes: Iterable[SegmentNote]) -> 
 
 
 def mark(disk: Disk, directory: str, name: str, facts: Sequence[str] = ()) -> None:
-    """Durably create SUSPECT_FILE or COPYING_FILE. Raises OSError.
+    """Durably create SUSPECT_FILE, DAMAGED_FILE or COPYING_FILE. Raises OSError.
 
     Args:
         facts: those of CLEAN, UNCOMPACTED and UNTIERED that hold. The next startup may not know the first,
@@ -119,6 +126,20 @@ def mark(disk: Disk, directory: str, name: str, facts: Sequence[str] = ()) -> No
 def suspect_facts(disk: Disk, directory: str) -> list[str]:
     """Return the facts in SUSPECT_FILE; none if it is missing. Raises OSError."""
     return _read(disk, f"{directory}/{SUSPECT_FILE}").decode("ascii", "replace").split()
+
+
+def write_findings(disk: Disk, directory: str, places: Sequence[tuple[int, int]]) -> None:
+    """Durably replace DAMAGED_FILE, or delete it. Raises OSError."""
+    if places:
+        mark(disk, directory, DAMAGED_FILE, [f"{base_offset}:{position}" for base_offset, position in places])
+    else:
+        with suppress(FileNotFoundError):
+            disk.unlink(f"{directory}/{DAMAGED_FILE}")
+
+
+def read_findings(disk: Disk, directory: str) -> list[tuple[int, int]]:
+    found = re.findall(rb"(-?[0-9]{1,19}):(-1|[0-9]{1,10})", _read(disk, f"{directory}/{DAMAGED_FILE}"))
+    return [(int(base_offset), int(position)) for base_offset, position in found]
 
 
 def _read(disk: Disk, path: str) -> bytes:

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from barnabas.base.clock import Clock
 from barnabas.base.durations import DurationHistogram
@@ -17,8 +17,9 @@ from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints
 from barnabas.storage.deletions import PendingDeletions, remove_tree
 from barnabas.storage.flush.group_commit import GroupCommit
 from barnabas.storage.letter_case import require_free_name
-from barnabas.storage.loading.directory_loading import LoadedDirectory
+from barnabas.storage.loading.directory_loading import DamagedLog, LoadedDirectory
 from barnabas.storage.loading.recovery import OpeningLog, open_log, repair_advice
+from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
@@ -51,8 +52,10 @@ class LogRegistry:
         logs: the open logs; read-only for callers.
         unopened: logs on disk that could not be opened, with the reason. They are left untouched.
         misfits: logs that were damaged at startup, or did not end where their checkpoint said.
+        damaged_unopened: those of `unopened` that a repair from other replicas may open.
+        problems: what is missing from logs that opened all the same.
         quarantined: logs that may have quarantine files.
-        copying: logs that were emptied to be copied again, and have not caught up.
+        copying: logs that were emptied to be copied again or have lost their end, and have not caught up.
         run: see `Log.run`.
         on_damage: called when damage is found in an open log.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
@@ -84,6 +87,9 @@ class LogRegistry:
         self.logs: dict[TopicPartition, Log] = {}
         self.unopened: dict[TopicPartition, str] = {}
         self.misfits: set[TopicPartition] = set()
+        self.damaged_unopened: dict[TopicPartition, DamagedLog] = {}
+        self.problems: dict[TopicPartition, str] = {}
+        self.repaired_ranges = 0
         self.quarantined: set[TopicPartition] = set()
         self.copying: set[TopicPartition] = set()
         self.run: int | None = None
@@ -177,19 +183,29 @@ class LogRegistry:
         log_start_offset: int = 0,
     ) -> Log:
         """Open or create a log, ignoring checkpoints; `add` registers it. Raises KAFKA_STORAGE_ERROR."""
-        opening = OpeningLog(
+        opening = self.opening_of(
+            directory, key, path, config, topic_id=topic_id, log_start_offset=log_start_offset
+        )
+        return open_log(opening).log
+
+    def opening_of(
+        self, directory: LogDirectory, key: TopicPartition, path: str, config: LogConfig, **known: Any
+    ) -> OpeningLog:
+        """Return an OpeningLog with these further arguments."""
+        return OpeningLog(
             directory=directory, path=path, topic=key.topic, partition=key.partition,
             config=config, clock=self._clock, cache=self.cache, deletions=self.deletions,
-            random_below=self._entropy.random_below, topic_id=topic_id, log_start_offset=log_start_offset,
-            producer_expiration_ms=self.config.producer_id_expiration_ms,
+            random_below=self._entropy.random_below,
+            producer_expiration_ms=self.config.producer_id_expiration_ms, **known,
         )  # fmt: skip
-        return open_log(opening).log
 
     def add(self, key: TopicPartition, opened: Log) -> None:
         self.logs[key] = opened
         opened.flushes = self.group_commit
         opened.run = self.run
         opened.on_damage = self._damage_found
+        if opened.findings:
+            self._damaged.add(opened)
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
@@ -251,6 +267,7 @@ class LogRegistry:
     def _forget_unopened(self, key: TopicPartition, directory: LogDirectory) -> None:
         del self.unopened[key], self.checkpoints.unopened_starts[directory.path][key]
         self.checkpoints.unopened_points[directory.path].pop(key, None)
+        self.damaged_unopened.pop(key, None)
         self.copying.discard(key)
         self.checkpoints.forget_cleaned(key, directory)
         self._stale.add(key)
@@ -261,6 +278,7 @@ class LogRegistry:
         self.high_watermarks.pop(key, None)
         self.copying.discard(key)
         self._damaged.discard(gone)
+        self.problems.pop(key, None)
         gone.run = gone.on_damage = None  # a sync or a read may still finish
         self.checkpoints.forget_cleaned(key, gone.directory)
         if len(self._stale) < STALE_NAMES_MAX:
@@ -322,18 +340,80 @@ class LogRegistry:
     # Damage ------------------------------------------------------------------------------------
 
     def _damage_found(self, damaged: Log, rescan: bool) -> None:
-        advice = "; " + repair_advice(damaged.directory.path) if self.run is not None else ""
-        log.error("%s is corrupt: %s%s", damaged.name, damaged.damage, advice)
+        advice = "" if self.config.repairs else f"; {repair_advice(damaged.directory.path)}"
+        log.error("%s is corrupt: %s%s", damaged.name, list(damaged.findings.values())[-1], advice)
         self._damaged.add(damaged)
-        if rescan:  # if this fails, the scrub finds the damage again after a restart
-            mark = partial(log_notes.mark, self._disk, damaged.path, log_notes.SUSPECT_FILE)
-            self._run_blocking(mark, lambda _: None)
+        if rescan:
+            self._store_findings(damaged)
         self.on_damage(damaged)
+
+    def _store_findings(self, damaged: Log) -> None:
+        """If this fails, the scrub finds the damage again after a restart."""
+        write = partial(log_notes.write_findings, self._disk, damaged.path, list(damaged.findings))
+        self._run_blocking(write, lambda _: None)
+
+    def replace_findings(
+        self, known: Log, examined: Collection[tuple[int, int]], left: Mapping[tuple[int, int], str]
+    ) -> None:
+        """Record what a repair has left of the findings that it examined."""
+        before = known.findings
+        known.set_findings({**left, **{at: why for at, why in before.items() if at not in examined}})
+        if known.findings.keys() != before.keys():
+            self._store_findings(known)
+        if not known.findings:
+            self._damaged.discard(known)
+
+    def note_repair(self, repaired: Log) -> None:
+        self.repaired_ranges += 1
+        self.quarantined.add(TopicPartition(repaired.topic, repaired.partition))
 
     def damaged(self) -> dict[TopicPartition, str]:
         """Return what is wrong with each log that is damaged or could not be opened."""
-        found = {TopicPartition(one.topic, one.partition): one.damage for one in self._damaged}
-        return self.unopened | {key: reason for key, reason in found.items() if reason is not None}
+        found = {TopicPartition(one.topic, one.partition): one.findings for one in self._damaged}
+        return self.unopened | {key: next(iter(one.values())) for key, one in found.items() if one}
+
+    def repairable(self) -> list[TopicPartition]:
+        """Return the damaged logs that a repair can work on."""
+        found = (TopicPartition(one.topic, one.partition) for one in self._damaged if one.directory.online)
+        unopened = (key for key in self.damaged_unopened if self.directory_of_unopened(key).online)
+        return sorted([*found, *unopened])
+
+    def adopt_repaired(self, key: TopicPartition, opened: Log) -> None:
+        """Register a log that could not be opened before. Raises KAFKA_STORAGE_ERROR."""
+        directory, checkpoints = opened.directory, self.checkpoints
+        del self.unopened[key], self.damaged_unopened[key], checkpoints.unopened_starts[directory.path][key]
+        point = checkpoints.unopened_points[directory.path].pop(key, 0)
+        self.high_watermarks[key] = min(checkpoints.unopened_marks.pop(key, 0), opened.log_end_offset)
+        self.misfits.discard(key)
+        self.add(key, opened)
+        self.note_repair(opened)
+        if opened.recovery_point < point:
+            checkpoints.recovery_point_lowered(opened)
+
+    def close_as_damaged(self, key: TopicPartition, reason: str) -> DamagedLog:
+        """Close a log that nobody uses, so that its files can change. A repair then opens it again.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        known, checkpoints = self.logs[key], self.checkpoints
+        known.end_cleaning()
+        known.close()
+        del self.logs[key]
+        self._damaged.discard(known)
+        known.run = known.on_damage = None
+        known.directory.log_count -= 1
+        config, path = known.config, known.directory.path
+        checkpoints.unopened_starts[path][key] = known.log_start_offset
+        checkpoints.unopened_points[path][key] = known.log_end_offset
+        self.unopened[key] = reason
+        self.misfits.add(key)
+        evidence = Evidence(
+            known_end=known.log_end_offset, log_start=known.log_start_offset, gapless=(),
+            compacted=config.compact or checkpoints.was_compacted(key), tiered=config.remote_storage_enable,
+            was_tiered=config.remote_log_delete_on_disable,
+        )  # fmt: skip
+        return DamagedLog(evidence, 0)
 
     def quarantined_bytes(self) -> int:
         paths = (f"{one.path}/{key}" for key in self.quarantined for one in self.directories if one.online)
@@ -357,8 +437,7 @@ class LogRegistry:
                 self._disk.open(path, create=True).close()  # for the deletion that follows
         except OSError as error:
             raise damaged.directory.failed(error, f"emptying {damaged.name}") from error
-        damaged.damage = None
-        self._damaged.discard(damaged)
+        self.replace_findings(damaged, damaged.findings, {})
         self._remove_note(damaged, log_notes.SUSPECT_FILE)
         return [path for path in reversed(kept) if path is not None]
 
@@ -407,6 +486,8 @@ class LogRegistry:
         """Remember a directory's checkpointed offsets and unopened logs. Call after its logs were added."""
         self.unopened.update(loaded.unopened)
         self.misfits |= loaded.misfits
+        self.damaged_unopened |= loaded.damaged
+        self.problems |= loaded.problems
         self.quarantined |= loaded.quarantined
         self.copying |= loaded.copying
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets

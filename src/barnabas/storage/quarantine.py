@@ -1,6 +1,6 @@
 """Keeps the bytes that startup or a repair removes from a log, as `.quarantine` files in its directory.
 
-Nothing deletes them but an operator, or the deletion of the partition. They are plain files because Apache
+`repair/quarantined.py` finds those whose records the log holds again. They are plain files because Apache
 Kafka refuses to start beside an unknown directory, and would truncate the segments in a `-stray` one.
 """
 
@@ -9,9 +9,6 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from itertools import count
 
-from barnabas.base.errors import ApiError
-from barnabas.protocol.record_batch import HEADER_BYTES
-from barnabas.storage.batch_scan import crc_matches_at, parse_head, read_heads
 from barnabas.system.disk import Disk, DiskFile
 
 SUFFIX = ".quarantine"
@@ -67,55 +64,6 @@ def _copy(disk: Disk, source: DiskFile, positions: range, target: str) -> bool:
 def quarantined_in(disk: Disk, directory: str) -> list[str]:
     """Return the paths of a partition directory's quarantine files. Raises OSError."""
     return [f"{directory}/{name}" for name in disk.list_dir(directory) if name.endswith(SUFFIX)]
-
-
-def find_batches(disk: Disk, directory: str, offset: int, *, may_skip: bool) -> bytes:
-    """Return the intact batches from `offset` on that a partition's quarantine has, if any. Raises OSError.
-
-    Args:
-        may_skip: the log is compacted, so the batch may begin after `offset`. Only one is returned,
-            because the leader may have removed later records.
-    """
-    for path in reversed(quarantined_in(disk, directory)):
-        stem, _, rest = os.path.basename(path).partition(".")
-        if rest.startswith("log.") and stem.isdigit() and int(stem) <= offset:
-            with closing(disk.open_readonly(path)) as file:
-                position = _position_of(file, offset, may_skip)
-                limit = 1 if may_skip else _PIECE_BYTES
-                if position is not None and (end := _end_of_run(file, position, limit)) > position:
-                    return file.read_at(position, end - position)
-    return b""
-
-
-def _position_of(file: DiskFile, offset: int, may_skip: bool) -> int | None:
-    """Walk the headers to an offset; from the first corrupt one on, search for it."""
-    walked_to = 0
-    with suppress(ApiError):
-        for head in read_heads(file, 0, file.size()):
-            if head.base_offset == offset or (may_skip and head.base_offset > offset and head.position):
-                return head.position
-            if head.last_offset >= offset or not crc_matches_at(file, head.position, head.size):
-                break
-            walked_to = head.position + head.size
-    for start in range(walked_to, file.size(), _PIECE_BYTES):
-        piece, at = file.read_at(start, _PIECE_BYTES + HEADER_BYTES), -1
-        while 0 <= (at := piece.find(offset.to_bytes(8), at + 1)) <= len(piece) - HEADER_BYTES:
-            found = parse_head(piece, at, start + at)
-            if found is not None and crc_matches_at(file, found.position, found.size):
-                return found.position
-    return None
-
-
-def _end_of_run(file: DiskFile, start: int, limit: int) -> int:
-    """Return where the intact batches with consecutive offsets end, or the one that reaches `limit` bytes."""
-    end, due = start, None
-    with suppress(ApiError):
-        for head in read_heads(file, start, file.size()):
-            is_next = due in (None, head.base_offset) and end - start < limit
-            if not is_next or not crc_matches_at(file, head.position, head.size):
-                break
-            end, due = end + head.size, head.last_offset + 1
-    return end
 
 
 def quarantined_bytes(disk: Disk, directories: Iterable[str]) -> int:

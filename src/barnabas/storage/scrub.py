@@ -1,7 +1,7 @@
 """The scrub: reads every log in the background, to find corruption before a consumer does.
 
-Once a second, a worker thread verifies the CRCs and the offset order of the next batches. What it had to read
-from the disk is dropped from the page cache again. An index that contradicts its batches is rebuilt.
+Once a second, a worker thread passes the next batches through the verifier. What it had to read from the disk
+is dropped from the page cache again. An index that contradicts its batches is rebuilt.
 """
 
 import logging
@@ -9,21 +9,31 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 
-from barnabas.protocol.checksum import crc32c
-from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CRC_POSITION, HEADER_BYTES
-from barnabas.storage.batch_scan import BatchHead, parse_head
+from barnabas.base.errors import ApiError
+from barnabas.protocol.record_batch import TRANSACTIONAL_BIT
+from barnabas.storage import log_notes
+from barnabas.storage.indexes.aborts_check import AbortsCheck, SegmentAborts
+from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.indexes.offset_index import OffsetIndex
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
+from barnabas.storage.indexes.transaction_index import ENTRY, AbortedTransaction
 from barnabas.storage.loading.segment_check import SegmentScan, scan_request, scan_segment
 from barnabas.storage.log import Log
-from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, LogSegment
+from barnabas.storage.repair.survey import Survey
+from barnabas.storage.segment import (
+    INDEX_SUFFIX,
+    LOG_SUFFIX,
+    TIME_INDEX_SUFFIX,
+    TRANSACTION_INDEX_SUFFIX,
+    LogSegment,
+)
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.system.disk import Buffer, Disk, DiskFile, read_once
+from barnabas.storage.verifier import Verifier
+from barnabas.system.disk import Disk, DiskFile, read_once
 from barnabas.system.worker import RunBlocking
 
 log = logging.getLogger(__name__)
 
-_PIECE_BYTES = 256 * 1024
 _BATCH_COST_MIN = 2048
 """A small batch counts as this many bytes, because it holds the GIL as long as those take to read."""
 _SEGMENT_COST = 64 * 1024
@@ -32,30 +42,41 @@ _SEGMENT_COST = 64 * 1024
 class _SegmentCheck:
     """Verifies one segment as it was at the start, in steps that any thread may run.
 
+    Args:
+        aborts: has seen the log's earlier segments; None leaves the transaction index unchecked.
+
     Attributes:
-        problem: what is corrupt, once that is found.
-        rebuilt: new indexes, if one was wrong.
+        findings: what is corrupt, by position; the caller takes them.
+        rebuilt: new offset and time indexes, if one was wrong.
+        aborted: once all is sound, its abort markers and the content of its transaction index.
     """
 
-    def __init__(self, disk: Disk, source: Log, segment: LogSegment) -> None:
+    def __init__(self, disk: Disk, source: Log, segment: LogSegment, aborts: AbortsCheck | None) -> None:
         higher = source.segments.higher(segment.base_offset)
-        self.log, self.segment, self.size = source, segment, segment.size
+        self.log, self.segment, self.size, self.aborts = source, segment, segment.size, aborts
         self._cuts, self._directory = source.durability.cuts, segment.directory
-        self._limit = source.log_end_offset if higher is None else higher.base_offset
-        self._request = scan_request(disk, segment, self._limit)
-        self._is_sealed = segment.sealed
-        self._due, self._max_timestamp = segment.base_offset, NO_TIMESTAMP
+        self.limit = source.log_end_offset if higher is None else higher.base_offset
+        self._request = scan_request(disk, segment, self.limit)
+        self.is_sealed = segment.sealed
+        self._file: DiskFile
+        verifier = Verifier(
+            lambda *span: read_once(self._file, *span), self.size, next_offset=segment.base_offset,
+            limit=self.limit, epochs=tuple(source.leader_epochs.entries) if source.epochs_fit else (),
+        )  # fmt: skip
+        self.survey = Survey(verifier, end_offset=self.limit, has_gaps=True)
+        self._batches = iter(self.survey)
+        self._max_timestamp = NO_TIMESTAMP
         self._offsets, self._times = OffsetIndex(segment.base_offset), TimeIndex(segment.base_offset)
         self._offsets_seen = self._times_seen = 0
-        self._has_wrong_entry = False
-        self.position = 0
-        self.problem: str | None = None
-        self.is_readable = True
+        self._has_wrong_entry, self._is_sound = False, True
+        self.is_over = False
+        self.findings: dict[int, str] = {}
         self.rebuilt: SegmentScan | None = None
+        self.aborted: tuple[SegmentAborts, bytes] | None = None
 
     @property
-    def is_over(self) -> bool:
-        return self.problem is not None or self.position >= self.size
+    def position(self) -> int:
+        return self.survey.verifier.position
 
     @property
     def is_current(self) -> bool:
@@ -70,15 +91,29 @@ class _SegmentCheck:
         try:
             if not self.position:
                 self._read_indexes()
-            with closing(request.disk.open_readonly(request.path)) as file:
-                while not self.is_over and (cost == _SEGMENT_COST or cost < budget):
-                    cost += self._check_piece(file)
-            if self.problem is None and self.is_over and self._is_index_wrong():
-                self.rebuilt = scan_segment(request, lambda _: None)
-        except OSError as error:
-            self.problem = f"{request.path} cannot be read after byte {self.position}: {error.strerror}"
-            self.is_readable = isinstance(error, FileNotFoundError)
+            with closing(request.disk.open_readonly(request.path)) as self._file:
+                for position, header, batch in self._batches:
+                    self._note(position, header[0] + header[6], header[8])
+                    if header[5] & TRANSACTIONAL_BIT and self.aborts is not None:
+                        self.aborts.batch(header, batch)
+                    if (cost := cost + max(len(batch), _BATCH_COST_MIN)) >= budget:
+                        break
+                else:
+                    self.is_over = True
+            while self.survey.damage:
+                damage = self.survey.damage.pop(0)
+                self._found(damage.position, f"{request.path}, {damage}")
+            if self.is_over and self._is_sound:
+                self._check_indexes()
+        except (ApiError, OSError) as error:
+            self.is_over = True
+            self._found(self.position, f"{request.path} cannot be read after byte {self.position}: {error}")
         return cost
+
+    def _found(self, position: int, what: str) -> None:
+        self.findings[position], self._is_sound = what, False
+        if self.aborts is not None:
+            self.aborts.is_whole = False
 
     def _read_indexes(self) -> None:
         disk, path, base_offset = self._request[:3]
@@ -87,55 +122,29 @@ class _SegmentCheck:
             self._times = TimeIndex.load(disk, stem + TIME_INDEX_SUFFIX, base_offset)
             self._offsets = OffsetIndex.load(disk, stem + INDEX_SUFFIX, base_offset)
 
-    def _is_index_wrong(self) -> bool:
+    def _check_indexes(self) -> None:
+        disk, path = self._request[:2]
         is_complete = (len(self._offsets), len(self._times)) == (self._offsets_seen, self._times_seen)
         has_last = self._times.last_entry()[0] == self._max_timestamp
-        return self._has_wrong_entry or not is_complete or (self._is_sealed and not has_last)
-
-    def _check_piece(self, file: DiskFile) -> int:
-        start, cost = self.position, 1
-        piece = memoryview(read_once(file, start, min(_PIECE_BYTES, self.size - start)))
-        while not self.is_over and (
-            self.position == start or self.position + HEADER_BYTES <= start + len(piece)
-        ):
-            rest = piece[self.position - start :]
-            head = parse_head(rest, 0, self.position) if len(rest) >= HEADER_BYTES else None
-            if head is None or head.size > self.size - self.position:
-                what = "no complete batch"
-            elif head.base_offset < self._due or head.last_offset >= self._limit:
-                what = f"a batch of offset {head.base_offset}, which is out of order,"
-            elif not _crc_matches(file, head, rest):
-                what = f"a wrong checksum in the batch of offset {head.base_offset}"
-            else:
-                self._note(head)
-                cost += max(head.size, _BATCH_COST_MIN)
-                continue
-            self.problem = f"{file.path} has {what} at byte {self.position}"
-        return cost
-
-    def _note(self, head: BatchHead) -> None:
-        self._max_timestamp = max(self._max_timestamp, head.max_timestamp)
-        if self._offsets_seen < len(self._offsets):
-            offset, position = self._offsets.entry(self._offsets_seen)
-            self._offsets_seen += position <= head.position
-            self._has_wrong_entry |= position <= head.position and (offset, position) != (
-                head.last_offset,
-                head.position,
+        if self._has_wrong_entry or not is_complete or (self.is_sealed and not has_last):
+            self.rebuilt = scan_segment(self._request, lambda _: None)
+        if self.aborts is not None:
+            path = path.removesuffix(LOG_SUFFIX) + TRANSACTION_INDEX_SUFFIX
+            self.aborted = (
+                self.aborts.end_segment(),
+                bytes(read_entries(disk, path) if disk.exists(path) else b""),
             )
+
+    def _note(self, position: int, last_offset: int, max_timestamp: int) -> None:
+        self._max_timestamp = max(self._max_timestamp, max_timestamp)
+        if self._offsets_seen < len(self._offsets):
+            entry = self._offsets.entry(self._offsets_seen)
+            self._offsets_seen += entry[1] <= position
+            self._has_wrong_entry |= entry[1] <= position and entry != (last_offset, position)
         if self._times_seen < len(self._times):
             timestamp, offset = self._times.entry(self._times_seen)
-            self._times_seen += offset <= head.last_offset
-            self._has_wrong_entry |= offset <= head.last_offset and timestamp != self._max_timestamp
-        self._due, self.position = head.last_offset + 1, self.position + head.size
-
-
-def _crc_matches(file: DiskFile, head: BatchHead, start: memoryview) -> bool:
-    """Verify a batch, given its first bytes."""
-    crc, end = crc32c(start[ATTRIBUTES_POSITION : head.size], 0), head.position + head.size
-    for position in range(head.position + len(start), end, _PIECE_BYTES):
-        more: Buffer = read_once(file, position, min(_PIECE_BYTES, end - position))
-        crc = crc32c(more, crc)
-    return crc == int.from_bytes(start[CRC_POSITION:ATTRIBUTES_POSITION])
+            self._times_seen += offset <= last_offset
+            self._has_wrong_entry |= offset <= last_offset and timestamp != self._max_timestamp
 
 
 class Scrub:
@@ -170,22 +179,27 @@ class Scrub:
         if self._rest is None:
             self._rest = self._all_segments()
 
-    def check_soon(self, source: Log, offset: int) -> None:
-        """Verify the segment with this offset first, once in each pass."""
+    def check_soon(self, source: Log, offset: int, *, again: bool = False) -> None:
+        """Verify the segment with this offset first; once in each pass, unless `again`."""
         segment = source.segments.floor(offset)
-        if segment is not None and segment not in self._urgent:
+        is_waiting = any(
+            one.segment is segment and not one.aborts and not one.position for one in self._checks
+        )
+        if segment is not None and not is_waiting and (again or segment not in self._urgent):
             self._urgent.add(segment)
-            self._checks.appendleft(_SegmentCheck(self._disk, source, segment))
+            self._checks.appendleft(_SegmentCheck(self._disk, source, segment, None))
 
     def _all_segments(self) -> Iterator[_SegmentCheck]:
         self._urgent.clear()
         keys = deque(self._logs)
         keys.rotate(self._random_below(len(keys) + 1))
         for key in keys:
-            source = self._logs.get(key)
+            source, aborts = self._logs.get(key), AbortsCheck()
+            cuts = source and source.durability.cuts
             for segment in list(source.segments) if source else ():
-                if source and segment.size and source.damage is None:
-                    yield _SegmentCheck(self._disk, source, segment)
+                if source and segment.size:
+                    aborts.is_whole &= source.durability.cuts == cuts
+                    yield _SegmentCheck(self._disk, source, segment, aborts)
 
     def step(self, budget: int) -> None:
         """Verify about `budget` bytes on the worker thread, unless the last step is still running."""
@@ -213,6 +227,9 @@ class Scrub:
             self._is_busy = False
             self.checked_bytes += sum(check.position for check in checks) - before
             for check in filter(self._is_wanted, checks):
+                for position in list(check.findings):
+                    at = check.segment.base_offset, position
+                    check.log.report_damage(check.findings.pop(position), at=at)
                 if check.is_over:
                     self._conclude(check)
                 else:
@@ -224,25 +241,54 @@ class Scrub:
     def _is_wanted(self, check: _SegmentCheck) -> bool:
         source = check.log
         is_open = self._logs.get(TopicPartition(source.topic, source.partition)) is source
-        return is_open and source.damage is None and check.is_current
+        if not (is_wanted := is_open and check.is_current) and check.aborts is not None:
+            check.aborts.is_whole = False
+        return is_wanted
 
     def _conclude(self, check: _SegmentCheck) -> None:
-        segment, scan = check.segment, check.rebuilt
-        if check.problem is not None:
-            # A startup that read it would take the whole directory offline.
-            check.log.report_damage(check.problem, rescan=check.is_readable)
-        elif (
-            scan is not None and scan.damage is None and segment.size == check.size and not check.log.cleaning
-        ):
-            log.warning("an index of %s does not fit its batches; rebuilding it", segment.path(LOG_SUFFIX))
-            check.log.watch.notify()
-            check.log.is_idle = False
-            try:
+        source, segment, scan = check.log, check.segment, check.rebuilt
+        if not check.survey.epochs_fit:
+            source.doubt_epochs()
+        if source.cleaning:
+            return
+        try:
+            if scan is not None and scan.damage is None and segment.size == check.size:
+                _announce(source, segment, "an index")
                 segment.adopt_indexes(
                     scan.offset_index, scan.time_index, scan.max_timestamp, scan.max_timestamp_offset
                 )
                 segment.sync_indexes()
                 if segment.sealed:
                     segment.drop_indexes()
-            except OSError as error:
-                check.log.directory.failed(error, f"indexing {check.log.name}")
+            if check.aborted and check.aborts and check.aborts.is_whole and segment.sealed == check.is_sealed:
+                _correct_aborts(check, *check.aborted)
+        except OSError as error:
+            source.directory.failed(error, f"indexing {source.name}")
+
+
+def _correct_aborts(check: _SegmentCheck, aborts: SegmentAborts, content: bytes) -> None:
+    source, segment = check.log, check.segment
+    whole = content[: len(content) - len(content) % ENTRY.size]
+    stored = [AbortedTransaction._make(entry[1:]) for entry in ENTRY.iter_unpack(whole)]
+    is_valid = content == b"".join(ENTRY.pack(0, *entry) for entry in stored)
+    later: list[AbortedTransaction] = []
+    if not segment.sealed:  # its file lags behind
+        with suppress(ApiError):
+            stored, is_valid = segment.transaction_index.entries, True
+            if segment.size > check.size:
+                later = [
+                    entry for entry in stored if check.limit <= entry.last_offset < source.log_end_offset
+                ]
+    if (right := aborts.corrected(stored) + later) != stored or not is_valid:
+        _announce(source, segment, "the transaction index")
+        segment.adopt_aborts(right)
+        segment.sync_indexes()
+        source.directory.disk.sync_dir(source.path)
+        if higher := source.segments.higher(segment.base_offset):
+            log_notes.add_segment(source.directory.disk, segment, higher.base_offset)
+
+
+def _announce(source: Log, segment: LogSegment, what: str) -> None:
+    log.warning("%s of %s does not fit its batches; rebuilding it", what, segment.path(LOG_SUFFIX))
+    source.watch.notify()
+    source.is_idle = False

@@ -9,7 +9,7 @@ find its batch. A slice leases the file, so a response in flight survives whatev
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -19,7 +19,7 @@ from barnabas.storage import batch_scan, cold_lookup
 from barnabas.storage.indexes.index_pages import BY_OFFSET, BY_POSITION, IndexPages, ReadAt, has_pages
 from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex, last_entry_fits
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
-from barnabas.storage.indexes.transaction_index import TransactionIndex
+from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_files import rename_to_deleted, sync_files
 from barnabas.system.disk import Buffer, Disk
@@ -294,6 +294,14 @@ class LogSegment:
         self._max_timestamp, self._max_timestamp_offset = max_timestamp, max_timestamp_offset
         self.first_timestamp = None
         self.finish_indexes()
+
+    def adopt_aborts(self, entries: Iterable[AbortedTransaction]) -> None:
+        """Replace the transaction index, and write it without syncing."""
+        index = self._transaction_index = TransactionIndex()
+        index.clear()
+        for entry in entries:
+            index.append(entry)
+        self.write_indexes()
 
     def drop_indexes(self) -> None:
         assert self.sealed

@@ -113,7 +113,7 @@ class LogTruncation:
             last.truncate_to(found[0], end)
         log.log_end_offset_metadata = LogOffsetMetadata(end, last.base_offset, last.size)
         log.leader_epochs.truncate_from_end(end)
-        log.log_start_offset = min(log.log_start_offset, end)
+        self._set_start(min(log.log_start_offset, end))
         self._rebuild_producers(prepared)
         # A slice in flight that extends past the new end must find end of file, never new records (R13).
         if may_be_leased and last.size:
@@ -142,7 +142,7 @@ class LogTruncation:
             log.leader_epochs.delete(log.directory.disk)
             self._start_segment(new_start_offset)
             log.log_end_offset_metadata = LogOffsetMetadata(new_start_offset, new_start_offset, 0)
-            log.log_start_offset = new_start_offset
+            self._set_start(new_start_offset)
             self._rebuild_producers()
         except OSError as error:
             raise log.directory.failed(error, f"truncating {log.name}") from error
@@ -222,6 +222,11 @@ class LogTruncation:
         for path in log.producers.paths(offset):
             with suppress(FileNotFoundError):
                 log.directory.disk.unlink(path + TEMPORARY_SUFFIX)
+
+    def _set_start(self, offset: int) -> None:
+        if offset != self._log.log_start_offset:
+            self._log.log_start_offset = offset
+            self._log.note_offsets()
 
     def _start_segment(self, base_offset: int) -> None:
         log = self._log

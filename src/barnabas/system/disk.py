@@ -9,7 +9,7 @@ import stat
 import sys
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from typing import Protocol, TypeVar
 
 from barnabas.system import file_calls
@@ -278,6 +278,13 @@ def read_once(file: DiskFile, position: int, length: int) -> Buffer:
     start = position - position % PAGE_BYTES
     os.posix_fadvise(held.fd, start, position + length + PAGE_BYTES - start, os.POSIX_FADV_DONTNEED)
     return data
+
+
+def forget_cached(disk: Disk, path: str, position: int, length: int) -> None:
+    """Ask that the next read of a range comes from the disk, because the cached copy may be corrupt."""
+    with suppress(OSError), closing(disk.open_readonly(path)) as file:
+        if (held := open_descriptor(file)) is not None and hasattr(os, "posix_fadvise"):
+            os.posix_fadvise(held.fd, position - position % PAGE_BYTES, length, os.POSIX_FADV_DONTNEED)
 
 
 class _LockedFile(OsFile):

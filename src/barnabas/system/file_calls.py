@@ -85,9 +85,11 @@ def sync_file(path: str) -> None:
 
 
 def space(path: str) -> tuple[int, int]:
-    """Return the total and usable bytes of a path's volume."""
+    """Return the total and usable bytes of a path's volume; zeros if its figures make no sense."""
     if hasattr(os, "statvfs"):
         volume = os.statvfs(path)
+        if not 0 <= volume.f_bavail <= volume.f_blocks < 2**63:
+            return 0, 0
         return volume.f_blocks * volume.f_frsize, volume.f_bavail * volume.f_frsize
     import shutil  # noqa: PLC0415 - slow to import
 

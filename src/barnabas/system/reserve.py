@@ -49,7 +49,9 @@ def volume_room(path: str) -> tuple[Room, Room]:
     total_bytes, free_bytes = file_calls.space(path)
     found = os.statvfs(path) if hasattr(os, "statvfs") else None
     sizes = (total_bytes, free_bytes) if total_bytes else (UNLIMITED, UNLIMITED)
-    inodes = (found.f_files, found.f_favail) if found and found.f_files > 0 else (UNLIMITED, UNLIMITED)
+    inodes = UNLIMITED, UNLIMITED
+    if found and 0 <= found.f_favail <= found.f_files > 0:  # CephFS reports -1 free inodes
+        inodes = found.f_files, found.f_favail
     return Room(sizes[0], inodes[0]), Room(sizes[1], inodes[1])
 
 

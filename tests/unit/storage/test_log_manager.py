@@ -430,10 +430,9 @@ def test_startup_never_truncates_before_the_recovery_point(scanned_after: str, p
         machine.disk.unlink("/a/.kafka_cleanshutdown")
     else:
         overwrite(machine, "leader-epoch-checkpoint", 0, b"corrupt")
-    at = 2 * SIZE if position < 8 else SIZE  # a raised base offset shows only at the next batch
     for _ in range(2):  # each run rewrites the checkpoint
-        manager = machine.start()
-        with pytest.raises(ApiError, match=f"at byte {at},.* synced up to offset 7.*barnabas doctor /a"):
+        manager = machine.start(config=LogManagerConfig(repairs=False))
+        with pytest.raises(ApiError, match=f"at byte {SIZE},.* synced up to offset 7.*barnabas doctor /a"):
             machine.log(manager)
         assert segment_sizes(machine) == [7 * SIZE]
         manager.registry.lower_recovery_point(machine.log(manager, "other"), 2, lambda _: None)

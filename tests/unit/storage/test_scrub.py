@@ -33,18 +33,20 @@ def whole_pass(scrub, budget=1 << 20):
 
 
 @pytest.mark.parametrize("seed", range(60))
-def test_any_flipped_bit_but_a_leader_epochs_is_found_and_outlasts_a_restart(seed):
+def test_any_flipped_bit_is_found_and_outlasts_a_restart(seed):
     chance = Random(seed)
     machine, manager, log = started()
     segment = chance.choice(list(log.segments))
-    position = chance.choice([at for at in range(segment.size) if not 12 <= at % SIZE < 16])
+    position = chance.randrange(segment.size)
     file = segment.leased.file
     file.write_at(position, [bytes([file.read_at(position, 1)[0] ^ 1 << chance.randrange(8)])])
     whole_pass(manager.scrub)
     assert segment.path(".log") in manager.registry.damaged()["t", 0]
     assert manager.statistics()["damaged_logs"] == 1
     manager.shutdown()
-    assert list(machine.start().registry.unopened) == [("t", 0)]
+    restarted = machine.start(config=LogManagerConfig(repairs=False)).registry
+    assert list(restarted.damaged()) == [("t", 0)]
+    assert restarted.unopened or restarted.get("t", 0).damage
 
 
 def test_a_sound_log_is_read_whole_and_nothing_is_written():
@@ -113,15 +115,14 @@ def test_an_unreadable_segment_is_reported_but_takes_no_directory_offline():
 
 
 @pytest.mark.skipif(not hasattr(os, "posix_fadvise"), reason="the system cannot drop cached pages")
-def test_reading_leaves_the_page_cache_as_it_was(tmp_path):
-    disk, piece = OsDisk(), 1 << 18
-    file = disk.open(str(tmp_path / "file"), create=True)
-    file.write_at(0, [content := os.urandom(16 * piece)])
-    file.sync()
-    assert read_once(file, 0, piece) == content[:piece]
-    assert file.is_cached(0, piece)
-    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    if file.is_cached(0, piece):
-        pytest.skip("this file system keeps its files in memory")
-    assert b"".join(read_once(file, at, piece) for at in range(0, len(content), piece)) == content
-    assert not any(file.is_cached(at, 4096) for at in range(piece // 2, len(content), piece))
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_reading_asks_to_drop_a_piece_unless_all_of_it_was_cached(is_cached, tmp_path, monkeypatch):
+    file, piece, advice = OsDisk().open(str(tmp_path / "file"), create=True), 1 << 18, []
+    file.write_at(0, [content := os.urandom(3 * piece)])
+    monkeypatch.setattr(
+        type(file), "try_read_at", lambda _, at, n: content[at : at + n] if is_cached else None
+    )
+    monkeypatch.setattr(os, "posix_fadvise", lambda _, *arguments: advice.append(arguments))
+    assert read_once(file, piece + 1, piece) == content[piece + 1 : 2 * piece + 1]
+    dropped = [range(at, at + length) for at, length, what in advice if what == os.POSIX_FADV_DONTNEED]
+    assert [piece in one and 2 * piece in one for one in dropped] == ([] if is_cached else [True])

@@ -51,11 +51,14 @@ class HostedShard(Generic[ShardT]):
         uncommitted: a list of callbacks per append that waits for in-sync replicas, in log order.
     """
 
-    __slots__ = ("leader_epoch", "loader", "partition", "shard", "size", "state", "timers", "uncommitted")
+    __slots__ = (
+        "leader_epoch", "loader", "partition", "repairs", "shard", "size", "state", "timers", "uncommitted",
+    )  # fmt: skip
 
     def __init__(self, partition: Partition) -> None:
         self.partition = partition
         self.leader_epoch = partition.leader_epoch
+        self.repairs = partition.log.repairs
         self.state = ShardState.INITIAL
         self.shard: ShardT
         self.size: StateSize
@@ -71,11 +74,15 @@ class HostedShard(Generic[ShardT]):
         self.state = to
 
     def is_current(self, partition: Partition | None) -> bool:
-        """Whether this broker still leads the shard's partition, online and in the same leader epoch."""
+        """Whether this broker still leads the shard's partition, online and in the same leader epoch.
+
+        A shard that could not be loaded is outdated by a repair of its log.
+        """
         return (
             partition is self.partition
             and partition.leader_epoch == self.leader_epoch
             and self.can_host(partition)
+            and (self.state is not ShardState.FAILED or partition.log.repairs == self.repairs)
         )
 
     @staticmethod

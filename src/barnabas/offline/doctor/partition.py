@@ -37,6 +37,8 @@ from barnabas.storage.loading.verdict import (
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.producer_state import snapshots
+from barnabas.storage.repair.quarantined import Held, compare, old_log
+from barnabas.storage.repair.replacement import quarantined_segments, segments_in
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -51,6 +53,8 @@ from barnabas.system.disk import Disk
 
 EVERYTHING = 2**63 - 1
 METADATA_TOPIC = "__cluster_metadata"
+QUARANTINE = "quarantine"
+_NOTES = log_notes.SYNCED_FILE, log_notes.SEGMENTS_FILE, log_notes.COPYING_FILE, log_notes.DAMAGED_FILE
 _METADATA_FILES = re.compile(
     r"\d{20}-\d{10}\.checkpoint(\.part|\.deleted)?|bootstrap\.checkpoint|quorum-state"
 )
@@ -101,6 +105,7 @@ def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionRepo
     files = _classify_files(disk, question, report)
     _Examination(disk, question, report, files).run()
     _check_topic_id(disk, question, report, files)
+    _check_quarantine(disk, question, report, files)
     if question.topic == METADATA_TOPIC:
         last_epoch = report.epochs[-1][0] if report.epochs else -1
         report.add_all(check_metadata_files(disk, question.path, last_epoch))
@@ -130,11 +135,7 @@ def _classify_files(  # noqa: PLR0912 - one branch for each kind of file
             continue
         elif name.endswith((DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX)):
             left += 1
-        elif name.endswith(quarantine.SUFFIX):
-            report.add(
-                _leftover(target, name, "was removed from the log; dump-log reads it, and you may delete it")
-            )
-        elif name in (log_notes.SYNCED_FILE, log_notes.SEGMENTS_FILE, log_notes.COPYING_FILE):
+        elif name.endswith(quarantine.SUFFIX) or name in _NOTES:
             continue
         elif name in (REBUILD_MARKER, log_notes.SUSPECT_FILE):
             path = f"{target.path}/{name}"
@@ -165,6 +166,29 @@ def _classify_files(  # noqa: PLR0912 - one branch for each kind of file
 
 def _leftover(target: PartitionToExamine, name: str, cause: str) -> Finding:
     return Finding(severity=Severity.NOTE, kind="leftover", file=f"{target.path}/{name}", cause=cause)
+
+
+def _check_quarantine(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
+    """Count the records that exist only in quarantine files, and see whether they continue the log."""
+    names = [name for name in sorted(files.names) if name.endswith(quarantine.SUFFIX)]
+    held, lacking = Held(segments_in(disk, target.path)), {}
+    for path in quarantined_segments(disk, target.path) if names else ():
+        lacking[path] = compare(disk, path, held).lacking_records
+    for name in names:
+        count = lacking.get(f"{target.path}/{name}")
+        cause = f"it has {count} records that the log lacks" if count else "you may delete it"
+        report.add(_leftover(target, name, f"was removed from the log; dump-log reads it, and {cause}"))
+    if any(lacking.values()) and (old := old_log(disk, target.path, is_compacted=target.compacted)):
+        count, is_copy = sum(lacking[path] for path, _ in old.values()), log_notes.COPYING_FILE in files.names
+        how = "--repair lossless" + f" --copy-from {target.path}" * (not is_copy)
+        report.add(
+            Finding(
+                severity=Severity.DAMAGE if is_copy else Severity.NOTE, kind=QUARANTINE, file=target.path,
+                cause=f"{count} records up to offset {old[max(old)][1] - 1} exist only in its quarantine; "
+                f"{how} puts them back",
+                fix=Fix.REBUILD if is_copy else Fix.NONE,
+            )
+        )  # fmt: skip
 
 
 def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
@@ -264,7 +288,7 @@ class _Examination:
                 limit=limit,
                 gaps=target.compacted,
                 synced_to=self._synced_to(),
-                recovery_point=target.recovery_point,
+                recovery_point=self._evidence.known_end,
             )
             scan = SegmentScan(file, place, max(base, self._next_offset))
             finished = target.clean and not target.live
@@ -317,7 +341,16 @@ class _Examination:
             is_lost = has_gap(before._replace(next_offset=due), self._lost_segments, self._evidence)
             if self._ends_corrupt or (self._target.compacted and not is_lost):
                 return
-            is_torn = is_lost and due >= self._synced_to()
+            if not is_lost:
+                self._producers.mark_uncertain()
+                cause = f"offsets {due} to {base - 1} are missing after it, as after compaction"
+                self._report.add(
+                    Finding(
+                        severity=Severity.NOTE, kind="offset-gap", file=before.path, offset=due, cause=cause
+                    )
+                )
+                return
+            is_torn = due >= self._synced_to()
             size = self._disk.size(before.path)
             finding = Finding(
                 severity=Severity.NOTE if is_torn else Severity.DAMAGE,
@@ -339,11 +372,15 @@ class _Examination:
     def _synced_to(self) -> int:
         if self._target.live:
             return self._files.bases[-1]
-        return EVERYTHING if self._evidence.clean else max(self._evidence.known_end or 0, 0)
+        return self._evidence.synced_to
 
     def _collect_findings(self, scan: SegmentScan) -> None:
         for found in scan.findings:
             finding = self._with_lost_end(replace(found, leader_epoch=self._epoch))
+            if finding.kind == "offset-gap" and self._evidence.may_have_gap(finding.file):
+                self._producers.mark_uncertain()
+                self._report.add(replace(finding, severity=Severity.NOTE))
+                continue
             self._report.add(finding)
             if finding.fix in (Fix.CUT, Fix.DROP) or finding.kind == "offset-gap":
                 self._producers.mark_uncertain()
@@ -446,7 +483,10 @@ class _Examination:
         start, end, known_end = lost_start(files, evidence), report.log_end_offset, evidence.known_end or 0
         if start is not None:
             cause = f"the log should start there, but its first segment begins at {first}"
-            self._add_loss("log-start", start, report.log_start_offset, cause)
+            # The leader epochs alone may only be outdated.
+            is_known = report.verdict.state is State.DAMAGED or evidence.kept_start is not None
+            severity = Severity.DAMAGE if is_known else Severity.NOTE
+            self._add_loss("log-start", start, report.log_start_offset, cause, severity)
         # A corrupt end has its own finding.
         if report.written_end_offset <= end and max(end, evidence.log_start) < known_end:
             cause = f"the log ends there, but was synced up to {known_end}"
@@ -465,10 +505,12 @@ class _Examination:
             cause = report.verdict.reason
             report.add(Finding(severity=Severity.DAMAGE, kind="log", file=target.path, cause=cause))
 
-    def _add_loss(self, kind: str, first: int, end: int, cause: str) -> None:
+    def _add_loss(
+        self, kind: str, first: int, end: int, cause: str, severity: Severity = Severity.DAMAGE
+    ) -> None:
         self._report.add(
             Finding(
-                severity=Severity.DAMAGE,
+                severity=severity,
                 kind=kind,
                 file=self._target.path,
                 offset=first,

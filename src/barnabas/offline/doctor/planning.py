@@ -3,7 +3,6 @@
 Only `drop-batches` and `truncate` give up records, and only `truncate` lets an offset be used again.
 """
 
-import os
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
@@ -15,8 +14,8 @@ from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, Partit
 from barnabas.offline.doctor.rewriting import SegmentRewrite
 from barnabas.storage.loading.verdict import State
 from barnabas.storage.producer_state import snapshots
+from barnabas.storage.repair.replacement import base_offset_of, segments_in
 from barnabas.storage.segment import LOG_SUFFIX, RELATIVE_OFFSET_MAX, file_stem
-from barnabas.storage.swap_files import is_offset
 from barnabas.system.disk import Disk
 
 _SCHEMAS_TOPIC = "_schemas"
@@ -74,6 +73,8 @@ def plan_repair(
     if (
         not recover
         and verdict.state is not State.DAMAGED
+        and not batches
+        and not any(f.kind == "log-start" and f.severity is Severity.DAMAGE for f in findings)
         and all(f.severity is Severity.NOTE for f in fixable)
     ):
         return None
@@ -85,7 +86,12 @@ def plan_repair(
         plan.log_start = verdict.start
     segments = segments_in(disk, target.path)
     changes = _Changes(disk, plan, segments, batches or {})
-    losses = [f for f in findings if f.kind in ("log-start", "log-end")]
+    losses = [
+        f
+        for f in findings
+        if f.kind in ("log-start", "log-end")
+        and (f.severity is Severity.DAMAGE or f.offset in changes.batches)
+    ]
     losses += [finding for finding in report.damage if finding.severity is Severity.DAMAGE]
     plan.is_older_copy = mode == "lossless" and _is_older_copy(disk, target, report)
     if target.topic == METADATA_TOPIC:
@@ -111,15 +117,6 @@ def _is_older_copy(disk: Disk, target: PartitionToExamine, report: PartitionRepo
     return (
         kinds == {"log-end"} and is_clean and ends_with_snapshot and report.segments > 0 and not has_orphans
     )
-
-
-def segments_in(disk: Disk, path: str) -> list[str]:
-    names = (name for name in disk.list_dir(path) if name.endswith(LOG_SUFFIX))
-    return [f"{path}/{name}" for name in names if is_offset(name.removesuffix(LOG_SUFFIX))]
-
-
-def base_offset_of(segment: str) -> int:
-    return int(os.path.basename(segment).removesuffix(LOG_SUFFIX))
 
 
 class _Changes:

@@ -10,7 +10,7 @@ A second repair finds nothing to do.
 """
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -27,6 +27,7 @@ from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Seve
 from barnabas.offline.doctor.partition import (
     EVERYTHING,
     METADATA_TOPIC,
+    QUARANTINE,
     PartitionToExamine,
     examine_partition,
 )
@@ -37,6 +38,7 @@ from barnabas.offline.doctor.rewriting import (
     SegmentRewrite,
     rewrite_segment,
 )
+from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -51,6 +53,8 @@ from barnabas.storage.partition_directory import parse_name
 from barnabas.storage.partition_metadata import write_topic_id
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
 from barnabas.storage.quarantine import quarantine
+from barnabas.storage.repair.quarantined import old_log, put_back
+from barnabas.storage.repair.ranges import STAGED_SUFFIX
 from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
@@ -102,6 +106,7 @@ def repair(
     backup_to: str | None,
     batches: Mapping[str, Batches] | None = None,
     restored: str | None = None,
+    continued: Collection[str] = (),
 ) -> Repaired:
     """Back up the affected files, then apply the repairs that `mode` allows.
 
@@ -111,15 +116,23 @@ def repair(
         backup_to: the directory for backups; None puts each next to its data directory.
         batches: by partition directory, those of another copy that replace lost ones.
         restored: the directory of a partition that may drop batches whatever the mode.
+        continued: directories whose log continues from its quarantine, although no copy was interrupted.
 
     Raises:
         CannotRepairError, OSError: the repair failed. The error's notes list the changes made so far.
     """
     disk = OsDisk()
-    done = Repaired()
+    done, staged = Repaired(), dict(batches or {})
     try:
         if _repair_metadata(disk, found, mode, backup_to, done):
             examine_locked(found, jobs=1)  # the topics' ids and configs are known now
+        if _put_back(disk, found, continued, backup_to, done):
+            examine_locked(found, jobs=1)
+        for target, report in found.partitions:
+            if target.path not in staged:
+                staged[target.path] = (
+                    {} if mode == "truncate" else stage_lost(disk, found, target, report, None)
+                )
         for root in found.roots:
             with changing(root.path, backup_to, done) as backup:
                 mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
@@ -128,7 +141,7 @@ def repair(
                 }
                 needed = {
                     target.path: plan_repair(
-                        disk, target, report, modes[target.path], batches=(batches or {}).get(target.path)
+                        disk, target, report, modes[target.path], batches=staged[target.path]
                     )
                     for target, report in mine
                 }
@@ -139,6 +152,11 @@ def repair(
         for copy in done.copies:
             error.add_note(f"the original files are in {copy}; repair again before you start the broker")
         raise
+    finally:
+        for path, _, _ in (one for lost in staged.values() for places in lost.values() for one in places):
+            with suppress(OSError):
+                if path.endswith(STAGED_SUFFIX):
+                    disk.unlink(path)
     done.left += sum(finding.severity is not Severity.NOTE for finding in found.all_findings())
     return done
 
@@ -190,6 +208,24 @@ def _repair_metadata(
                 _back_up(disk, root, [plan], (), backup)
                 _mark_rebuild(disk, plan.target, plan.report)
                 _apply(disk, root, plan, {}, backup, done)
+    return len(done.actions) > before
+
+
+def _put_back(
+    disk: Disk, found: Examination, continued: Collection[str], backup_to: str | None, done: Repaired
+) -> bool:
+    """Put back the quarantined segments that reach further than their log. True if any were."""
+    before = len(done.actions)
+    for target, report in found.partitions:
+        wanted = (one for one in report.findings if one.kind == QUARANTINE)
+        if any(one.fix is Fix.REBUILD or target.path in continued for one in wanted):
+            with changing(os.path.dirname(target.path), backup_to, done) as backup:
+                create_backup(backup)
+                _keep_files(disk, target.path, backup)
+                backup.sync()
+                old = old_log(disk, target.path, is_compacted=target.compacted)
+                end = put_back(disk, target.path, old)
+                done.record(target.path, f"offsets {min(old)} to {end - 1} put back from the quarantine")
     return len(done.actions) > before
 
 
@@ -295,11 +331,14 @@ def _back_up(
         if os.path.isfile(f"{root.path}/{name}"):
             backup.keep(f"{root.path}/{name}")
     for plan in plans:
-        for name in disk.list_dir(plan.target.path):
-            path = f"{plan.target.path}/{name}"
-            if not path.endswith((TEMPORARY_SUFFIX, QUARANTINE_SUFFIX)):
-                backup.keep(path)
+        _keep_files(disk, plan.target.path, backup)
     backup.sync()
+
+
+def _keep_files(disk: Disk, directory: str, backup: Backup) -> None:
+    for name in disk.list_dir(directory):
+        if not name.endswith((TEMPORARY_SUFFIX, QUARANTINE_SUFFIX, STAGED_SUFFIX)):
+            backup.keep(f"{directory}/{name}")
 
 
 def _drop_invalid_log_starts(disk: Disk, root: RootReport, mine: Partitions, done: Repaired) -> None:
@@ -427,6 +466,8 @@ def _evidence_after(plan: Plan, point: int | None, log_start: int) -> Evidence:
         log_start=log_start,
         gapless_from=gapless_from,
         noted_start=None,
+        kept_start=None,
+        closed_at=0,
         high_watermark=0,
     )
 
@@ -473,8 +514,9 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
         log.close()
     except (ApiError, UnsupportedLogError) as error:
         raise CannotRepairError(f"{target.path}: {getattr(error, 'reason', error)}") from error
-    with suppress(FileNotFoundError):
-        disk.unlink(f"{target.path}/{REBUILD_MARKER}")
+    for name in (REBUILD_MARKER, log_notes.DAMAGED_FILE):
+        with suppress(FileNotFoundError):
+            disk.unlink(f"{target.path}/{name}")
     if truncated_bytes:
         done.record(target.path, f"{truncated_bytes} bytes from offset {log.log_end_offset} on quarantined")
     done.record(target.path, "indexes, producer snapshots and leader epochs rebuilt")

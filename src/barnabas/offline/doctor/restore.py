@@ -6,20 +6,18 @@ are assigned again here, and a new producer's records would then be discarded as
 
 import os
 import shutil
-from contextlib import closing, suppress
+from contextlib import suppress
 
 from barnabas.base.uuids import uuid_text
-from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
-from barnabas.offline.doctor.findings import Loss, PartitionReport, Severity
+from barnabas.offline.doctor.findings import PartitionReport, Severity
 from barnabas.offline.doctor.partition import (
-    EVERYTHING,
     METADATA_TOPIC,
     PartitionToExamine,
     examine_partition,
 )
-from barnabas.offline.doctor.planning import Batches, base_offset_of, segments_in
+from barnabas.offline.doctor.planning import Batches
 from barnabas.offline.doctor.repair import (
     CannotRepairError,
     Repaired,
@@ -29,13 +27,13 @@ from barnabas.offline.doctor.repair import (
     reset_cleaner,
     set_offset,
 )
+from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
-from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.deletions import remove_tree
-from barnabas.storage.leader_epochs import LeaderEpochs
 from barnabas.storage.partition_directory import delete_name, parse_name, stray_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
+from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
 from barnabas.system.disk import Disk, OsDisk
@@ -137,7 +135,7 @@ def _replace_directory(  # noqa: PLR0917 - called once
         stray = f"{root.path}/{stray_name(key, unique)}"
         disk.rename(path, stray)
         done.record(path, f"renamed to {stray}, which you may delete")
-    epochs = _epochs(disk, copy.path).entries
+    epochs = read_epochs(disk, copy.path)
     start = max(copy.log_start_offset, epochs[0].start_offset if epochs else 0)
     if found.cluster.log_config(key.topic, ()).remote_storage_enable:
         start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
@@ -148,52 +146,19 @@ def _replace_directory(  # noqa: PLR0917 - called once
     done.record(path, f"restored from {copy.path}, with offsets {start} to {copy.written_end_offset - 1}")
 
 
-def _epochs(disk: Disk, path: str) -> LeaderEpochs:
-    epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
-    try:
-        epochs.load(disk)
-    except CheckpointError:
-        epochs.clear()
-    return epochs
-
-
 def batches_from(found: Examination, copy: str) -> dict[str, Batches]:
     """Find in a copy the batches that its partition has lost, for `repair`. Raises as `restore_partition`."""
     disk = OsDisk()
     key = _identify(disk, found, copy)
-    batches: dict[str, Batches] = {}
-    for target, report in found.partitions:
-        if target.name == str(key):
-            epochs = _epochs(disk, target.path)
-            losses = (one.loss for one in report.findings if one.severity is Severity.DAMAGE)
-            places = {one.first_offset: _find(disk, copy, one, epochs) for one in losses if one.records > 0}
-            batches[target.path] = {offset: place for offset, place in places.items() if place}
-    return batches
+    return {
+        target.path: stage_lost(disk, found, target, report, copy)
+        for target, report in found.partitions
+        if target.name == str(key)
+    }
 
 
-def _find(disk: Disk, copy: str, loss: Loss, epochs: LeaderEpochs) -> list[tuple[str, int, int]]:
-    """Return where the copy has every lost offset, intact and from the same leaders; otherwise nothing."""
-    places, due = [], loss.first_offset
-    segments = segments_in(disk, copy)
-    first = max((n for n, path in enumerate(segments) if base_offset_of(path) <= due), default=0)
-    for path in segments[first:]:
-        place = SegmentPlace(
-            path=path, base_offset=base_offset_of(path), limit=None, gaps=True, synced_to=EVERYTHING
-        )
-        with closing(disk.open_readonly(path)) as file:
-            for batch in SegmentScan(file, place, place.base_offset):
-                header = batch.header
-                if header.last_offset < due:
-                    continue
-                is_same = (
-                    epochs.epoch_for(due) in (-1, header.partition_leader_epoch) and header.records_count
-                )
-                is_intact = header.base_offset == due and file.read_at(batch.position, header.size_bytes) == (
-                    due.to_bytes(8) + batch.content[8:]
-                )
-                if not is_same or not is_intact or header.last_offset > loss.last_offset:
-                    return []
-                places.append((path, batch.position, batch.end))
-                if (due := header.next_offset) > loss.last_offset:
-                    return places
-    return []
+def repair_from(found: Examination, copy: str, mode: str, backup_to: str | None) -> Repaired:
+    """Repair with a copy's batches. If that is the partition itself, continue its log from its quarantine."""
+    own = [one.path for one, _ in found.partitions if os.path.realpath(one.path) == os.path.realpath(copy)]
+    batches = None if own else batches_from(found, copy)
+    return repair(found, mode=mode, backup_to=backup_to, batches=batches, continued=own)

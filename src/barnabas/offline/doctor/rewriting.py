@@ -10,14 +10,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 
 from barnabas.offline.doctor.findings import Finding, Patch
-from barnabas.protocol.checksum import crc32c
-from barnabas.protocol.record_batch import (
-    ATTRIBUTES_POSITION,
-    HEADER,
-    HEADER_BYTES,
-    LOG_OVERHEAD_BYTES,
-    MAGIC,
-)
+from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.storage.quarantine import quarantine
 from barnabas.system.disk import Disk, DiskFile
 
@@ -44,27 +37,6 @@ class SegmentRewrite:
     start: int = 0
     new_path: str | None = None
     batches: Mapping[int, Sequence[tuple[str, int, int]]] = field(default_factory=dict)
-
-
-def empty_batch(base_offset: int, last_offset: int, leader_epoch: int) -> bytes:
-    """Return a batch without records that covers a range of offsets."""
-    fields = [
-        base_offset,
-        HEADER_BYTES - LOG_OVERHEAD_BYTES,
-        leader_epoch,
-        MAGIC,
-        0,
-        0,
-        last_offset - base_offset,
-        -1,
-        -1,
-        -1,
-        -1,
-        -1,
-        0,
-    ]
-    fields[4] = crc32c(HEADER.pack(*fields)[ATTRIBUTES_POSITION:], 0)
-    return HEADER.pack(*fields)
 
 
 def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:

@@ -9,20 +9,21 @@ from dataclasses import dataclass
 from typing import Any
 
 from barnabas.base.errors import DecodeError
-from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.dump.findings import Findings, Problem, Row
 from barnabas.protocol.compression import DecompressedTooLargeError
 from barnabas.protocol.control_records import parse_control_type
 from barnabas.protocol.message_json import bytes_to_json
 from barnabas.protocol.record_batch import (
+    HEADER_BYTES,
     BatchHeader,
     TimestampType,
-    crc_matches,
     parse_records,
 )
 from barnabas.protocol.records import Record
 from barnabas.storage import quarantine
 from barnabas.storage.batch_reader import BatchReader, CorruptBatchError
+from barnabas.storage.repair.survey import Survey
+from barnabas.storage.verifier import Fault, Verifier
 from barnabas.system.disk import DiskFile
 
 DecodeRecord = Callable[[Record], dict[str, Any]]
@@ -62,8 +63,8 @@ def read_spans(file: DiskFile, *, resync: bool = False) -> Iterator[BatchSpan | 
             header = reader.header_at(position)
         except CorruptBatchError as error:
             yield Problem(text=error.reason, position=position)
-            place = SegmentPlace(path=file.path, base_offset=0, limit=None, gaps=True, synced_to=0)
-            position = SegmentScan(file, place, 0).resync(position, None) if resync else size
+            survey = Survey(Verifier(file.read_at, size), end_offset=None, has_gaps=True)
+            position = survey.resync(position) if resync else size
             continue
         yield BatchSpan(position=position, header=header)
         position += header.size_bytes
@@ -82,37 +83,36 @@ def dump_batches(file: DiskFile, base_offset: int | None, options: BatchOptions)
             yield span
             continue
         header, position = span.header, span.position
-        data = file.read_at(position, header.size_bytes)
-        valid = crc_matches(data, 0, header)
+        verifier = Verifier(
+            file.read_at,
+            file.size(),
+            position=position,
+            next_offset=next_offset or 0,
+            piece_bytes=HEADER_BYTES,
+        )
+        any(verifier.batches(position + header.size_bytes))
+        fault = verifier.flaw and verifier.flaw.fault
+        valid = fault in (None, Fault.ORDER)
         yield Row(kind="batch", values=batch_values(header, position, valid))
-        if not valid:
+        if fault is Fault.CRC:
             yield Problem(text=f"CRC of the batch at offset {header.base_offset} is wrong", position=position)
-        yield from _check_order(header, position, next_offset, first=next_offset == base_offset)
+        elif verifier.flaw is not None:
+            yield Problem(text=verifier.flaw.what, position=position)
+        elif next_offset not in (None, base_offset, header.base_offset):
+            # Compaction leaves such gaps, and so do offsets that a leader assigned and then lost.
+            text = f"offsets {next_offset} to {header.base_offset - 1} are missing"
+            yield Problem(text=text, position=position, damage=False)
         if header.partition_leader_epoch < last_epoch:
             yield Problem(
                 text=f"leader epoch {header.partition_leader_epoch} follows {last_epoch}", position=position
             )
         last_epoch = max(last_epoch, header.partition_leader_epoch)
         if options.deep and valid:
-            yield from _dump_records(data, header, position, options)
-        next_offset = header.next_offset
-
-
-def _check_order(header: BatchHeader, position: int, next_offset: int | None, *, first: bool) -> Findings:
-    if header.last_offset_delta < 0:
-        yield Problem(text=f"last offset delta is {header.last_offset_delta}", position=position)
-    if next_offset is None or header.base_offset == next_offset:
-        return
-    if header.base_offset < next_offset:
-        yield Problem(
-            text=f"offset {header.base_offset} where at least {next_offset} was expected", position=position
-        )
-    elif not first:
-        # Compaction leaves such gaps, and so do offsets that a leader assigned and then lost.
-        yield Problem(
-            text=f"offsets {next_offset} to {header.base_offset - 1} are missing",
-            position=position,
-            damage=False,
+            yield from _dump_records(file.read_at(position, header.size_bytes), header, position, options)
+        next_offset = (
+            header.next_offset
+            if fault is not Fault.ORDER or header.base_offset < (next_offset or 0)
+            else None
         )
 
 

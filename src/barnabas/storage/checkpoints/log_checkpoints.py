@@ -69,6 +69,9 @@ class LogCheckpoints:
         if any(key not in self.cleaner_offsets for key in offsets):
             self._write_cleaner_offsets(directory)  # or a new log of that name would count as clean
 
+    def was_compacted(self, key: TopicPartition) -> bool:
+        return key in self.cleaner_offsets or any(key in read for read in self.read_cleaner_offsets.values())
+
     def cleaned_to(self, key: TopicPartition, directory: LogDirectory, offset: int) -> None:
         """Record that a log is compacted up to `offset`, and schedule a write of the cleaner checkpoint."""
         self.cleaner_offsets[key] = offset

@@ -7,7 +7,9 @@ which belongs to the metadata layer.
 
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from barnabas.base.clock import Clock
 from barnabas.base.uuids import uuid_text
@@ -16,15 +18,17 @@ from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.evidence import DirectoryEvidence
-from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, repair_advice
+from barnabas.storage.loading.recovery import CorruptLogError, OpeningLog, OpenResult, Scan, repair_advice
 from barnabas.storage.loading.scans import LogScans, RecoveryProgress
-from barnabas.storage.loading.segment_check import ScanRequest, UnsupportedLogError
+from barnabas.storage.loading.segment_check import ScanRequest, UnsupportedLogError, scan_segment
+from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, parse_name
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.timing.steps import StepRunner
 
 log = logging.getLogger(__name__)
 
@@ -61,6 +65,7 @@ class LogOpening:
         logs_move: there are other directories, from which a log may just have moved.
         topic_id_for: returns a topic's id, NULL_UUID if the metadata lacks it, or None without metadata.
         only_copy: None in a cluster.
+        repairs: restore what a damaged log's own files prove, before it is given up.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -74,6 +79,15 @@ class LogOpening:
     topic_id_for: Callable[[str], bytes | None] = lambda _: None
     topic_name_for: TopicNameFor = lambda _: None
     only_copy: OnlyCopy | None = None
+    repairs: bool = True
+
+
+@dataclass(slots=True)
+class DamagedLog:
+    """What a repair needs to know about a log that was judged damaged. See `OpeningLog.sound_below`."""
+
+    evidence: Evidence
+    scanned_from: int
 
 
 class LoadedDirectory:
@@ -88,6 +102,8 @@ class LoadedDirectory:
         log_starts_lowered: a log starts before its checkpointed start offset.
         misfits: logs that are damaged, or end past their recovery point after a clean shutdown.
         quarantined, copying: logs with quarantine files, and with `log_notes.COPYING_FILE`.
+        damaged: those of `unopened` that a repair from other replicas may open.
+        problems: what is missing from logs that opened all the same.
         recovery_points_unknown: their checkpoint is missing or corrupt.
         checkpointed: the partitions that any checkpoint names.
     """
@@ -96,10 +112,12 @@ class LoadedDirectory:
         "checkpointed",
         "cleaner_offsets",
         "copying",
+        "damaged",
         "high_watermarks",
         "log_starts_lowered",
         "logs",
         "misfits",
+        "problems",
         "quarantined",
         "recovery_points_lowered",
         "recovery_points_unknown",
@@ -119,6 +137,8 @@ class LoadedDirectory:
         self.misfits: set[TopicPartition] = set()
         self.quarantined: set[TopicPartition] = set()
         self.copying: set[TopicPartition] = set()
+        self.damaged: dict[TopicPartition, DamagedLog] = {}
+        self.problems: dict[TopicPartition, str] = {}
         self.recovery_points_lowered = False
         self.log_starts_lowered = False
         self.recovery_points_unknown = False
@@ -213,13 +233,7 @@ class DirectoryLoading:
         if any(name.endswith(quarantine.SUFFIX) for name in names):
             self.loaded.quarantined.add(key)
         expected = opening.topic_id_for(key.topic)
-        log_opening = OpeningLog(
-            directory=self._directory, path=path, topic=key.topic, partition=key.partition, config=config,
-            clock=opening.clock, cache=opening.cache, deletions=opening.deletions, names=names,
-            random_below=opening.random_below, producer_expiration_ms=opening.producer_expiration_ms,
-            evidence=self._evidence.of(key, config), expected_topic_id=expected,
-            last_run=only_copy.last_run if only_copy else None, run=only_copy.run if only_copy else None,
-        )  # fmt: skip
+        log_opening = self._opening_of(key, path, config, self._evidence.of(key, config), names)
         try:
             log_opening.prepare()
         except UnsupportedLogError as error:
@@ -242,6 +256,62 @@ class DirectoryLoading:
             return
         self._openings.append((key, log_opening))
         self._progress.add_log(self._directory.path, log_opening.to_scan)
+
+    def _opening_of(
+        self, key: TopicPartition, path: str, config: LogConfig, evidence: Evidence, names: list[str]
+    ) -> OpeningLog:
+        opening, only_copy = self._opening, self._opening.only_copy
+        log_opening = OpeningLog(
+            directory=self._directory, path=path, topic=key.topic, partition=key.partition, config=config,
+            clock=opening.clock, cache=opening.cache, deletions=opening.deletions, names=names,
+            random_below=opening.random_below, producer_expiration_ms=opening.producer_expiration_ms,
+            evidence=evidence, expected_topic_id=opening.topic_id_for(key.topic),
+            last_run=only_copy.last_run if only_copy else None, run=only_copy.run if only_copy else None,
+        )  # fmt: skip
+        log_opening.keeps_start = only_copy is None
+        return log_opening
+
+    def _open(self, key: TopicPartition, log_opening: OpeningLog, scan: Scan) -> OpenResult:
+        """Finish opening a log. If it is damaged, repair what its own files allow, and open it again."""
+        try:
+            result = log_opening.finish(scan)
+        except CorruptLogError:
+            scanned_from = log_opening.to_scan[0].base_offset if log_opening.to_scan else 0
+            damaged = DamagedLog(log_opening.evidence, scanned_from)
+            is_own = log_opening.stored_topic_id == self._opening.topic_id_for(key.topic)
+            if is_own and self._opening.only_copy is None:
+                self.loaded.damaged[key] = damaged
+            if not self._opening.repairs or not self._repair(key, log_opening.path, damaged):
+                raise
+            config, names = (
+                self._opening.config_for(key.topic),
+                self._directory.disk.list_dir(log_opening.path),
+            )
+            log_opening = self._opening_of(key, log_opening.path, config, damaged.evidence, names)
+            log_opening.sound_below = damaged.scanned_from
+            log_opening.prepare()
+            result = log_opening.finish(partial(scan_segment, progress=self._keep_alive))
+            self.loaded.damaged.pop(key, None)
+        if log_opening.problem and not log_opening.keeps_start:
+            self.loaded.problems[key] = log_opening.problem
+        return result
+
+    def _repair(self, key: TopicPartition, path: str, damaged: DamagedLog) -> bool:
+        from barnabas.storage.repair.unopened import UnopenedRepair  # noqa: PLC0415 - rarely needed
+
+        attempt = UnopenedRepair(self._directory.disk, path, damaged.evidence, damaged.scanned_from)
+        attempt.progress, segment_bytes = self._keep_alive, self._opening.config_for(key.topic).segment_bytes
+        with suppress(OSError):  # the log stays as damaged as it was
+            StepRunner().run(
+                attempt.run(segment_bytes, is_only_copy=self._opening.only_copy is not None, peers=None)
+            )
+        damaged.scanned_from = attempt.scanned_from
+        if attempt.repaired:
+            self.loaded.quarantined.add(key)
+        return attempt.repaired > 0 and not attempt.obstacles
+
+    def _keep_alive(self, _position: int) -> None:
+        self._progress.tell(self._progress)
 
     def find_missing(
         self, seen: Collection[TopicPartition], all_loadings: Sequence["DirectoryLoading"]
@@ -280,7 +350,7 @@ class DirectoryLoading:
         evidence = self._evidence
         for key, log_opening in self._openings:
             try:
-                opened, truncated_bytes, _ = log_opening.finish(scans.scan)
+                opened, truncated_bytes, _ = self._open(key, log_opening, scans.scan)
             except UnsupportedLogError as error:
                 self._mark_unopened(key, error)
                 continue

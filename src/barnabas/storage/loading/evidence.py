@@ -63,6 +63,7 @@ class DirectoryEvidence(NamedTuple):
             high_watermark=self.high_watermarks.get(key, 0),
             compacted=compacted,
             gapless_from=None if is_unbounded else max(point or 0, self.cleaner_offsets.get(key, 0)),
+            gapless=(),
             tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
         )
@@ -72,19 +73,26 @@ def with_own_evidence(
     evidence: Evidence, disk: Disk, path: str, names: Sequence[str], last_run: int | None
 ) -> Evidence:
     """Add to a log's evidence what the files in its directory show. Raises OSError."""
-    if log_notes.SUSPECT_FILE in names and log_notes.CLEAN in log_notes.suspect_facts(disk, path):
+    facts = log_notes.suspect_facts(disk, path) if log_notes.SUSPECT_FILE in names else ()
+    if log_notes.CLEAN in facts:
         evidence = replace(evidence, clean=True)
-    if evidence.clean and evidence.known_end is None:
-        evidence = replace(evidence, known_end=max(snapshots.offsets_in(names), default=None))
-    if log_notes.SYNCED_FILE in names and last_run is not None:
-        synced = log_notes.read_synced(disk, path, last_run)
-        if synced is not None:
-            known_end = max(synced.end, evidence.known_end or 0) or evidence.known_end
-            evidence = replace(evidence, known_end=known_end, noted_start=synced.start)
+    if log_notes.RESTORED in facts:
+        evidence = replace(evidence, restored=True, gapless_from=None)
+    if evidence.clean and (closed_at := max(snapshots.offsets_in(names), default=None)) is not None:
+        if evidence.known_end is None:
+            evidence = replace(evidence, known_end=closed_at)
+        elif closed_at > evidence.known_end:
+            evidence = replace(evidence, closed_at=closed_at)
+    if log_notes.SYNCED_FILE in names and (kept := log_notes.read_synced(disk, path, log_notes.NO_RUN)):
+        evidence = replace(evidence, kept_start=kept.start)
+        if last_run is not None and log_notes.read_synced(disk, path, last_run):
+            known_end = max(kept.end, evidence.known_end or 0) or evidence.known_end
+            evidence = replace(evidence, known_end=known_end, noted_start=kept.start)
     if log_notes.SEGMENTS_FILE in names:
         notes = log_notes.read_segments(disk, path)
         closed = {(file_stem(path, one.base_offset) + LOG_SUFFIX, one.size, one.next_base) for one in notes}
-        evidence = replace(evidence, closed=closed)
+        gapless = None if evidence.gapless is None else {one[0] for one in closed if one[2] >= 0}
+        evidence = replace(evidence, closed=closed, gapless=gapless)
     if evidence.compacted and evidence.gapless_from is not None:
         # An interrupted compaction may have left gaps up to the segment that follows its files.
         left = [name[:OFFSET_DIGITS] for name in names if name.endswith(LEFT_BY_SWAPS)]
@@ -119,6 +127,7 @@ def mark_suspect(disk: Disk, path: str, evidence: Evidence) -> None:
     """Make the next startup scan all of a log, with the evidence that it would lack. Raises OSError."""
     holds = {
         log_notes.CLEAN: evidence.clean,
+        log_notes.RESTORED: evidence.restored,
         log_notes.UNCOMPACTED: not evidence.compacted,
         log_notes.UNTIERED: not evidence.tiered and not evidence.was_tiered,
     }

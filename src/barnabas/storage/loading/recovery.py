@@ -36,10 +36,11 @@ from barnabas.storage.loading.segment_check import (
     segment_end,
 )
 from barnabas.storage.loading.trust import Trust
-from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, State, Verdict, judge, lost_start
-from barnabas.storage.log import Log
+from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, State, Verdict, judge
+from barnabas.storage.log import HOLE, Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.log_notes import SegmentNote
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import (
     PartitionMetadataError,
@@ -58,6 +59,7 @@ from barnabas.storage.segment import (
 )
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_factory import SegmentFactory
+from barnabas.storage.segment_files import sync_files
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import (
     LEFT_BY_SWAPS,
@@ -70,8 +72,6 @@ log = logging.getLogger(__name__)
 
 PRODUCER_ID_EXPIRATION_MS = 86_400_000
 """The default of producer.id.expiration.ms."""
-
-_CHECKPOINT_INTERVAL_MS = 60_000
 
 Scan = Callable[[ScanRequest], SegmentScan]
 """Scans a segment, or waits for the thread that does."""
@@ -115,6 +115,9 @@ class OpeningLog:
         to_scan: the segments to scan, in order; set by `prepare`.
         evidence: completed by `prepare`.
         stored_topic_id: from partition.metadata; set by `prepare`.
+        sound_below: an earlier attempt of this run trusted the segments before this offset.
+        keeps_start: other replicas follow this log's start, so missing first segments must not move it.
+        problem: what is missing from a log that opens all the same; set by `finish`.
     """
 
     def __init__(
@@ -146,7 +149,7 @@ class OpeningLog:
         self.to_scan: list[ScanRequest] = []
         self._directory = directory
         self._topic, self._partition = topic, partition
-        self._path = path
+        self.path = path
         self._config = config
         self._factory = SegmentFactory(
             disk=directory.disk, path=path, clock=clock, cache=cache, deletions=deletions,
@@ -163,6 +166,7 @@ class OpeningLog:
         self._topic_id = topic_id
         self._expected_topic_id = expected_topic_id
         self.stored_topic_id: bytes | None = None
+        self.sound_below, self.keeps_start, self.problem = 0, False, ""
         self._names = names
         self._fresh = False
         self._segments = Segments()
@@ -189,21 +193,21 @@ class OpeningLog:
         """
         with self._translating_errors():
             listed = self._names
-            if listed is None and self._disk.is_dir(self._path):
-                listed = self._disk.list_dir(self._path)
+            if listed is None and self._disk.is_dir(self.path):
+                listed = self._disk.list_dir(self.path)
             self._fresh = listed is None
             if listed is None:
-                self._disk.make_dir(self._path)
+                self._disk.make_dir(self.path)
             listed = listed or []
-            names = finish_swaps(self._disk, self._path, listed, self._discard)
+            names = finish_swaps(self._disk, self.path, listed, self._discard)
             present = set(names)
             self._producers.found_snapshots(snapshots.offsets_in(names))
             self._find_segments(names, present)
             if self._orphans:
-                self._lost_segments = lost_segments(self._disk, self._path, listed)
+                self._lost_segments = lost_segments(self._disk, self.path, listed)
             if PARTITION_METADATA_FILE in present:
                 self._read_topic_id()
-            self.evidence = with_own_evidence(self.evidence, self._disk, self._path, listed, self._last_run)
+            self.evidence = with_own_evidence(self.evidence, self._disk, self.path, listed, self._last_run)
             if self._expected_topic_id and self.stored_topic_id not in (None, self._expected_topic_id):
                 self.evidence = Evidence(scan_from=self.evidence.scan_from, compacted=True)
             elif self._expected_topic_id and self.stored_topic_id is None and self._segments.size:
@@ -229,6 +233,10 @@ class OpeningLog:
                 self._mark_suspect()
             first = self._segments.first.base_offset if len(self._segments) else None
             epochs_start = entries[0].start_offset if entries else None
+            if not evidence.clean and any(name.endswith(LEFT_BY_SWAPS) for name in self._names or ()):
+                epochs_start = (
+                    None if epochs_start is None else max(epochs_start, first or 0)
+                )  # retention was at work
             files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start)
             verdict = judge(files, evidence)
             if verdict.state is State.DAMAGED:
@@ -236,6 +244,8 @@ class OpeningLog:
                 raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
             start, end = self._carry_out(verdict)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
+            if verdict.lost_from is not None and end > start:
+                start = self._lacks_start(verdict.lost_from, start)
             for offset in self._later_snapshots - self._producers.snapshot_offsets:
                 self._producers.drop_snapshot(offset)
             self._producers.drop_stray_snapshots(self._segments.base_offsets)
@@ -244,17 +254,16 @@ class OpeningLog:
                 clean=evidence.clean and not self._fresh and not self._segments.size,
             )  # fmt: skip
             result = self._result(start, end)
-            if first and lost_start(files, replace(evidence, clean=True)) is not None:
-                is_explained = any(name.endswith(LEFT_BY_SWAPS) for name in self._names or ())
-                result.log.may_lack_start = not is_explained and self._keeps_deleted_files
-                if is_explained:  # those files go now, so the next startup could not tell
-                    self._epochs.persist(self._disk, end)
+            if log_notes.DAMAGED_FILE in (self._names or ()) or self.problem:
+                self._recall_findings(result.log)
+            if start > (first or 0) and start != evidence.kept_start:
+                result.log.note_offsets()
         if self._is_rebuilt:
             # The checkpoint must not fall back to where the scan began.
             result.log.flush()
             with self._translating_errors(), suppress(FileNotFoundError):
-                self._disk.unlink(f"{self._path}/{log_notes.SUSPECT_FILE}")
-                self._disk.sync_dir(self._path)
+                self._disk.unlink(f"{self.path}/{log_notes.SUSPECT_FILE}")
+                self._disk.sync_dir(self.path)
         return result
 
     @contextmanager
@@ -263,21 +272,16 @@ class OpeningLog:
         try:
             yield
         except OSError as error:
-            raise self._directory.failed(error, f"opening {self._path}") from error
+            raise self._directory.failed(error, f"opening {self.path}") from error
         except PartitionMetadataError as error:
             is_torn = isinstance(error, TornPartitionMetadataError)
             kind = CorruptLogError if is_torn else UnsupportedLogError
             raise kind(f"{error}; {repair_advice(self._directory.path)}") from error
         except ApiError as error:
             raise CorruptLogError(
-                f"{self._path} was shut down cleanly or synced, but is corrupt: {error}",
+                f"{self.path} was shut down cleanly or synced, but is corrupt: {error}",
                 repair_advice(self._directory.path),
             ) from error
-
-    @property
-    def _keeps_deleted_files(self) -> bool:
-        """Whether the files that retention deletes outlast the checkpoint interval."""
-        return self._config.file_delete_delay_ms >= _CHECKPOINT_INTERVAL_MS
 
     def _discard(self, path: str) -> None:
         self._deletions.add(path, self._factory.clock.monotonic_ms())
@@ -289,11 +293,11 @@ class OpeningLog:
         is_newer = start > evidence.log_start or end > evidence.scan_from
         if self._run is not None and evidence.noted_start is not None and is_newer:
             with suppress(OSError):
-                log_notes.write_synced(self._disk, self._path, self._run, log_notes.Synced(start, end))
+                log_notes.write_synced(self._disk, self.path, self._run, log_notes.Synced(start, end))
 
     def _mark_suspect(self) -> None:
         with suppress(OSError):  # on a full disk, the next startup finds the same files anyway
-            mark_suspect(self._disk, self._path, self.evidence)
+            mark_suspect(self._disk, self.path, self.evidence)
 
     # Finding -----------------------------------------------------------------------------------
 
@@ -305,7 +309,7 @@ class OpeningLog:
     def _read_topic_id(self) -> None:
         """Read the topic id. A torn file is tolerated for an empty log, which writes it unsynced."""
         try:
-            self.stored_topic_id = read_topic_id(self._disk, self._path)
+            self.stored_topic_id = read_topic_id(self._disk, self.path)
         except TornPartitionMetadataError as error:
             if self._segments.size:
                 raise
@@ -332,9 +336,9 @@ class OpeningLog:
                 and is_offset(stem)
                 and stem + snapshots.SUFFIX not in present
             ):
-                self._disk.unlink(f"{self._path}/{name}")  # Apache Kafka deletes only the snapshot
+                self._disk.unlink(f"{self.path}/{name}")  # Apache Kafka deletes only the snapshot
             elif is_left_by_restore(name):
-                self._disk.unlink(f"{self._path}/{name}")
+                self._disk.unlink(f"{self.path}/{name}")
             if suffix not in SEGMENT_SUFFIXES or not is_offset(stem):
                 continue
             if suffix != LOG_SUFFIX:
@@ -348,12 +352,16 @@ class OpeningLog:
 
     def _choose_scans(self, names: set[str]) -> None:
         evidence, segments = self.evidence, list(self._segments)
-        self._trust = Trust(self._disk, self._path, names, self._lost_segments)
+        self._trust = Trust(self._disk, self.path, names, self._lost_segments)
         synced = len(segments)
         if segments and not evidence.clean:
             synced -= len(self._segments.from_floor(evidence.scan_from))
-        is_suspect = not self._load_epochs(names) or log_notes.SUSPECT_FILE in names
-        trusted = 0 if is_suspect else self._trust.count(segments, synced, self._epochs, evidence)
+        has_epochs = self._load_epochs(names)
+        is_suspect = not has_epochs or log_notes.SUSPECT_FILE in names
+        below = len(segments) - len(self._segments.from_floor(self.sound_below)) if has_epochs else 0
+        trusted = self._trust.count(
+            segments, min(synced, below) if is_suspect else synced, self._epochs, evidence
+        )
         if trusted < synced and evidence.clean and evidence.known_end is not None:
             # The marker may be an old one, so scan as after a crash too.
             trusted = min(trusted, len(segments) - len(self._segments.from_floor(evidence.scan_from)))
@@ -361,6 +369,10 @@ class OpeningLog:
         self._is_rebuilt = is_suspect or trusted < synced
         self._unflushed = segments[trusted:]
         self.to_scan = [scan_request(self._disk, one, self._next_base(one)) for one in self._unflushed]
+        self.to_scan[-1:] = (
+            last._replace(ends_at=evidence.known_end, may_end_in_gap=evidence.compacted)
+            for last in self.to_scan[-1:]
+        )
         for segment in segments[:trusted]:
             if not segment.size and f"{segment.base_offset:020d}{INDEX_SUFFIX}" not in names:
                 segment.reset_indexes()
@@ -380,7 +392,7 @@ class OpeningLog:
             self._apply_scan()
             checked = scan(request)
             self._unapplied = segment, checked
-            yield segment_end(request, checked, compacted=self.evidence.compacted)
+            yield segment_end(request, checked)
 
     def _apply_scan(self) -> None:
         if self._unapplied is None:
@@ -422,7 +434,7 @@ class OpeningLog:
             log.warning("%s: %s", self.name, verdict.warning)
         for name in self._orphans:
             log.warning("%s: %s belongs to no segment and is deleted", self.name, name)
-            self._disk.unlink(f"{self._path}/{name}")
+            self._disk.unlink(f"{self.path}/{name}")
         if verdict.last is not None:
             last = next(one for one in self._unflushed if one.path(LOG_SUFFIX) == verdict.last.path)
             self._cut(last, verdict.last.valid_bytes, f"{verdict.reason}: the log ends at offset {end}")
@@ -436,9 +448,41 @@ class OpeningLog:
             self._segments.add(self._factory.new(end, self._config))
         self._segments.active.remember_from(end)
         self._epochs.truncate_from_end(end)
-        if start:
+        if start and (verdict.lost_from is None or not self.keeps_start):
             self._epochs.truncate_from_start(start)
         return start, end
+
+    def _lacks_start(self, lost_from: int, start: int) -> int:
+        """Return the start offset of a log whose first segments are missing. An empty one may hold it."""
+        self.problem = f"offsets {lost_from} to {start - 1} are missing before its first segment"
+        if not self.keeps_start:
+            return start
+        disk, path, following = self._disk, self.path, self._segments.first
+        log_notes.write_findings(disk, path, [*log_notes.read_findings(disk, path), (lost_from, HOLE)])
+        notes = [*log_notes.read_segments(disk, path), SegmentNote(lost_from, 0, following.base_offset, 0)]
+        log_notes.write_segments(disk, path, notes)  # or the gap would look like a torn end
+        sync_files(disk, [f"{path}/{log_notes.SEGMENTS_FILE}"])
+        empty = self._factory.new(lost_from, self._config)
+        self._factory.trim(empty)
+        empty.seal()
+        with suppress(OSError, ApiError):  # retention deletes it together with the next segment
+            disk.set_mtime_ms(empty.path(LOG_SUFFIX), following.largest_timestamp)
+        self._segments.add(empty)
+        disk.sync_dir(path)
+        return lost_from
+
+    def _recall_findings(self, opened: Log) -> None:
+        path = self.path
+        opened.set_findings(
+            {
+                (base, position): (
+                    f"offsets from {base} on are missing before its first segment"
+                    if position == HOLE
+                    else f"the last run found corruption at byte {position} of segment {base}"
+                )
+                for base, position in log_notes.read_findings(self._disk, path)
+            }
+        )
 
     def _cut(self, last: LogSegment | None, position: int, reason: str) -> None:
         """Quarantine all that follows `position` in `last`, newest first, so that a crash leaves no gap."""
@@ -463,7 +507,7 @@ class OpeningLog:
             _later_text(later), f"they are kept in {where}" if where else "they held no records",
         )  # fmt: skip
         # As in LogTruncation: sync the deletions first, and the truncation before any append.
-        self._disk.sync_dir(self._path)
+        self._disk.sync_dir(self.path)
         if last is not None:
             if last.sealed:
                 last.unseal()

@@ -21,10 +21,15 @@ class Evidence:
         known_end: the offsets below it were synced; None if unknown.
         log_start: as checkpointed.
         noted_start: the log start offset in the last run's own note, which a power failure can outdate.
+        kept_start: the log start offset in any run's note. It has a checksum, but may be outdated.
         high_watermark: as checkpointed. Those offsets existed, but may not have been synced.
         compacted: it is or was compacted, so synced segments may have gaps between them.
         gapless_from: compaction never reached this offset; None if that is unknown.
         closed: the path, size and next base offset of segments, as they were closed or last found sound.
+        gapless: the paths of the segments that `closed` describes, which are known to have had no gap after
+            them. After any other there may be one. None if the log cannot have gaps unless `compacted`.
+        restored: its segments came back from the quarantine, so all of it counts as synced.
+        closed_at: after a clean shutdown, the offset of its last producer snapshot.
         tiered: the log may start before its first segment.
         was_tiered: its first segments may have been deleted before its log start offset moved.
     """
@@ -40,9 +45,24 @@ class Evidence:
     closed: Collection[tuple[str, int, int]] = ()
     tiered: bool = False
     was_tiered: bool = False
+    kept_start: int | None = None
+    gapless: Collection[str] | None = None
+    restored: bool = False
+    closed_at: int = 0
+
+    @property
+    def synced_to(self) -> int:
+        """No power failure explains a flaw below this offset."""
+        if self.restored or (self.clean and self.known_end is None):
+            return 2**63 - 1
+        return max(self.known_end or 0, self.closed_at)
 
     def was_synced(self, offset: int) -> bool:
-        return self.clean if self.known_end is None else offset < self.known_end
+        return offset < self.synced_to
+
+    def may_have_gap(self, path: str) -> bool:
+        """Whether offsets may be missing in or after a segment without a loss. Where unknown, they may."""
+        return self.compacted or (self.gapless is not None and path not in self.gapless)
 
 
 class Flaw(NamedTuple):
@@ -106,6 +126,8 @@ class Verdict(NamedTuple):
         reason: what is torn or damaged.
         last: the segment in which a torn log ends.
         warning: what the operator should know about a log that is not damaged.
+        case: the name of its row in CASES.
+        lost_from: where a log that is not damaged should start, if its first segments are missing.
     """
 
     state: State
@@ -114,48 +136,93 @@ class Verdict(NamedTuple):
     reason: str = ""
     last: SegmentEnd | None = None
     warning: str = ""
+    case: str = ""
+    lost_from: int | None = None
+
+
+class Facts(NamedTuple):
+    """What decides a verdict. In a row of CASES, None stands for either value.
+
+    Attributes:
+        lacks_first: a segment before the first one has left its indexes behind.
+        has_flaw: a segment has a flaw, or lost offsets follow it. The next two are about the first of those.
+        is_short: the log ends before the offset up to which it was synced.
+    """
+
+    lacks_first: bool | None
+    has_flaw: bool | None
+    was_synced: bool | None
+    is_flipped: bool | None
+    is_short: bool | None
+
+
+class Case(NamedTuple):
+    name: str
+    facts: Facts
+    state: State
+    reason: str
+
+    def matches(self, facts: Facts) -> bool:
+        return all(own in (None, found) for own, found in zip(self.facts, facts, strict=True))
+
+
+CASES = (
+    Case("sound", Facts(False, False, None, None, False), State.SOUND, ""),
+    Case("torn end", Facts(False, True, False, False, False), State.TORN, "{flaw} of {path}"),
+    Case("flipped bit", Facts(False, True, False, True, None), State.DAMAGED,
+         "one bit has flipped: {flaw} of {path}"),
+    Case("corrupt", Facts(False, True, True, None, None), State.DAMAGED,
+         "{path}: {flaw}, although the log was {synced}"),
+    Case("short", Facts(False, False, None, None, True), State.DAMAGED,
+         "the log ends at offset {end}, although it was {synced}"),
+    Case("short and torn", Facts(False, True, False, False, True), State.DAMAGED,
+         "the log ends at offset {end}, although it was {synced}"),
+    Case("first segment lost", Facts(True, None, None, None, None), State.DAMAGED, "{missing}"),
+)  # fmt: skip
+"""Every combination of facts matches exactly one row."""
 
 
 def judge(files: LogFiles, evidence: Evidence) -> Verdict:
     """Decide whether a log is sound, torn by a power failure, or damaged."""
     start, warning = _log_start(files, evidence)
-    end, last, reason = start if files.first_offset is None else files.first_offset, None, ""
-
-    def damaged(what: str) -> Verdict:
-        return Verdict(State.DAMAGED, start, end, what)
-
-    if (lost_from := lost_start(files, evidence)) is not None:
-        return damaged(f"offsets {lost_from} to {end - 1} are missing before the first segment")
-    synced = (
-        "shut down cleanly" if evidence.known_end is None else f"synced up to offset {evidence.known_end}"
-    )
-    for last in files.ends:
+    first, lost_from = files.first_offset, lost_start(files, evidence)
+    lacks_first = lost_from is not None and any(one < (first or 0) for one in files.lost_segments)
+    end, last, flaw, warnings = start if first is None else first, None, None, [warning]
+    for last in () if lacks_first else files.ends:
         end, flaw = last.next_offset, last.flaw
-        if flaw is None and not has_gap(last, files.lost_segments, evidence):
-            continue
-        flaw = flaw or Flaw(f"the segment ends before the next one's offset {last.next_base}", end)
-        reason = f"{flaw.what} at byte {last.valid_bytes} of {last.path}"
-        if evidence.was_synced(flaw.offset):
-            return damaged(
-                f"{last.path}: {flaw.what} at byte {last.valid_bytes}, although the log was {synced}"
-            )
-        if flaw.is_flipped:
-            return damaged(f"one bit has flipped: {reason}")
-        break
-    if max(start, end) < (evidence.known_end or 0):
-        return damaged(f"the log ends at offset {end}, although it was {synced}")
-    if max(start, end) < evidence.high_watermark and not evidence.clean:
-        lost = f"offsets {end} to {evidence.high_watermark - 1} were not synced and are lost"
-        warning = f"{warning}; {lost}" if warning else lost
-    return Verdict(
-        State.TORN if reason else State.SOUND, start, end, reason, last if reason else None, warning
+        if flaw is None and has_gap(last, files.lost_segments, evidence):
+            flaw = Flaw(f"the segment ends before the next one's offset {last.next_base}", end)
+        if flaw is not None:
+            break
+    facts = Facts(
+        lacks_first=lacks_first,
+        has_flaw=flaw is not None,
+        was_synced=flaw is not None and evidence.was_synced(flaw.offset),
+        is_flipped=flaw is not None and flaw.is_flipped,
+        is_short=max(start, end) < (evidence.known_end or 0),
     )
+    known_end = evidence.known_end
+    case = next(one for one in CASES if one.matches(facts))
+    missing = f"offsets {lost_from} to {(first or 0) - 1} are missing before the first segment"
+    reason = case.reason and case.reason.format(
+        flaw=flaw and last and f"{flaw.what} at byte {last.valid_bytes}", path=last and last.path, end=end,
+        synced="shut down cleanly" if known_end is None else f"synced up to offset {known_end}",
+        missing=missing,
+    )  # fmt: skip
+    if case.state is State.DAMAGED:
+        return Verdict(case.state, start, end, reason, case=case.name)
+    if lost_from is not None:
+        warnings.append(missing)
+    if max(start, end) < evidence.high_watermark and not evidence.clean:
+        warnings.append(f"offsets {end} to {evidence.high_watermark - 1} were not synced and are lost")
+    warning = "; ".join(filter(None, warnings))
+    return Verdict(case.state, start, end, reason, last if reason else None, warning, case.name, lost_from)
 
 
 def has_gap(segment: SegmentEnd, lost_segments: Sequence[int], evidence: Evidence) -> bool:
-    """Whether offsets are missing after a segment, and compaction did not remove them."""
+    """Whether offsets are missing after a segment, and neither compaction nor retention removed them."""
     end, next_base = segment.next_offset, segment.next_base
-    if next_base is None or end >= next_base:
+    if next_base is None or end >= next_base or next_base <= min(evidence.log_start, evidence.known_end or 0):
         return False
     if any(end <= offset < next_base for offset in (segment.indexed_to, *lost_segments)):
         return True
@@ -163,22 +230,23 @@ def has_gap(segment: SegmentEnd, lost_segments: Sequence[int], evidence: Evidenc
         return False  # it was compacted, or copied from a leader that was
     if evidence.gapless_from is not None and next_base > evidence.gapless_from:
         return True
-    return not evidence.compacted and evidence.was_synced(end)
+    return not evidence.may_have_gap(segment.path) and evidence.was_synced(end)
 
 
 def lost_start(files: LogFiles, evidence: Evidence) -> int | None:
-    """Return the offset at which the log should start, if segments before its first one are lost."""
-    first = files.first_offset
-    if first is None or evidence.tiered or evidence.was_tiered or evidence.log_start >= first:
+    """Return the offset at which the log should start, if segments before its first one are missing.
+
+    Retention would have moved the noted start and the first leader epoch, though a crash can outdate either.
+    """
+    first, start = files.first_offset, max(evidence.log_start, evidence.kept_start or 0)
+    if first is None or evidence.tiered or evidence.was_tiered or start >= first:
         return None
-    # Retention moves the first leader epoch too, and a clean shutdown writes it.
-    starts = [*files.lost_segments, *[files.epochs_start] * evidence.clean]
-    known = [offset for offset in starts if offset is not None and offset < first]
-    return max(min(known), evidence.log_start) if known else None
+    known = [one for one in (*files.lost_segments, files.epochs_start) if one is not None and one < first]
+    return max(min(known), start) if known else None
 
 
 def _log_start(files: LogFiles, evidence: Evidence) -> tuple[int, str]:
-    """Return the log start offset and any warning. After a clean shutdown, the lower of two copies wins."""
+    """Return the log start offset and any warning. After a clean shutdown, two of its three copies decide."""
     start, first, copy = evidence.log_start, files.first_offset, files.epochs_start
     if first is None or evidence.tiered:
         return start, ""
@@ -190,10 +258,13 @@ def _log_start(files: LogFiles, evidence: Evidence) -> tuple[int, str]:
         )
     if not evidence.clean and noted is not None:
         return noted, ""
-    if copy is None or start == max(copy, first) or (start > copy and not evidence.clean):
+    kept = max(evidence.kept_start or 0, first)
+    if copy is None:
+        return max(start, kept), ""
+    if start == max(copy, first) or (start > copy and not evidence.clean):
         return start, ""
-    used = min(start, max(copy, first))
+    used = sorted([start, max(copy, first), kept])[1]
     return used, (
         f"log-start-offset-checkpoint gives the log start offset {start} and leader-epoch-checkpoint {copy}; "
-        f"it starts at {used}, so repeat any DeleteRecords"
+        f"it starts at {used}" + ", so repeat any DeleteRecords" * (used != evidence.kept_start)
     )

@@ -23,17 +23,18 @@ RESOURCE_SHORTAGES: Final = frozenset({errnos.EMFILE, errnos.ENFILE, errnos.ENOM
 
 
 class CleanerTrouble:
-    """The logs whose compaction failed: skipped until a restart, or waiting for a retry.
+    """The logs whose compaction failed: skipped until a repair or a restart, or waiting for a retry.
 
     Attributes:
         uncleanable: the skipped logs. A new log of the same name is not skipped.
     """
 
-    __slots__ = ("_failures", "_now_ms", "_try_at_ms", "uncleanable")
+    __slots__ = ("_failures", "_now_ms", "_repairs", "_try_at_ms", "uncleanable")
 
     def __init__(self, now_ms: Callable[[], int]) -> None:
         self._now_ms = now_ms
         self.uncleanable: dict[TopicPartition, Log] = {}
+        self._repairs: dict[TopicPartition, int] = {}  # `Log.repairs` when it became uncleanable
         self._failures: dict[TopicPartition, int] = {}
         self._try_at_ms: dict[TopicPartition, int] = {}
 
@@ -43,6 +44,8 @@ class CleanerTrouble:
         return len(self._failures)
 
     def is_uncleanable(self, key: TopicPartition, known: Log) -> bool:
+        if self.uncleanable.get(key) is known and self._repairs[key] != known.repairs:
+            del self.uncleanable[key]
         return self.uncleanable.get(key) is known
 
     def may_try(self, key: TopicPartition) -> bool:
@@ -57,8 +60,8 @@ class CleanerTrouble:
 
     def mark_uncleanable(self, key: TopicPartition, known: Log, why: str) -> None:
         if not self.is_uncleanable(key, known):
-            log.error("%s will not be cleaned until the broker restarts: %s", key, why)
-            self.uncleanable[key] = known
+            log.error("%s will not be cleaned until it is repaired or the broker restarts: %s", key, why)
+            self.uncleanable[key], self._repairs[key] = known, known.repairs
 
     def run_failed(
         self, key: TopicPartition, known: Log, kind: FailureKind, message: str, errno: int
@@ -69,6 +72,7 @@ class CleanerTrouble:
         """
         if kind is FailureKind.CORRUPT:
             self.mark_uncleanable(key, known, message)
+            known.report_damage(f"compaction failed: {message}")
         elif kind is FailureKind.CRASHED or errno in DISK_FULL or errno in RESOURCE_SHORTAGES:
             self._try_later(key, message)
         else:
@@ -89,6 +93,6 @@ class CleanerTrouble:
         """Drop the failure state of every log that is not in `logs`."""
         for key in [key for key, known in self.uncleanable.items() if logs.get(key) is not known]:
             del self.uncleanable[key]
-        for remembered in (self._failures, self._try_at_ms):
+        for remembered in (self._failures, self._try_at_ms, self._repairs):
             for key in [key for key in remembered if key not in logs]:
                 del remembered[key]

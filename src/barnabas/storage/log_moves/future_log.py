@@ -13,7 +13,7 @@ from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_moves.copy_step import CopyStep, SourceReadError
-from barnabas.storage.log_notes import COPYING_FILE, SUSPECT_FILE
+from barnabas.storage.log_notes import COPYING_FILE, DAMAGED_FILE, SUSPECT_FILE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import write_topic_id
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
@@ -236,7 +236,9 @@ class FutureLog:
         disk = self.directory.disk
         for name in disk.list_dir(self.source.path):
             target = f"{self.path}/{name}"
-            if name.endswith((QUARANTINE_SUFFIX, SUSPECT_FILE, COPYING_FILE)) and not disk.exists(target):
+            if name.endswith(
+                (QUARANTINE_SUFFIX, SUSPECT_FILE, DAMAGED_FILE, COPYING_FILE)
+            ) and not disk.exists(target):
                 leased = LeasedFile(disk.open_readonly(f"{self.source.path}/{name}"))
                 step.copy_range(leased, 0, leased.file.size(), target)
                 leased.release()

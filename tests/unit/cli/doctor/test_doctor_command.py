@@ -214,8 +214,12 @@ def test_lossless_repair_restores_a_last_base_offset_that_is_out_of_range(data: 
 def test_a_last_base_offset_out_of_range_is_no_compaction_gap(data: Path) -> None:
     raise_last_base_offset(data)
     target = PartitionToExamine(path=f"{data}/t-0", topic="t", partition=0, clean=True, compacted=True)
+    (finding,) = (one for one in examine_partition(OsDisk(), target).findings if one.patches)
+    assert (finding.kind, finding.offset) == ("batch-base-offset", 118)  # the last snapshot shows the end
+    for path in (data / "t-0").glob("*.snapshot"):
+        path.unlink()
     (finding,) = examine_partition(OsDisk(), target).damage
-    assert (finding.kind, finding.loss.first_offset, finding.loss.records) == ("batch-order", 118, 2)
+    assert (finding.kind, finding.loss.first_offset) == ("batch-order", 118)
 
 
 def test_a_rebuild_never_truncates_a_segment_or_its_backup(data: Path, monkeypatch) -> None:

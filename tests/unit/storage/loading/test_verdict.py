@@ -1,6 +1,7 @@
 """What a power failure explains, what is damage, and what the notes in a partition's directory can do."""
 
 import errno
+from itertools import product
 from random import Random
 
 import pytest
@@ -9,13 +10,14 @@ from barnabas.storage import log_notes
 from barnabas.storage.batch_repair import has_flipped_bit
 from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
-from barnabas.storage.loading.verdict import Evidence, Flaw, LogFiles, SegmentEnd, State, judge
+from barnabas.storage.loading.verdict import CASES, Evidence, Facts, Flaw, LogFiles, SegmentEnd, State, judge
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.quarantine import find_batches
 from tests.support.recovery_setup import CONFIG, SIZE, damage, filled, name
 from tests.support.storage_setup import LogHarness, batch, marker
 
 SOUND, TORN, DAMAGED = State
+EVERY_FACTS = list(product([False, True], repeat=len(Facts._fields)))
 WHOLE, GAP = SegmentEnd("a", 9, 10, None), SegmentEnd("a", 9, 4, 8)
 CUT = SegmentEnd("a", 9, 4, None, flaw=Flaw("zeros", 4))
 
@@ -41,6 +43,11 @@ CUT = SegmentEnd("a", 9, 4, None, flaw=Flaw("zeros", 4))
         ([GAP._replace(contiguous=False), WHOLE], {"known_end": 10}, SOUND),
         ([GAP._replace(indexed_to=7), WHOLE], {"known_end": 10, "compacted": True}, DAMAGED),
         ([GAP, WHOLE], {}, SOUND),
+        ([GAP, WHOLE], {"known_end": 10, "gapless": {"a"}}, DAMAGED),
+        ([GAP, WHOLE], {"known_end": 10, "gapless": {"b"}}, SOUND),
+        ([GAP, WHOLE], {"known_end": 10, "log_start": 8}, SOUND),
+        ([CUT], {"clean": True, "known_end": 0, "closed_at": 10}, DAMAGED),
+        ([CUT], {"known_end": 0, "restored": True}, DAMAGED),
     ],
 )
 def test_the_verdict_on_a_logs_segments(ends, evidence, state):
@@ -52,7 +59,12 @@ def test_the_verdict_on_a_logs_segments(ends, evidence, state):
     [
         ({"lost_segments": [0]}, {}, DAMAGED, 4),
         ({"lost_segments": [0]}, {"log_start": 4}, SOUND, 4),
-        ({"epochs_start": 0}, {"clean": True}, DAMAGED, 4),
+        ({"lost_segments": [0]}, {"kept_start": 4}, SOUND, 4),
+        ({"epochs_start": 0}, {"clean": True}, SOUND, 4),
+        ({"epochs_start": 5}, {"clean": True, "log_start": 7, "kept_start": 7}, SOUND, 7),
+        ({"epochs_start": 7}, {"clean": True, "log_start": 5, "kept_start": 7}, SOUND, 7),
+        ({"epochs_start": 7}, {"clean": True, "log_start": 7, "kept_start": 5}, SOUND, 7),
+        ({"epochs_start": 5}, {"clean": True, "log_start": 5, "kept_start": 9}, SOUND, 5),
         ({"epochs_start": 0}, {}, SOUND, 4),
         ({"epochs_start": 0}, {"clean": True, "tiered": True}, SOUND, 0),
         ({"epochs_start": 0}, {"clean": True, "was_tiered": True}, SOUND, 4),
@@ -64,6 +76,12 @@ def test_the_verdict_on_a_logs_segments(ends, evidence, state):
 def test_the_verdict_on_a_logs_start(files, evidence, state, start):
     verdict = judge(LogFiles(4, [WHOLE], **files), Evidence(**evidence))
     assert (verdict.state, verdict.start) == (state, start)
+
+
+def test_every_combination_of_facts_matches_exactly_one_case():
+    matches = [[case.name for case in CASES if case.matches(Facts(*facts))] for facts in EVERY_FACTS]
+    assert {len(names) for names in matches} == {1}
+    assert {names[0] for names in matches} == {case.name for case in CASES}
 
 
 @pytest.mark.parametrize("seed", range(200))

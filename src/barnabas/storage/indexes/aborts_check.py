@@ -1,0 +1,69 @@
+"""Derives a log's aborted transactions from its batches, to check each segment's `.txnindex`. No I/O.
+
+Retention and compaction remove records that an entry still names, so a stored entry need not equal the
+derived one. It is right if a read_committed consumer gets the same records with it.
+"""
+
+from collections.abc import Sequence
+
+from barnabas.protocol.record_batch import CONTROL_BIT, HeaderFields
+from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.storage.producer_state.states import parse_marker
+
+_REMEMBERED_MAX = 100_000
+
+
+class AbortsCheck:
+    """Is given every transactional batch of one log in order, and asked after each segment.
+
+    Attributes:
+        is_whole: False once a batch was left out or the log has changed, after which it knows nothing.
+    """
+
+    def __init__(self) -> None:
+        self.is_whole = True
+        self._open: dict[int, int] = {}  # the first offset of each producer's transaction, ascending
+        self._ended: dict[int, int] = {}  # each producer's last marker
+        self._aborts: dict[int, tuple[AbortedTransaction, int]] = {}  # with the producer's marker before
+
+    def batch(self, header: HeaderFields, content: memoryview) -> None:
+        """Raises ApiError for a malformed marker."""
+        offset, producer_id = header[0], header[9]
+        if not header[5] & CONTROL_BIT:
+            self._open.setdefault(producer_id, offset)
+            return
+        first, marker = self._open.pop(producer_id, offset), parse_marker(content)
+        if marker is not None and not marker.commit:
+            stable = next(iter(self._open.values()), offset + 1)
+            derived = AbortedTransaction(producer_id, first, offset, stable)
+            self._aborts[offset] = derived, self._ended.get(producer_id, -1)
+        if len(self._ended) >= _REMEMBERED_MAX:
+            self._ended.clear()
+        self._ended[producer_id] = offset
+
+    def end_segment(self) -> "SegmentAborts":
+        aborts, self._aborts = self._aborts, {}
+        return SegmentAborts(aborts)
+
+
+class SegmentAborts:
+    """The abort markers of one segment."""
+
+    def __init__(self, aborts: dict[int, tuple[AbortedTransaction, int]]) -> None:
+        self._aborts = aborts
+
+    def corrected(self, stored: Sequence[AbortedTransaction]) -> list[AbortedTransaction]:
+        """Return the entries that the index should have, which are `stored` if those are right."""
+        by_marker, right = {entry.last_offset: entry for entry in stored}, []
+        for offset, (derived, marker_before) in self._aborts.items():
+            entry = by_marker.get(offset)
+            if (
+                entry is not None
+                and entry.producer_id == derived.producer_id
+                and marker_before < entry.first_offset <= derived.first_offset
+                and entry.last_stable_offset <= derived.last_stable_offset
+            ):
+                right.append(entry)
+            elif derived.first_offset < offset:  # otherwise it has no records
+                right.append(derived)
+        return right

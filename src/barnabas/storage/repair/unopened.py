@@ -1,0 +1,151 @@
+"""Repairs the files of a log that startup has found damaged, before it is opened again."""
+
+from collections.abc import Callable, Hashable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import pairwise
+
+from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX
+from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
+from barnabas.storage.leader_epochs import EpochEntry, LeaderEpochs
+from barnabas.storage.loading.evidence import lost_segments
+from barnabas.storage.loading.segment_check import with_indexed_to
+from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, has_gap, lost_start
+from barnabas.storage.repair.ranges import Obstacle, RangeRepair, read_file
+from barnabas.storage.repair.replacement import Source, base_offset_of, segments_in
+from barnabas.storage.repair.survey import Damage, Survey, missing
+from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
+from barnabas.storage.verifier import Verifier
+from barnabas.system.disk import Buffer, Disk
+from barnabas.timing.steps import Steps, in_thread
+
+LOG_END = "log-end"
+_RANGES_MAX = 1000
+"""Of one attempt. Bounds the memory used when a disk returns garbage."""
+
+
+class UnopenedRepair:
+    """One attempt to repair a log that is not open.
+
+    Args:
+        scanned_from: the segments before this offset are known to be sound.
+
+    Attributes:
+        repaired: how many ranges.
+        progress: called with each position that is read.
+        obstacles: the other ranges, in offset order. One at the end of the log has the kind LOG_END.
+    """
+
+    def __init__(self, disk: Disk, path: str, evidence: Evidence, scanned_from: int) -> None:
+        self.repaired = 0
+        self.obstacles: list[Obstacle] = []
+        self._disk = disk
+        self._path = path
+        self._evidence = evidence
+        self.scanned_from = scanned_from
+        self.ranges: RangeRepair
+        self.progress: Callable[[int], None] = lambda _: None
+        self._seen = LeaderEpochs("")  # as the batches have them
+
+    def run(
+        self,
+        segment_bytes: int,
+        *,
+        is_only_copy: bool,
+        peers: Mapping[Hashable, Source] | None,
+        is_current: Callable[[], bool] = lambda: True,
+    ) -> Steps[None]:
+        """Find the ranges, and repair those that can be. Raises OSError and LogChangedError."""
+        disk, evidence = self._disk, self._evidence
+        found = yield from self._find()
+        ranges = self.ranges = RangeRepair(
+            disk=disk, directory=self._path, epochs=read_epochs(disk, self._path) or self._seen.entries,
+            segment_bytes=segment_bytes, is_compacted=evidence.compacted, is_only_copy=is_only_copy,
+            log_start=evidence.log_start, peers=peers, is_current=is_current,
+        )  # fmt: skip
+        for path, damage in found:
+            is_last, is_junk = damage.kind == LOG_END, damage.first_offset == damage.next_offset
+            is_at_end = damage.end == (disk.size(path) if disk.exists(path) else 0)
+            # All that follows the end of a log comes from the source, so compaction cannot mix two states.
+            may_resize = is_at_end and (is_last or is_junk or not evidence.compacted)
+            install = partial(ranges.install_files, path, damage, is_last=is_last) if may_resize else None
+            if obstacle := (yield from ranges.repair(path, damage, install)):
+                self.obstacles.append(obstacle)
+            else:
+                self.repaired += 1
+                self.scanned_from = min(self.scanned_from, base_offset_of(path))
+
+    def delete_before(self, log_start: int) -> None:
+        """Delete the segments before the leader's log start offset, as a follower would. Raises OSError."""
+        for segment, following in (
+            () if self._evidence.tiered else pairwise(segments_in(self._disk, self._path))
+        ):
+            if base_offset_of(following) <= log_start:
+                for suffix in reversed(SEGMENT_SUFFIXES):  # indexes alone would look like a lost segment
+                    with suppress(FileNotFoundError):
+                        self._disk.unlink(segment.removesuffix(LOG_SUFFIX) + suffix)
+
+    def _find(self) -> Steps[list[tuple[str, Damage]]]:
+        """Return the ranges that make the log damaged, which a torn end does not."""
+        disk, path, evidence = self._disk, self._path, self._evidence
+        lost, segments = lost_segments(disk, path, disk.list_dir(path)), segments_in(disk, path)
+        bases, found = list(map(base_offset_of, segments)), []
+        end = bases[0] if bases else max(evidence.log_start, evidence.kept_start or 0, min(lost, default=0))
+        if bases and lost and (start := lost_start(LogFiles(end, (), lost), evidence)) is not None:
+            found.append((file_stem(path, start) + LOG_SUFFIX, missing(0, start, end, "log-start")))
+        for segment, next_base in zip(segments, [*bases[1:], None], strict=False):
+            if next_base is None or next_base > self.scanned_from:
+                ranges, end = yield from in_thread(partial(self._survey, segment, next_base, lost))
+                for damage in ranges:
+                    if len(found) >= _RANGES_MAX or not (
+                        damage.patches or evidence.was_synced(damage.first_offset)
+                    ):
+                        return found
+                    is_last = next_base is None and damage.next_offset is None
+                    last = replace(damage, kind=LOG_END, next_offset=evidence.known_end)
+                    found.append((segment, last if is_last else damage))
+        is_short = max(end, evidence.log_start) < (evidence.known_end or 0)
+        if is_short and not (found and found[-1][1].kind == LOG_END):
+            segment = segments[-1] if segments else file_stem(path, end) + LOG_SUFFIX
+            size = disk.size(segment) if segments else 0
+            found.append((segment, missing(size, end, evidence.known_end, LOG_END)))
+        return found
+
+    def _survey(self, path: str, next_base: int | None, lost: list[int]) -> tuple[list[Damage], int]:
+        """Return a segment's ranges, with any loss after it, and the offset at which it ends."""
+        disk, evidence, base_offset = self._disk, self._evidence, base_offset_of(path)
+
+        def read(position: int, length: int) -> Buffer:
+            self.progress(position)
+            return read_file(disk, path, position, length)
+
+        verifier = Verifier(
+            read, disk.size(path), next_offset=base_offset,
+            limit=base_offset + RELATIVE_OFFSET_MAX + 1 if next_base is None else next_base,
+            ends_at=evidence.known_end if next_base is None else None,
+            may_end_in_gap=evidence.compacted or next_base is not None,
+        )  # fmt: skip
+        survey = Survey(verifier, end_offset=next_base, has_gaps=evidence.compacted)
+        due, has_skipped = base_offset, False
+        for _, header, _ in survey:
+            is_after_damage = bool(survey.damage) and survey.damage[-1].next_offset == header[0]
+            has_skipped |= header[0] != due and not is_after_damage
+            due = verifier.next_offset
+            if header[2] > self._seen.latest_epoch:
+                self._seen.assign(header[2], header[0])
+        ranges, size = survey.damage, verifier.size
+        end = with_indexed_to(disk, SegmentEnd(path, size, due, next_base, not has_skipped), base_offset)
+        ends_corrupt = bool(ranges) and ranges[-1].end == size and not ranges[-1].patches
+        if not ends_corrupt and has_gap(end, lost, evidence):
+            ranges.append(missing(size, due, next_base, "offset-gap"))
+        return ranges, due
+
+
+def read_epochs(disk: Disk, path: str) -> list[EpochEntry]:
+    """Return a partition's leader epoch cache; none if its file is missing or corrupt. Raises OSError."""
+    epochs = LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}")
+    with suppress(CheckpointError):
+        epochs.load(disk)
+        return epochs.entries
+    return []
