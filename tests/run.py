@@ -32,6 +32,7 @@ DEBIAN_PACKAGES = {
     "mvn": "maven",
     "go": "golang-go",
     "kcat": "kcat",
+    "ss": "iproute2",
     "lowntfs-3g": "ntfs-3g",
     "chromium": "chromium",
     "npm": "npm",
@@ -71,8 +72,8 @@ TOOLCHAINS = (
     Toolchain(
         "Apache Kafka's jars and the Java helper",
         (
-            "cluster", "crash/test_kill.py", "fast_path/test_clients.py", "interop", "oracle", "security",
-            "server/test_share_groups.py", "tiered/test_apache_kafka.py",
+            "cluster", "crash/test_kill.py", "damage/test_real_brokers.py", "fast_path/test_clients.py", "interop",
+            "oracle", "security", "server/test_share_groups.py", "tiered/test_apache_kafka.py",
         ),
         ("javac", "mvn"),
         lambda: (toolchain.kafka_classpath(), toolchain.compiled_java(INTEROP / "java")),
@@ -110,6 +111,7 @@ TOOLCHAINS = (
     ),
     Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
+    Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
     Toolchain("kcat", ("interop",), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip

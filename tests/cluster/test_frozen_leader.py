@@ -1,20 +1,17 @@
 """A Java producer goes on with a new leader while its connection to the old one hangs, and retries later."""
 
-import io
 import operator
-import subprocess
 import sys
-import tarfile
 import time
 from contextlib import contextmanager
 
 import pytest
 
 from barnabas.protocol import messages as m
-from harness import toolchain
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from tests.cluster.client_processes import JavaClients
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History, ViolationError
+from tests.support.releases import release_program
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
 
@@ -98,14 +95,7 @@ def test_without_a_gap_an_overtaken_batch_is_stored_but_times_out_and_the_produc
 @pytest.fixture(scope="module")
 def release_0_4(tmp_path_factory):
     """The `barnabas` command of the release that let idempotent requests overlap on replicated partitions."""
-    archive = ["git", "archive", "aee2a7b4", "src/barnabas"]
-    done = subprocess.run(archive, cwd=toolchain.TESTS.parent, capture_output=True, check=False)
-    if done.returncode:
-        toolchain.unavailable("this checkout lacks the commit aee2a7b4")
-    folder = tmp_path_factory.mktemp("release")
-    with tarfile.open(fileobj=io.BytesIO(done.stdout)) as files:
-        files.extractall(folder, filter="data")
-    return ["env", f"PYTHONPATH={folder / 'src'}", "BARNABAS_PURE=1", sys.executable, "-m", "barnabas"]
+    return release_program("aee2a7b4", tmp_path_factory.mktemp("release"))
 
 
 def upgrade(cluster, node):

@@ -12,6 +12,7 @@ from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batch
 from tests.damage.world import ROOT, World, files_of, resumed
 
 VICTIM = 1
+DELETED_TO = 3
 SAMPLE = 24
 KINDS = [kind for kind in FILES if not kind.startswith(METADATA)]
 
@@ -28,7 +29,7 @@ def history(stop):
         world.start(VICTIM)
         world.run_until(world.is_in_sync)
         world.write()
-        world.delete_records(3)
+        world.delete_records(DELETED_TO)
         world.run_for(1500)
         seen = world.observe()
         world.stop(VICTIM) if stop == "clean" else world.kill(VICTIM)
@@ -44,7 +45,7 @@ def try_to_start(world):
         return str(error)
 
 
-def run_case(case):
+def run_case(case, caplog):
     stop, kind, fault, _ = case
     earlier, files, expected, saved = history(stop)
     after = damaged(files[VICTIM], earlier, kind, fault, Random(str(case)))
@@ -74,10 +75,12 @@ def run_case(case):
         assert world.observe() == expected, "the victim serves something else"
         world.check_producers(is_complete=True)
         now = files_of(world.disks[VICTIM])
-        assert intact_batches(after, "orders") <= intact_batches(now, "orders"), "destroyed"
-    return "copied" if any(path.endswith(".quarantine") for path in now) else "served"
+        # A quarantine is deleted once the log holds all of its records but those that a client has deleted.
+        log_start = DELETED_TO * ("is copied again" in caplog.text)
+        assert intact_batches(after, "orders", log_start) <= intact_batches(now, "orders"), "destroyed"
+    return "copied" if log_start else "repaired" if logs.registry.repairs else "served"
 
 
 @pytest.mark.parametrize("case", campaign(KINDS, SAMPLE), ids=name_of)
-def test_r26_a_cluster_heals_any_fault_in_one_file(case, record_property):
-    record_property("outcome", run_case(case))
+def test_r26_a_cluster_heals_any_fault_in_one_file(case, caplog, record_property):
+    record_property("outcome", run_case(case, caplog))

@@ -183,7 +183,9 @@ def test_a_lost_first_segment_is_taken_from_a_copy(data, lost):
     shutil.copytree(data / "orders-0", data.parent / "backups/orders-0")
     for path in (data / "orders-0").glob(lost):
         path.unlink()
-    assert read(data) is None
+    assert read(shutil.copytree(data, data.parent / "other")) == (
+        None if lost == "*.log" else (VALUES[10:], 30)
+    )
     code, output = run(COPY_FROM, data)
     assert (code, read(data)) == (0, (VALUES, 30)), output
 
@@ -205,3 +207,54 @@ def test_the_log_of_a_topic_that_the_metadata_forgot_is_used_again(data, tmp_pat
     (tmp_path / "new/orders-0/partition.metadata").unlink()
     code, output = run(LOSSLESS, tmp_path / "new")
     assert (code, read(tmp_path / "new")) == (0, (VALUES, 30)), output
+
+
+def test_doctor_counts_and_puts_back_the_records_of_an_interrupted_copy(data):
+    folder = data / "orders-0"
+    start = (folder / f"{0:020d}.log").read_bytes()[: 2 * len(build_batch([VALUES[0]]))]
+    overwrite(folder / f"{10:020d}.log", 67, b"w")  # one bit of the value
+    for path in folder.glob("0*"):
+        path.rename(f"{path}.1.quarantine") if path.suffix == ".log" else path.unlink()
+    (folder / f"{0:020d}.log").write_bytes(start)
+    (data / "recovery-point-offset-checkpoint").write_text("0\n1\norders 0 2\n")
+    (data / "replication-offset-checkpoint").unlink()
+    (folder / ".barnabas-synced").unlink(missing_ok=True)
+    finished = shutil.copytree(data, data.parent / "finished")
+    (folder / ".barnabas-copying").touch()
+    code, output = run(CHECK, data)
+    assert (code, "28 records up to offset 29 exist only" in output, "may delete" in output) == (
+        1,
+        True,
+        False,
+    )
+    code, output = run(LOSSLESS, data)
+    assert (code, read(data)) == (0, (VALUES, 30)), output
+
+    run(LOSSLESS, finished)
+    assert f"--copy-from {finished}/orders-0" in run(CHECK, finished)[1]
+    code, output = run(COPY_FROM.replace("/var/backups", "/var/lib/barnabas"), finished)
+    assert (code, read(finished)) == (0, (VALUES, 30)), output
+
+
+def test_doctor_and_startup_agree_that_zeros_after_a_closed_log_are_no_damage(data):
+    with (data / f"orders-0/{20:020d}.log").open("ab") as file:
+        file.write(bytes(4096))
+    assert (run(CHECK, data)[0], read(data)) == (0, (VALUES, 30))
+
+
+def test_a_metadata_snapshot_with_older_content_rolls_nothing_back(data):
+    def snapshot_after(topic):
+        with ThreadedBroker(data, "metadata.log.max.record.bytes.between.snapshots=1") as broker:
+            with Wire(broker.port) as wire:
+                wire.make_topic(topic, 1)
+                before = set(data.glob("__cluster_metadata-0/*.checkpoint"))
+                wire.make_topic(f"{topic}-too", 1)
+            wait_until(lambda: set(data.glob("__cluster_metadata-0/*.checkpoint")) - before, "a snapshot")
+        return max(data.glob("__cluster_metadata-0/*.checkpoint"))
+
+    older = snapshot_after("first").read_bytes()
+    snapshot_after("second").write_bytes(older)
+    code, output = run(CHECK, data)
+    assert (code, "content of an older snapshot" in output) == (1, True)
+    with ThreadedBroker(data) as broker:
+        assert {"first", "second", "second-too"} <= set(broker.topic_ids())

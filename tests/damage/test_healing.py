@@ -1,83 +1,80 @@
-"""How a damaged replica gives way and is copied again, also when others are damaged or away (R26)."""
+"""How a damaged replica is repaired, also when others are damaged or away (R26, R27)."""
 
-from contextlib import contextmanager
+import errno
 
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.cluster.replica_repair import COPIES_MAX
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.protocol.record_batch import iter_batches
-from barnabas.storage.quarantine import quarantined_in
+from barnabas.storage import log_notes
+from barnabas.storage.quarantine import quarantine, quarantined_in
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC, Stage, values_of
-
-VALUES = [b"value %02d" % number for number in range(30)]
-PATH = f"/data/{TOPIC}-0"
-
-
-@contextmanager
-def filled(replicas=(1, 2, 3), **settings):
-    with Stage(**settings) as stage:
-        stage.create([replicas], internal_segment_bytes="800")
-        assert {stage.produce(value) for value in VALUES} == {E.NONE}
-        stage.run_for(1500)
-        yield stage
-
-
-def corrupt(stage, node_id, offset, topic=TOPIC, at=65):
-    """Overwrite bytes of the batch with this offset, on the disk of a broker that may be stopped."""
-    disk, folder = stage.disks[node_id], f"/data/{topic}-0"
-    for name in (name for name in disk.list_dir(folder) if name.endswith(".log")):
-        file = disk.open(f"{folder}/{name}")
-        for position, header in iter_batches(file.read_at(0, file.size())):
-            if header.base_offset == offset:
-                file.write_at(position + at, [b"\xff\xfe"])
-                return
-    raise AssertionError(f"no batch {offset}")
-
-
-def scrub(stage, *node_ids):
-    for node_id in node_ids:
-        stage.services(node_id).logs.scrub.begin()
-        stage.services(node_id).logs.scrub.step(1 << 30)
-    stage.run_for(1)
-
-
-def wait_until_healed(stage):
-    def is_healed():
-        registries = [stage.services(node_id).logs.registry for node_id in stage.brokers]
-        return stage.is_in_sync() and not any(one.damaged() or one.copying for one in registries)
-
-    stage.run_until(is_healed)
-    stage.run_for(500)
-    for node_id in stage.state.replicas:
-        assert stage.values(node_id) == VALUES
-    assert stage.services(1).replicas.offline_replicas(stage.state) == []
-    assert stage.state.leader in stage.state.replicas
-
-
-def consume(stage):
-    values = []
-    while (result := stage.fetch(stage.state.leader, len(values))).records:
-        values += values_of(result.records)
-    return values, result.error_code
+from tests.damage.replicas import (
+    PATH,
+    VALUES,
+    compacted,
+    consume,
+    corrupt,
+    damaged,
+    filled,
+    flip,
+    kept,
+    locate,
+    put,
+    remove_segment,
+    scrub,
+    wait_until_healed,
+)
 
 
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
-def test_r26_a_replica_whose_scrub_finds_corruption_is_copied_again(victim, caplog):
+def test_r26_a_corrupt_batch_is_replaced_while_its_replica_stays_in_sync(victim, caplog):
     with filled() as stage:
+        sound, epoch = stage.log_bytes(victim, TOPIC), stage.state.partition_epoch
         corrupt(stage, victim, 4)
-        before = stage.log_bytes(victim, TOPIC)
+        file, position, size = locate(stage, victim, 4)
+        bad = file.read_at(position, size)
         scrub(stage, victim)
         wait_until_healed(stage)
-        disk = stage.disks[victim]
-        kept = [disk.open(path).read_at(0, 1 << 20) for path in quarantined_in(disk, PATH)]
-        assert b"".join(kept) == before
-        assert stage.services(victim).logs.statistics()["quarantined_bytes"] == len(before)
-        assert f"kept in {PATH}/{0:020d}.log.1.quarantine" in caplog.text
+        assert (stage.log_bytes(victim, TOPIC), kept(stage, victim)) == (sound, [bad])
+        assert stage.state.partition_epoch == epoch
+        statistics = stage.services(victim).logs.statistics()
+        assert (statistics["quarantined_bytes"], statistics["repairs"]) == (size, 1)
+        assert f"is repaired from broker {1 + (victim == 1)}: offsets 4 to 4" in caplog.text
         assert stage.stop(victim)
-        assert not [name for name in disk.list_dir(PATH) if name.endswith(("suspect", "copying"))]
+        assert not [
+            name for name in stage.disks[victim].list_dir(PATH) if name.endswith(("suspect", "damaged"))
+        ]
+
+
+def test_r26_a_flipped_bit_needs_no_other_replica():
+    with filled() as stage:
+        stage.stop(2), stage.stop(3)
+        flip(stage, 1, 4)
+        scrub(stage, 1)
+        stage.run_until(lambda: not damaged(stage, 1))
+        assert consume(stage) == (VALUES, E.NONE)
+
+
+@pytest.mark.parametrize("failures", [1, 1000], ids=["once", "until it is written"])
+def test_r26_a_failed_read_is_repeated_and_costs_at_most_its_range(failures):
+    with filled() as stage:
+        sound, left, writes = stage.log_bytes(2, TOPIC), [failures], []
+
+        def fail(what, path):
+            if path == f"{PATH}/{10:020d}.log" and what == "write":
+                writes.append(path)
+            elif path == f"{PATH}/{10:020d}.log" and what == "read" and left[0] and not writes:
+                left[0] -= 1
+                raise OSError(errno.EIO, "Input/output error", path)
+
+        stage.disks[2].on_operation = fail
+        scrub(stage, 2)
+        assert left[0] < failures
+        wait_until_healed(stage)
+        assert (stage.log_bytes(2, TOPIC), len(writes), kept(stage, 2)) == (sound, failures > 1, [])
 
 
 def test_r26_corruption_that_a_verified_fetch_finds_does_not_block_the_partition():
@@ -96,11 +93,12 @@ def test_r26_a_corrupt_offset_commit_does_not_rewind_its_group():
         first, second, third = stage.image.partition("__consumer_offsets", 0).replicas
         for offset in (5, 9):
             assert stage.result(first, requests.commit(stage.topic_id, "g", offset)).error_code == E.NONE
+        stage.run_for(1000)
         corrupt(stage, second, 1, "__consumer_offsets")
         stage.stop(first)
-        stage.run_until(lambda: stage.image.partition("__consumer_offsets", 0).leader == third)
         stage.run_for(1000)
-        assert stage.result(third, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 9
+        assert stage.image.partition("__consumer_offsets", 0).leader == second
+        assert stage.result(second, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 9
         assert stage.log_bytes(second, "__consumer_offsets") == stage.log_bytes(third, "__consumer_offsets")
 
 
@@ -128,6 +126,28 @@ def test_r26_a_replica_that_lost_a_segment_fills_in_the_leaders_corrupt_batch():
         wait_until_healed(stage)
 
 
+@pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 8), (9, 16), (3, 4)])
+def test_r27_a_shifted_batch_of_the_leader_replaces_no_good_one(offset, bit):
+    with filled((1, 2)) as stage:
+        corrupt(stage, 2, offset ^ bit)
+        flip(stage, 1, offset, at=7, bit=bit)
+        scrub(stage, 2)
+        stage.run_for(2000)
+        scrub(stage, 1)
+        wait_until_healed(stage)
+
+
+@pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 64), (9, 16), (9, 64), (19, 4), (29, 2)])
+@pytest.mark.parametrize("fetch_bytes", [1, 1 << 20])
+def test_r27_a_new_follower_does_not_copy_a_shifted_batch(offset, bit, fetch_bytes):
+    with filled((1, 2), replica_fetch_max_bytes=fetch_bytes) as stage:
+        flip(stage, 1, offset, at=7, bit=bit)
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
+        stage.run_for(100)
+        wait_until_healed(stage)
+        assert stage.log_bytes(3, TOPIC) == stage.log_bytes(2, TOPIC)
+
+
 def test_r26_the_only_in_sync_replica_keeps_its_log_and_serves_no_corrupt_batch():
     with filled() as stage:
         stage.stop(2), stage.stop(3)
@@ -141,21 +161,61 @@ def test_r26_the_only_in_sync_replica_keeps_its_log_and_serves_no_corrupt_batch(
         wait_until_healed(stage)
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_r26_an_emptied_replica_is_not_elected_before_it_has_caught_up(restarts):
+def test_r26_a_range_that_nobody_has_keeps_no_replica_offline_after_a_restart(caplog):
     with filled((1, 2)) as stage:
-        with stage.holding(1, 2, ApiKey.FETCH):
-            corrupt(stage, 1, 4)
-            scrub(stage, 1)
-            stage.run_until(lambda: not stage.replica(1).log.size)
-            assert stage.state.eligible_leader_replicas == (1,)
-            if restarts:
-                stage.stop(1), stage.start(1)
+        corrupt(stage, 1, 4), corrupt(stage, 2, 4)
+        scrub(stage, 1, 2)
+        stage.run_for(3000)
+        assert caplog.text.count("is not repaired") == 2
+        assert "offsets 4 to 4" in caplog.text
+        for node_id in (1, 2):
+            stage.stop(node_id), stage.start(node_id)
+            stage.wait_for_isr(1, 2)
+        assert consume(stage) == (VALUES[:4], E.CORRUPT_MESSAGE)
+        assert stage.produce(b"more", to=stage.state.leader) == E.NONE
+
+
+@pytest.mark.parametrize("is_open", [False, True])
+def test_r26_corruption_before_the_log_start_offset_needs_no_source(is_open):
+    with filled() as stage:
+        stage.ask(1, requests.delete_records(TOPIC, 6))
+        stage.run_for(500)
+        if not is_open:
             stage.stop(2)
-            stage.run_for(2000)
-            assert stage.state.leader == -1
+            remove_segment(stage, 2, 0, ".index")
+        corrupt(stage, 2, 4, at=0, content=bytes(200))
+        scrub(stage, 2) if is_open else stage.start(2)
+        stage.run_until(lambda: stage.is_in_sync() and not damaged(stage, 2))
+        assert values_of(stage.fetch(2, 6).records) == VALUES[6:10]
+        assert len(kept(stage, 2)) == 1
+
+
+def test_r26_a_damaged_replica_that_was_away_drops_what_its_leader_has_deleted():
+    with filled() as stage:
+        stage.stop(2)
+        stage.ask(1, requests.delete_records(TOPIC, 20))
+        remove_segment(stage, 2, 10, ".log")
         stage.start(2)
-        wait_until_healed(stage)
+        stage.run_until(lambda: stage.is_in_sync() and not damaged(stage, 2))
+        assert (stage.values(2), kept(stage, 2)) == (VALUES[20:], [])
+
+
+@pytest.mark.parametrize("others", [(2, 3), (2,)], ids=["enough others", "one other"])
+def test_r26_a_leader_that_cannot_write_its_repair_hands_over_unless_writes_would_stop(others):
+    with filled() as stage:
+        if 3 not in others:
+            stage.stop(3)
+        corrupt(stage, 1, 4)
+
+        def refuse(what, path):
+            if what == "write" and path.endswith(f"{0:020d}.log"):
+                raise OSError(errno.EIO, "Input/output error", path)
+
+        stage.disks[1].on_operation = refuse
+        scrub(stage, 1)
+        stage.run_for(8000)
+        assert (stage.state.leader, set(stage.state.isr)) == (2 if 3 in others else 1, {1, *others})
+        assert stage.replica(1).log.directory.online
 
 
 def test_r26_a_new_follower_that_cannot_pass_a_batch_makes_the_leader_check_it():
@@ -166,18 +226,8 @@ def test_r26_a_new_follower_that_cannot_pass_a_batch_makes_the_leader_check_it()
         wait_until_healed(stage)
 
 
-def test_r26_a_replica_is_copied_only_so_often():
-    with filled() as stage:
-        for _ in range(COPIES_MAX + 1):
-            corrupt(stage, 2, 4)
-            scrub(stage, 2)
-            stage.run_for(3000)
-        assert len(quarantined_in(stage.disks[2], PATH)) == COPIES_MAX * 3
-        assert list(stage.services(2).logs.registry.damaged()) == [(TOPIC, 0)]
-
-
 @pytest.mark.parametrize("knows_high_watermark", [True, False])
-def test_r26_recover_elects_another_replica_if_the_only_eligible_one_comes_back_damaged(knows_high_watermark):
+def test_r26_the_only_eligible_replica_is_repaired_from_the_others_and_leads(knows_high_watermark):
     with filled(min_insync_replicas=1) as stage:
         for node_id in (3, 2, 1):
             stage.stop(node_id)
@@ -187,58 +237,237 @@ def test_r26_recover_elects_another_replica_if_the_only_eligible_one_comes_back_
         stage.disks[1].unlink(f"{PATH}/{20:020d}.index")
         for node_id in (1, 2, 3):
             stage.start(node_id)
-        stage.run_for(1000)
-        assert (stage.state.leader, quarantined_in(stage.disks[1], PATH)) == (-1, [])
-        stage.recover(without=[1])
         wait_until_healed(stage)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_r26_a_replica_that_lost_its_end_is_not_elected_before_it_has_caught_up(restarts):
+    with filled((1, 2)) as stage:
+        stage.stop(1)
+        remove_segment(stage, 1, 20)
+        corrupt(stage, 2, 20)
+        stage.start(1)
+        stage.run_until(lambda: stage.replica(1))
+        assert (stage.state.eligible_leader_replicas, stage.values(1)) == ((1,), VALUES[:20])
+        if restarts:
+            stage.stop(1), stage.start(1)
+        stage.stop(2)
+        stage.run_for(2000)
+        assert stage.state.leader == -1
 
 
 def test_r21_a_damaged_replica_is_not_emptied_if_the_leader_lacks_its_committed_records(caplog):
-    with filled((1, 2), min_insync_replicas=2) as stage:
+    with filled(min_insync_replicas=2) as stage:
         stage.run_for(6000)  # the high watermark is checkpointed
-        for node_id in (2, 1):
+        for node_id in (2, 3, 1):
             stage.kill(node_id)
             stage.run_for(10_000)
-        for name in stage.disks[1].list_dir(PATH):
-            if name.startswith(f"{20:020d}"):
-                stage.disks[1].unlink(f"{PATH}/{name}")
-        for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
-            stage.disks[1].open(f"/data/{name}").truncate(0)
-        file = stage.disks[2].open(f"{PATH}/{10:020d}.log")
-        file.write_at(68, [bytes([file.read_at(68, 1)[0] ^ 1])])
-        stage.start(1), stage.start(2)
+        for node_id in (1, 3):
+            remove_segment(stage, node_id, 20)
+            for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
+                stage.disks[node_id].open(f"/data/{name}").truncate(0)
+        stage.disks[2].open(f"{PATH}/partition.metadata").truncate(5)
+        stage.start(1), stage.start(3), stage.start(2)
         stage.run_for(5000)
-        assert (stage.state.isr, quarantined_in(stage.disks[2], PATH)) == ((1,), [])
-        assert caplog.text.count("broker 1 lacks its committed offsets 20 to 29") == 1
+        assert (set(stage.state.isr), kept(stage, 2)) == ({1, 3}, [])
+        assert caplog.text.count("lacks its committed offsets 20 to 29") == 1
         stage.ask(1, requests.set_config(2, TOPIC, "unclean.leader.election.enable", "true"))
-        stage.wait_for_isr(1, 2)
+        stage.wait_for_isr(1, 2, 3)
         assert stage.values(2) == VALUES[:20]
 
 
-@pytest.mark.parametrize("is_open", [False, True])
-def test_r26_a_copy_waits_for_room_beside_the_quarantine(is_open, caplog, monkeypatch):
-    with filled() as stage:
-        with monkeypatch.context() as patch:
-            patch.setattr(type(stage.disks[2]), "space", lambda *_: (4000, 1500))
-            if is_open:
-                corrupt(stage, 2, 4)
-                scrub(stage, 2)
-            else:
-                stage.stop(2)
-                stage.disks[2].unlink(f"{PATH}/{10:020d}.log")
-                stage.start(2)
-            stage.run_for(4000)
-        assert (2 in stage.state.isr, quarantined_in(stage.disks[2], PATH)) == (False, [])
-        assert caplog.text.count("has no room for a second") == 1
-        wait_until_healed(stage)
+# Missing first segments
+
+
+@pytest.mark.parametrize("has_room", [False, True])
+def test_r26_deleted_first_segments_make_no_other_replica_drop_records(has_room, monkeypatch):
+    with filled(min_insync_replicas=3) as stage:
+        for node_id in (3, 2, 1):
+            stage.stop(node_id)
+        remove_segment(stage, 1, 0), remove_segment(stage, 1, 10)
+        monkeypatch.setattr(stage.disks[1], "space", lambda _: (100_000, 90_000 if has_room else 20_000))
+        for node_id in (1, 2, 3):
+            stage.start(node_id)
+        stage.run_until(stage.is_in_sync)
+        stage.stop(1), stage.start(1)
+        stage.stop(2), stage.start(2)
+        stage.stop(3), stage.start(3)
+        stage.run_until(stage.is_in_sync)
+        stage.run_for(3000)
+        assert (stage.state.leader, stage.values(2), stage.values(3)) == (1, VALUES, VALUES)
+        assert stage.values(1) == (VALUES if has_room else VALUES[20:])
+        assert values_of(stage.fetch(1, 0).records)[0] == VALUES[0 if has_room else 20]
+        assert bool(damaged(stage, 1)) is not has_room
+
+
+# Compacted logs
+
+
+def unprovable(stage, node_id):
+    """Destroy the header of a compacted batch, so that nothing shows which batches were there."""
+    corrupt(stage, node_id, 3, at=0, content=bytes(30))
+    scrub(stage, node_id)
+
+
+def test_r26_a_compacted_batch_is_replaced_by_one_with_its_crc():
+    with compacted() as stage:
+        sound, epoch = stage.log_bytes(2, TOPIC), stage.state.partition_epoch
+        corrupt(stage, 2, 3)
+        scrub(stage, 2)
+        stage.run_until(lambda: not damaged(stage, 2))
+        assert (stage.log_bytes(2, TOPIC), stage.state.partition_epoch) == (sound, epoch)
+
+
+def test_r26_a_less_compacted_source_brings_back_no_deleted_key():
+    with Stage() as stage:
+        stage.stop(2)
+        stage.start(
+            2, log_cleaner_enable="true", log_cleaner_backoff_ms=300, log_cleaner_dedupe_buffer_size=1 << 20
+        )
+        stage.create(
+            [(1, 2)], internal_segment_bytes="800", cleanup_policy="compact", min_cleanable_dirty_ratio="0",
+            delete_retention_ms="1",
+        )  # fmt: skip
+        for key, value in [(b"a", b"1"), (b"gone", b"old"), (b"b", b"2"), (b"c", b"3"), (b"gone", None)]:
+            put(stage, key, value)
+        for number in range(40):
+            put(stage, b"hot", b"%d" % number)
+            stage.run_for(100)
+        assert b"gone" not in stage.log_bytes(2, TOPIC)
+        corrupt(stage, 2, 2, at=0, content=bytes(30))
+        scrub(stage, 2)
+        stage.run_for(8000)
+        assert b"gone" not in stage.log_bytes(2, TOPIC)
+        assert (list(damaged(stage, 2)), stage.state.isr) == ([(TOPIC, 0)], (1, 2))
 
 
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
-def test_r26_a_replica_with_a_corrupt_batch_keeps_its_log_and_stays_in_sync(victim):
+def test_r26_an_unprovable_range_ends_in_a_whole_copy_whose_quarantine_is_then_deleted(victim, caplog):
+    with compacted() as stage:
+        expected = stage.values(3)
+        unprovable(stage, victim)
+        wait_until_healed(stage, expected)
+        assert "is copied again" in caplog.text
+        stage.run_until(lambda: not kept(stage, victim))
+
+
+@pytest.mark.parametrize("obstacle", ["a broker is down", "min.insync.replicas", "room", "both are damaged"])
+def test_r26_a_whole_copy_never_takes_the_isr_below_what_writes_need(obstacle, caplog, monkeypatch):
+    with compacted(min_insync_replicas=3 if obstacle == "min.insync.replicas" else 2) as stage:
+        size, expected = stage.replica(2).log.size, stage.values(1)
+        if obstacle == "a broker is down":
+            stage.stop(3)
+        if obstacle == "room":
+            monkeypatch.setattr(stage.disks[2], "space", lambda _: (2 * size, size))
+        unprovable(stage, 2)
+        if obstacle == "both are damaged":
+            unprovable(stage, 3)
+        for _ in range(300):
+            stage.run_for(50)
+            assert len(stage.state.isr) >= 2 + (obstacle in ("min.insync.replicas", "room"))
+        if obstacle == "both are damaged":
+            wait_until_healed(stage, expected)
+        else:
+            assert (stage.replica(2).log.size, caplog.text.count("is not copied again")) == (size, 1)
+            assert f"move {TOPIC}-0 out of its log directory" in caplog.text
+
+
+def test_r26_a_replica_is_copied_only_so_often(caplog):
+    with compacted() as stage:
+        for _ in range(COPIES_MAX + 1):
+            unprovable(stage, 2)
+            stage.run_for(8000)
+        assert caplog.text.count("is copied again") == COPIES_MAX
+        assert list(damaged(stage, 2)) == [(TOPIC, 0)]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_r26_an_emptied_replica_is_not_elected_before_it_has_caught_up(restarts):
+    with compacted(min_insync_replicas=2) as stage:
+        expected = stage.values(1)
+        unprovable(stage, 2)
+        stage.run_until(lambda: 2 not in stage.state.isr, every_ms=1)
+        with stage.holding(2, 1, ApiKey.FETCH):
+            stage.run_until(lambda: not stage.replica(2).log.size)
+            if restarts:
+                stage.stop(2), stage.start(2)
+            stage.stop(3), stage.stop(1)
+            stage.run_for(2000)
+            assert (stage.state.leader, 2 in stage.services(2).replicas.offline_replicas(stage.state)) == (
+                -1,
+                True,
+            )
+            assert stage.disks[2].size(f"{PATH}/{0:020d}.log"), "its segments are put back"
+        stage.start(1), stage.start(3)
+        wait_until_healed(stage, expected)
+
+
+# The quarantines of 0.5.0
+
+
+def begin_copy_as_release_0_5(stage, node_id, copied):
+    """Leave a stopped replica as that release did, with a copy of so many batches."""
+    disk, log = stage.disks[node_id], stage.replica(node_id).log
+    _, position, _ = locate(stage, node_id, copied)
+    start = log.segments.first.leased.file.read_at(0, position)
+    stage.stop(node_id)
+    for name in disk.list_dir(PATH):
+        if name.endswith(".log"):
+            quarantine(disk, f"{PATH}/{name}")
+        elif name != "partition.metadata":
+            disk.unlink(f"{PATH}/{name}")
+    disk.open(f"{PATH}/{0:020d}.log", create=True).write_at(0, [start])
+    log_notes.mark(disk, PATH, log_notes.COPYING_FILE)
+    for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
+        disk.open(f"/data/{name}").truncate(0)
+
+
+def test_r26_recover_counts_and_keeps_the_records_of_an_interrupted_copy():
+    with filled((1, 2)) as stage:
+        flip(stage, 2, 14)
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        stage.kill(1)
+        del stage.disks[1]
+        stage.start(2)
+        recovery, _ = stage.recovery(without=[1])
+        stage.run_until(lambda: [one for one in recovery.survey() if one.choices])
+        assert [one.choices[0].end_offset for one in recovery.survey()] == [30]
+        stage.recover(without=[1])
+        stage.start(1)
+        wait_until_healed(stage)
+
+
+def test_r26_an_interrupted_copy_that_is_stuck_at_the_leaders_corrupt_batch_heals_both():
+    with filled((1, 2)) as stage:
+        corrupt(stage, 2, 14)
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        corrupt(stage, 1, 4)
+        stage.start(2)
+        wait_until_healed(stage)
+
+
+def test_r26_records_that_are_put_back_are_quarantined_again_if_the_leader_lacks_them():
+    with filled((1, 2), min_insync_replicas=1) as stage:
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        stage.kill(1)
+        stage.start(2)
+        stage.run_until(lambda: stage.replica(2) and stage.replica(2).log.log_end_offset == 30)
+        remove_segment(stage, 1, 20)
+        for name in ("recovery-point-offset-checkpoint", "replication-offset-checkpoint"):
+            stage.disks[1].open(f"/data/{name}").truncate(0)
+        stage.start(1)
+        wait_until_healed(stage, VALUES[:20])
+        stage.run_for(2000)
+        assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]
+
+
+def test_r26_a_quarantine_is_deleted_only_as_far_as_the_log_holds_its_records():
     with filled() as stage:
-        corrupt(stage, victim, 4)
-        size = stage.replica(victim).log.size
-        scrub(stage, victim)
-        for _ in range(30):
-            stage.run_for(100)
-            assert (stage.replica(victim).log.size, len(stage.state.isr)) == (size, 3)
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        stage.ask(1, requests.delete_records(TOPIC, 10))
+        other = stage.disks[2].open(quarantined_in(stage.disks[2], PATH)[-1])
+        other.write_at(12, [(7).to_bytes(4)])  # a batch of another leader
+        stage.start(2)
+        wait_until_healed(stage, VALUES[10:])
+        stage.run_for(2000)
+        assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]

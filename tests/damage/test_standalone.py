@@ -109,6 +109,10 @@ def check_loss(case, seen, expected, outcome, warned):
         assert longer[len(longer) - len(shorter) :] == shorter
         assert longer == seen["orders"]["records"] or stop == "killed", "a clean shutdown has two copies"
         return "another log start, with a warning"
+    if outcome == "served" and kind == "orders first segment":
+        first = int(re.search(r"offsets \d+ to (\d+) are missing before the first segment", warned)[1]) + 1
+        assert seen["orders"]["records"] == [one for one in expected["orders"]["records"] if one[0] >= first]
+        return "the rest, with a warning"
     if topic == "__transaction_state":  # its coordinator may end a transaction once more
         seen = seen | {topic: "older", "orders": seen["orders"] | {"end": expected["orders"]["end"]}}
         expected = expected | {topic: "current"}

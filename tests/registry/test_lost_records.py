@@ -2,6 +2,7 @@
 
 import json
 import random
+import shutil
 
 import pytest
 from click.testing import CliRunner
@@ -140,3 +141,22 @@ def test_an_id_that_doctor_dropped_is_not_issued_again_after_compaction(tmp_path
         assert register(broker, "a", 3) == (5, 4)
     with ThreadedBroker(tmp_path) as broker:
         assert register(broker, "a", 4) == (6, 5)
+
+
+@pytest.mark.parametrize(
+    "lost", ["*.log", "0*", ""], ids=["its segment", "with the indexes", "its directory"]
+)
+def test_no_id_is_issued_again_after_all_of_the_topic_is_lost(tmp_path, lost):
+    def register(number):
+        with ThreadedBroker(tmp_path / "data") as broker, Cluster([("127.0.0.1", broker.port)]) as client:
+            return store.Store().write(client, registering("a", number))["id"]
+
+    assert [register(0), register(1)] == [1, 2]
+    folder = tmp_path / "data/_schemas-0"
+    for path in folder.glob(lost) if lost else ():
+        path.unlink()
+    if not lost:
+        shutil.rmtree(folder)
+    repaired = CliRunner().invoke(root, ["doctor", str(tmp_path / "data"), "--repair", "drop-batches"])
+    assert repaired.exit_code == 0, repaired.output
+    assert 2 < register(2) < register(3)

@@ -16,7 +16,6 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from typing import Final
 
-from barnabas.base.errors import DecodeError
 from barnabas.metadata.batches import LogRecord, read_records
 from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.metadata.quorum_state import read_quorum_state
@@ -31,17 +30,14 @@ from barnabas.metadata.snapshots import (
 )
 from barnabas.protocol.control_records import ControlType
 from barnabas.protocol.record_batch import (
-    HEADER_BYTES,
-    LOG_OVERHEAD_BYTES,
     BatchHeader,
-    crc_matches,
-    parse_header,
 )
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.producer_state.snapshots import offsets_in
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
+from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk, DiskFile
 
 _PIECE_BYTES: Final = 4 * 1024 * 1024
@@ -249,24 +245,5 @@ def known_end(disk: Disk, path: str) -> int:
 
 def whole_batches(file: DiskFile) -> Iterator[tuple[memoryview, BatchHeader]]:
     """Yield a segment's batches with their headers, stopping before the first truncated or corrupt one."""
-    size = file.size()
-    start = at = 0
-    piece = memoryview(b"")
-    while start + at + HEADER_BYTES <= size:
-        if len(piece) - at < HEADER_BYTES:
-            start, at = start + at, 0
-            piece = memoryview(file.read_at(start, min(_PIECE_BYTES, size - start)))
-        try:
-            header = parse_header(piece, at)
-        except DecodeError:
-            return
-        length = header.batch_length + LOG_OVERHEAD_BYTES
-        if length > size - start - at:
-            return
-        if length > len(piece) - at:
-            start, at = start + at, 0
-            piece = memoryview(file.read_at(start, max(length, min(_PIECE_BYTES, size - start))))
-        if len(piece) - at < length or not crc_matches(piece, at, header):
-            return
-        yield piece[at : at + length], header
-        at += length
+    verifier = Verifier(file.read_at, file.size(), piece_bytes=_PIECE_BYTES)
+    return ((batch, BatchHeader._make(header)) for _, header, batch in verifier.batches())

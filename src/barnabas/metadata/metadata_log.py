@@ -48,7 +48,7 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.quarantine import quarantine, quarantined_bytes
 from barnabas.storage.segment_cache import SegmentCache
-from barnabas.timing.steps import Steps, in_thread
+from barnabas.timing.steps import StepRunner, Steps, in_thread
 
 log = logging.getLogger(__name__)
 
@@ -187,6 +187,15 @@ class MetadataLog:
         self._last_epoch = replay.last_epoch
         self._bytes_since_snapshot = replay.bytes_since_snapshot
         return replay.delta
+
+    def repair(self) -> bool:
+        """Restore the flipped bits of a log that `load` found damaged; return whether that was all."""
+        from barnabas.storage.repair.unopened import UnopenedRepair  # noqa: PLC0415 - rarely needed
+
+        disk = self._directory.disk
+        attempt = UnopenedRepair(disk, self._path, Evidence(known_end=known_end(disk, self._path)), 0)
+        StepRunner().run(attempt.run(self._config.segment_bytes, is_only_copy=True, peers=None))
+        return attempt.repaired > 0 and not attempt.obstacles
 
     def open(self) -> None:
         """Open the loaded log for appends, running log recovery if needed.

@@ -9,6 +9,7 @@ records of the log.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -16,6 +17,11 @@ from barnabas.metadata.batches import LogRecord, build_control_batch, build_data
 from barnabas.metadata.records import MetadataError, VersionedRecord
 from barnabas.protocol import messages
 from barnabas.protocol.control_records import ControlType
+from barnabas.protocol.record_batch import BatchHeader
+from barnabas.storage.indexes.offset_index import OffsetIndex
+from barnabas.storage.segment import INDEX_SUFFIX, LOG_SUFFIX, file_stem
+from barnabas.storage.swap_files import is_offset
+from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk
 
 SUFFIX: Final = ".checkpoint"
@@ -24,10 +30,11 @@ DELETED_SUFFIX: Final = ".checkpoint.deleted"
 _OFFSET_DIGITS: Final = 20
 _EPOCH_DIGITS: Final = 10
 _RECORDS_PER_BATCH: Final = 1024
+_INDEXED_BYTES: Final = 16 * 1024
 
 
 class IncompleteSnapshotError(MetadataError):
-    """A snapshot lacks its header or its footer."""
+    """A snapshot lacks its header or its footer, or the last records that its name promises."""
 
 
 class SnapshotId(NamedTuple):
@@ -127,9 +134,32 @@ def write_snapshot_file(
 
 
 def read_snapshot(disk: Disk, directory: str, snapshot_id: SnapshotId) -> list[LogRecord]:
-    """Return a snapshot's records; raise MetadataError if it is corrupt or incomplete."""
+    """Return a snapshot's records; raise MetadataError if it is corrupt, incomplete or outdated."""
     path = f"{directory}/{snapshot_id.file_name}"
-    return read_snapshot_file(disk, path)
+    records = read_snapshot_file(disk, path)
+    if snapshot_id != BOOTSTRAP_ID:
+        covered_ms = records[0].message.last_contained_log_timestamp
+        is_of_other_epoch = max(records[0].epoch, records[-1].epoch) < snapshot_id.epoch
+        if is_of_other_epoch or 0 < covered_ms < _last_covered_ms(disk, directory, snapshot_id):
+            raise IncompleteSnapshotError(f"{path} has the content of an older snapshot")
+    return records
+
+
+def _last_covered_ms(disk: Disk, directory: str, snapshot_id: SnapshotId) -> int:
+    """Return the timestamp of the last batch that a snapshot covers; -1 if the log does not show it."""
+    offset = snapshot_id.end_offset - 1
+    stems = (name.removesuffix(LOG_SUFFIX) for name in disk.list_dir(directory) if name.endswith(LOG_SUFFIX))
+    base_offset = max((int(one) for one in stems if is_offset(one) and int(one) <= offset), default=offset)
+    stem, start = file_stem(directory, base_offset), 0
+    with suppress(FileNotFoundError):
+        start = OffsetIndex.load(disk, stem + INDEX_SUFFIX, base_offset).lookup(offset)[1]
+    with suppress(FileNotFoundError), closing(disk.open_readonly(stem + LOG_SUFFIX)) as file:
+        verifier = Verifier(file.read_at, file.size(), position=start, piece_bytes=_INDEXED_BYTES)
+        for _, fields, _ in verifier.batches():
+            if (header := BatchHeader._make(fields)).last_offset >= offset:
+                is_last = (header.last_offset, header.partition_leader_epoch) == (offset, snapshot_id.epoch)
+                return header.max_timestamp if is_last else -1
+    return -1
 
 
 def read_snapshot_file(disk: Disk, path: str) -> list[LogRecord]:

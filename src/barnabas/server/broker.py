@@ -56,6 +56,7 @@ from barnabas.server.start_directories import StartDirectories
 from barnabas.server.worker_threads import WorkerThreads
 from barnabas.storage.loading import directory_check
 from barnabas.storage.loading.directory_loading import LogManagerError, OnlyCopy
+from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.log_config import LogConfig
@@ -302,7 +303,7 @@ class Broker:
         if self._cluster is None:
             self._controller = controller = self._make_controller(metadata_dir, node)
             if not plan.is_new:
-                controller.load(read_bootstrap_checkpoint(self._disk, metadata_dir))
+                self._controller = controller = self._load_controller(controller, metadata_dir, node)
                 directories.check(plan, controller.image)
                 self._log_configs = LogConfigs(controller.broker_configs)
                 self._logs.free_full_directories()
@@ -325,6 +326,19 @@ class Broker:
         self._serve(formatted, advertised)
         if self._cluster is not None:
             self._cluster.serve()
+
+    def _load_controller(self, controller: Controller, metadata_dir: str, node: NodeIdentity) -> Controller:
+        """Replay the metadata log. After a repair, a new controller replays it again."""
+        bootstrap = read_bootstrap_checkpoint(self._disk, metadata_dir)
+        try:
+            controller.load(bootstrap)
+        except MetadataError as error:
+            may_repair = isinstance(error.__cause__, CorruptLogError) and self._logs.registry.config.repairs
+            if not (may_repair and controller.log.repair()):
+                raise
+            controller = self._make_controller(metadata_dir, node)
+            controller.load(bootstrap)
+        return controller
 
     def _start_controller(self, controller: Controller) -> set[bytes]:
         """Start a standalone broker's controller; return the ids of topics that its log shows as deleted."""

@@ -420,7 +420,7 @@ class LogManager:
             "logs": len(self.registry.logs),
             "offline_directories": sum(not directory.online for directory in self.directories),
             "damaged_logs": len(self.registry.damaged()),
-            "repaired_ranges": self.registry.repaired_ranges,
+            "repairs": self.registry.repairs,
             "quarantined_bytes": self.registry.quarantined_bytes(),
             "scrubbed_bytes": self._scrub.checked_bytes if self._scrub else 0,
             "scrub_passes": self._scrub.passes if self._scrub else 0,

@@ -89,7 +89,7 @@ class LogRegistry:
         self.misfits: set[TopicPartition] = set()
         self.damaged_unopened: dict[TopicPartition, DamagedLog] = {}
         self.problems: dict[TopicPartition, str] = {}
-        self.repaired_ranges = 0
+        self.repairs = 0
         self.quarantined: set[TopicPartition] = set()
         self.copying: set[TopicPartition] = set()
         self.run: int | None = None
@@ -364,7 +364,7 @@ class LogRegistry:
             self._damaged.discard(known)
 
     def note_repair(self, repaired: Log) -> None:
-        self.repaired_ranges += 1
+        self.repairs += 1
         self.quarantined.add(TopicPartition(repaired.topic, repaired.partition))
 
     def damaged(self) -> dict[TopicPartition, str]:

@@ -6,12 +6,14 @@ from random import Random
 
 import pytest
 
+from barnabas.protocol.record_batch import parse_header
 from barnabas.storage.log_manager_config import LogManagerConfig
+from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.scrub import Scrub
 from barnabas.system.disk import OsDisk, read_once
 from barnabas.system.worker import run_inline
 from tests.support.log_manager_setup import SIZE, LogManagerHarness
-from tests.support.storage_setup import FIRST_TIMESTAMP, batch
+from tests.support.storage_setup import FIRST_TIMESTAMP, batch, marker
 
 
 def started(batches=10, **config):
@@ -98,6 +100,67 @@ def test_a_wrong_index_entry_is_rebuilt(suffix):
     file.write_at(7, [bytes([right[7] ^ 1])])
     whole_pass(manager.scrub)
     assert (file.read_at(0, 100), log.damage) == (right, None)
+
+
+def with_transactions(chance):
+    """Return a log in which three producers' transactions overlap each other and the segments."""
+    machine, manager, log = started(0, segment_bytes=5 * SIZE)
+    sequences, begun = dict.fromkeys((7, 8, 9), 0), set()
+    for producer_id in (chance.choice((7, 8, 9)) for _ in range(60)):
+        if producer_id in begun and chance.random() < 0.5:
+            begun.remove(producer_id)
+            ending = marker(producer_id, commit=chance.random() < 0.3)
+            log.append([ending], leader_epoch=0, origin=AppendOrigin.COORDINATOR)
+        else:
+            fields = {"producer_epoch": 0, "base_sequence": sequences[producer_id], "is_transactional": True}
+            log.append([batch(producer_id=producer_id, **fields)], leader_epoch=0)
+            sequences[producer_id] += 1
+            begun.add(producer_id)
+    log.roll()
+    return machine, manager, log
+
+
+def hidden_offsets(log):
+    """Return the offsets that a read_committed consumer skips, if it fetches one batch at a time."""
+    hidden = set()
+    for offset in range(log.log_start_offset, log.log_end_offset):
+        data = log.read(offset, log.log_end_offset_metadata, 1, min_one_message=True, include_aborted=True)
+        header = parse_header(data.records.read())
+        data.records.release()
+        aborted = (one for one in data.aborted_transactions if one.first_offset <= offset < one.last_offset)
+        if not header.is_control and any(one.producer_id == header.producer_id for one in aborted):
+            hidden.add(offset)
+    return hidden
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_no_fault_in_a_transaction_index_changes_what_consumers_skip(seed, caplog):
+    chance = Random(seed)
+    machine, manager, log = with_transactions(chance)
+    log.advance_log_start(chance.choice([0, 0, 7]))
+    expected = hidden_offsets(log)
+    whole_pass(manager.scrub)
+    assert not caplog.records
+    # Of a transaction that began in a deleted segment, the batches do not show everything.
+    segment = chance.choice([one for one in list(log.segments)[3:] if len(one.transaction_index)])
+    file = machine.disk.open(segment.path(".txnindex"))
+    at = chance.randrange(file.size())
+    file.write_at(
+        at, [bytes([file.read_at(at, 1)[0] ^ 1 << chance.randrange(8)])]
+    ) if seed % 6 else file.truncate(at)
+    segment.drop_indexes()
+    whole_pass(manager.scrub)
+    assert (hidden_offsets(log), log.damage) == (expected, None)
+    manager.shutdown()
+    assert hidden_offsets(machine.start().registry.get("t", 0)) == expected
+
+
+def test_leader_epochs_that_only_the_cache_has_wrong_are_no_finding(caplog):
+    _, manager, log = started()
+    log.leader_epochs.assign(1, 4)
+    whole_pass(manager.scrub)
+    assert (log.findings, log.epochs_fit) == ({}, False)
+    assert "leader epochs do not fit" in caplog.text
 
 
 def test_an_unreadable_segment_is_reported_but_takes_no_directory_offline():

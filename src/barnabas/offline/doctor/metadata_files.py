@@ -1,13 +1,14 @@
 """Checks the metadata log's snapshots and its quorum-state file."""
 
 import json
+import os
 from collections.abc import Iterator
 
 from barnabas.base.uuids import NULL_UUID, uuid_text
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
 from barnabas.metadata.quorum_state import read_quorum_state
 from barnabas.metadata.records import MetadataError
-from barnabas.metadata.snapshots import SUFFIX, read_snapshot_file
+from barnabas.metadata.snapshots import SUFFIX, list_snapshots, read_snapshot, read_snapshot_file
 from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.doctor.findings import NO_LOSS, Finding, Fix, Severity
 from barnabas.system.disk import Disk
@@ -55,7 +56,9 @@ def check_snapshot(disk: Disk, path: str, *, is_newest: bool) -> Iterator[Findin
             )
     if not found:
         try:
-            read_snapshot_file(disk, path)
+            directory, name = os.path.split(path)
+            known = [one for one in list_snapshots(disk, directory) if one.file_name == name]
+            read_snapshot(disk, directory, known[0]) if known else read_snapshot_file(disk, path)
         except MetadataError as error:
             yield Finding(severity=severity, kind="metadata-snapshot", file=path, cause=str(error))
 

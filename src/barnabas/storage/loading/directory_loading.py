@@ -278,7 +278,8 @@ class DirectoryLoading:
         except CorruptLogError:
             scanned_from = log_opening.to_scan[0].base_offset if log_opening.to_scan else 0
             damaged = DamagedLog(log_opening.evidence, scanned_from)
-            is_own = log_opening.stored_topic_id == self._opening.topic_id_for(key.topic)
+            stored = log_opening.stored_topic_id
+            is_own = stored is not None and self._opening.topic_id_for(key.topic) in (None, stored)
             if is_own and self._opening.only_copy is None:
                 self.loaded.damaged[key] = damaged
             if not self._opening.repairs or not self._repair(key, log_opening.path, damaged):

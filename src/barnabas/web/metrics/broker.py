@@ -151,6 +151,7 @@ BROKER_ROWS: Final = (
     MetricInfo("barnabas_group_commit_waiting", "gauge", "Logs with a flush running or due."),
     MetricInfo("barnabas_logs", "gauge", "Log manager statistics: logs, open files, deletions, moves."),
     MetricInfo("barnabas_damaged_logs", "gauge", "Logs that are corrupt or could not be opened."),
+    MetricInfo("barnabas_repairs", "counter", "Repairs of a corrupt range, or of a log that was offline."),
     MetricInfo("barnabas_quarantined_bytes", "gauge", "Size of the files that recovery removed from logs."),
     MetricInfo("barnabas_metadata_log", "gauge", "Metadata log statistics."),
     MetricInfo("barnabas_request_log_lines", "counter", "Lines written to the request log."),
@@ -364,6 +365,7 @@ def _logs(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     yield single("kafka_log_logmanager_offlinelogdirectorycount", sum(directories.values()))
     yield labelled("kafka_log_logmanager_logdirectoryoffline", directories, "logDirectory")
     yield single("barnabas_damaged_logs", statistics["logs"].get("damaged_logs", 0))
+    yield single("barnabas_repairs", statistics["logs"].get("repairs", 0))
     kept = (statistics[of].get("quarantined_bytes", 0) for of in ("logs", "metadata_log"))
     yield single("barnabas_quarantined_bytes", sum(kept))
     for name, stats in (

@@ -1,0 +1,175 @@
+"""The repair of one log from its own bytes and from other copies, with faults in those and in the repair."""
+
+import errno
+from itertools import pairwise
+from random import Random
+
+import pytest
+
+from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.storage.repair.log_repair import LogRepair
+from barnabas.storage.repair.replacement import FileSource, fetch_sound, segments_in
+from barnabas.storage.repair.survey import Survey
+from barnabas.storage.verifier import Verifier, reader_of
+from barnabas.timing.steps import StepRunner, in_thread
+from tests.support.log_manager_setup import LogManagerHarness
+from tests.support.storage_setup import FIRST_TIMESTAMP, batch
+
+PATH = "/a/t-0"
+
+
+def filled(chance=None, batches=30):
+    machine = LogManagerHarness(segment_bytes=1500, index_interval_bytes=150)
+    manager = machine.start()
+    log, chance = machine.log(manager), chance or Random(0)
+    for number in range(batches):
+        records = batch(
+            chance.randint(1, 3), value_bytes=chance.randrange(40), timestamp=FIRST_TIMESTAMP + number
+        )
+        log.append([records], leader_epoch=number // 12)
+    log.flush()
+    return machine, manager, log
+
+
+def content(machine):
+    files = map(machine.disk.open_readonly, segments_in(machine.disk, PATH))
+    return b"".join(file.read_at(0, file.size()) for file in files)
+
+
+def repair(machine, manager, *copies):
+    """Scrub, and give the repair one attempt with these machines as the other replicas."""
+    calls = []
+    repairs = LogRepair(manager, machine.clock, lambda delay_ms, call: delay_ms or calls.append(call))
+    sources = {n: FileSource(one.disk, segments_in(one.disk, PATH)) for n, one in enumerate(copies)}
+    repairs.replicas.peers = lambda _: sources
+    manager.scrub.begin()
+    manager.scrub.step(1 << 30)
+    repairs.start()
+    while calls:
+        calls.pop(0)()
+    return manager.registry.damaged()
+
+
+def flip(machine, chance):
+    file = machine.disk.open(chance.choice(segments_in(machine.disk, PATH)))
+    at = chance.randrange(file.size())
+    file.write_at(at, [bytes([file.read_at(at, 1)[0] ^ 1 << chance.randrange(8)])])
+    return at
+
+
+def overwrite(machine, chance):
+    file = machine.disk.open(chance.choice(segments_in(machine.disk, PATH)))
+    at = chance.randrange(file.size())
+    size = min(chance.choice([2, 30, 400, 2000]), file.size() - at)
+    file.write_at(at, [chance.choice([bytes(size), chance.randbytes(size)])])
+    file.sync()
+
+
+def without_epochs(content):
+    return [(header[:2], header[3:]) for _, header, _ in Verifier(reader_of(content), len(content)).batches()]
+
+
+@pytest.mark.parametrize("is_open", [True, False], ids=["running", "at startup"])
+@pytest.mark.parametrize("seed", range(100))
+def test_any_flipped_bit_is_restored_without_another_copy(seed, is_open):
+    chance = Random(seed)
+    machine, manager, _ = filled(chance)
+    sound = content(machine)
+    if not is_open:
+        manager.shutdown()
+        machine.disk.unlink(f"{PATH}/{0:020d}.index")
+    flip(machine, chance)
+    manager = manager if is_open else machine.start()
+    assert (list(manager.registry.logs), repair(machine, manager)) == ([("t", 0)], {})
+    # At the start of an epoch, its neighbours cannot say which one a batch had.
+    assert without_epochs(content(machine)) == without_epochs(sound)
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_a_corrupt_copy_makes_no_sound_batch_wrong_and_a_sound_one_repairs_all(seed):
+    machine, manager, _ = filled(Random(seed))
+    (sound_copy, *_), (corrupt_copy, *_), chance = filled(Random(seed)), filled(Random(seed)), Random(seed)
+    for _ in range(3):
+        overwrite(machine, chance)
+        overwrite(corrupt_copy, chance), flip(corrupt_copy, chance)
+    before, sound = content(machine), content(sound_copy)
+    repair(machine, manager, corrupt_copy)
+    assert all(new in (old, right) for new, old, right in zip(content(machine), before, sound, strict=True))
+    assert repair(machine, manager, corrupt_copy, sound_copy) == {}
+    assert without_epochs(content(machine)) == without_epochs(sound)
+
+
+@pytest.mark.parametrize("lost", ["bytes", "segment", "two segments", "first segment", "end"])
+@pytest.mark.parametrize("how", ["power", "error"])
+def test_a_repair_that_is_interrupted_at_any_step_is_finished_by_the_next(lost, how):
+    copy, *_ = filled(batches=50)
+    for step in range(1000):
+        machine, manager, _ = filled(batches=50)
+        manager.shutdown()
+        paths = segments_in(machine.disk, PATH)
+        if lost == "bytes":
+            machine.disk.open(paths[1]).write_at(100, [bytes(300)])
+            machine.disk.unlink(paths[1].replace(".log", ".index"))
+        gone = {
+            "segment": paths[1:2],
+            "two segments": paths[1:3],
+            "first segment": paths[:1],
+            "end": paths[-2:],
+        }
+        for path in gone.get(lost, ()):
+            machine.disk.unlink(path)
+        machine.disk.keep_all()
+        manager, left = machine.start(), [step]
+
+        def interrupt(what, path, left=left):
+            left[0] -= what != "read"
+            if left[0] == -1 or (left[0] < 0 and how == "power"):
+                raise OSError(errno.EIO, "Input/output error", path)
+
+        machine.disk.on_operation = interrupt
+        repair(machine, manager, copy)
+        machine.disk.on_operation = None
+        machine.disk.crash(Random(step), keep_all=how == "error")
+        manager = machine.start()
+        assert (repair(machine, manager, copy), content(machine)) == ({}, content(copy)), step
+        if left[0] >= 0:
+            break
+    assert step > 10
+
+
+@pytest.mark.parametrize("seed", range(100))
+def test_a_survey_of_any_bytes_ends_and_accounts_for_all_of_them(seed):
+    chance = Random(seed)
+    machine, *_ = filled(chance, batches=10)
+    data = bytearray(content(machine))
+    for _ in range(chance.randrange(1, 8)):
+        at, size = chance.randrange(len(data)), chance.choice([1, 1, 8, 100])
+        data[at : at + chance.choice([size, size, 0])] = chance.choice(
+            [chance.randbytes(size), b"\2" * size, data[:size]]
+        )
+    survey = Survey(
+        Verifier(reader_of(data), len(data)), end_offset=None, has_gaps=seed % 2, is_deep=seed % 3
+    )
+    batches = [(position, position + len(found), header[0], header[6]) for position, header, found in survey]
+    spans = sorted(
+        [one[:2] for one in batches] + [(d.position, d.end) for d in survey.damage if not d.patches]
+    )
+    assert [start for start, _ in spans] + [len(data)] == [0] + [end for _, end in spans]
+    assert all(one[2] + one[3] < other[2] for one, other in pairwise(batches))
+
+
+@pytest.mark.parametrize("wanted", [1, 70, 1000])
+def test_a_fetched_batch_counts_only_if_the_header_after_it_agrees(wanted):
+    def fetched(*offsets):
+        records, found = b"".join(batch(base_offset=offset) for offset in offsets), []
+        size = len(records) // len(offsets)
+
+        def steps():
+            source = lambda _, max_bytes: in_thread(lambda: records[: max(size, max_bytes)])  # noqa: E731
+            found.extend((yield from fetch_sound(source, 5, wanted)))
+
+        StepRunner().run(steps())
+        assert size > HEADER_BYTES
+        return [head.base_offset for head, _ in found][:1]
+
+    assert (fetched(5, 6), fetched(5), fetched(5, 5), fetched(5, 2)) == ([5], [5], [], [])
