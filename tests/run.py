@@ -72,8 +72,8 @@ TOOLCHAINS = (
     Toolchain(
         "Apache Kafka's jars and the Java helper",
         (
-            "cluster", "crash/test_kill.py", "damage/test_real_brokers.py", "fast_path/test_clients.py", "interop",
-            "oracle", "security", "server/test_share_groups.py", "tiered/test_apache_kafka.py",
+            "cluster", "crash/test_kill.py", "damage/test_real_brokers.py", "fast_path/test_clients.py",
+            "interop", "oracle", "security", "server/test_share_groups.py", "tiered/test_apache_kafka.py",
         ),
         ("javac", "mvn"),
         lambda: (toolchain.kafka_classpath(), toolchain.compiled_java(INTEROP / "java")),

@@ -1,4 +1,4 @@
-"""Repair and its false alarms with real processes: beside Apache Kafka, with tiers, at size, across releases."""
+"""Repair and false alarms with real processes: beside Apache Kafka, with tiers, at size, across releases."""
 
 import os
 import re
@@ -25,6 +25,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 
 SCRUB = {
     "log.initial.task.delay.ms": "0",
+    "log.retention.ms": "-1",
     "log.scrub.interval.ms": "500",
     "log.scrub.bytes.per.second": str(1 << 30),
     "log.retention.check.interval.ms": "300",
@@ -80,6 +81,7 @@ def test_r26_apache_kafka_supplies_ranges_as_leader_and_as_follower(tmp_path):
 
 
 def test_r26_a_range_that_the_other_replica_has_only_in_tiered_storage_is_repaired(tmp_path):
+    (tmp_path / "store").mkdir()
     tiers = {
         "remote.log.storage.system.enable": "true",
         "remote.log.storage.url": (tmp_path / "store").as_uri(),
@@ -118,7 +120,7 @@ def test_r26_one_batch_of_a_gigabyte_costs_one_batch_and_no_write(tmp_path, vict
 
         def write():
             with closing(leader.connect()) as connection:
-                while not is_over.wait(0.01):
+                while not is_over.wait(0.05):
                     request = requests.produce(topic_id, 0, build_batch([b"x"]), timeout_ms=30_000)
                     errors.append(requests.result(connection.request(request.api_key, request)).error_code)
 

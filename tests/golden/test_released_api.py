@@ -14,10 +14,12 @@ from types import FunctionType
 
 import pytest
 
+from barnabas.sim.disk import MemoryDisk
 from barnabas.system.poller import EPOLLIN
 from barnabas.system.region import FileSlice
 from tests.golden.released_api import RECORDS
 from tests.support import replica_setup
+from tests.support.storage_setup import batch
 from tests.unit.net.doubles import Bench, framed, leased
 
 
@@ -149,3 +151,13 @@ def test_the_released_registry_functions_compare_schemas():
     assert len(list(problems(*side("TYPE_INT32"), *side("TYPE_STRING")))) == 1
     schema = {"items": {"type": "string"}, "$defs": {"id": {"type": "integer"}}}
     assert [one.schema["type"] for one in Node(schema, None).children()] == ["string", "integer"]
+
+
+def test_the_released_search_of_a_quarantine_still_finds_batches():
+    from barnabas.storage.quarantine import find_batches
+
+    disk, batches = MemoryDisk(), [batch(base_offset=offset) for offset in range(3)]
+    disk.make_dirs("/t-0")
+    disk.open(f"/t-0/{0:020d}.log.1.quarantine", create=True).write_at(0, batches)
+    assert find_batches(disk, "/t-0", 1, may_skip=False) == b"".join(batches[1:])
+    assert find_batches(disk, "/t-0", 1, may_skip=True) == batches[1]

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.repair.log_repair import LogRepair
 from barnabas.storage.repair.replacement import FileSource, fetch_sound, segments_in
@@ -18,15 +19,15 @@ from tests.support.storage_setup import FIRST_TIMESTAMP, batch
 PATH = "/a/t-0"
 
 
-def filled(chance=None, batches=30):
-    machine = LogManagerHarness(segment_bytes=1500, index_interval_bytes=150)
+def filled(chance=None, batches=30, first_epoch=0, **config):
+    machine = LogManagerHarness(segment_bytes=1500, index_interval_bytes=150, **config)
     manager = machine.start()
     log, chance = machine.log(manager), chance or Random(0)
     for number in range(batches):
         records = batch(
             chance.randint(1, 3), value_bytes=chance.randrange(40), timestamp=FIRST_TIMESTAMP + number
         )
-        log.append([records], leader_epoch=number // 12)
+        log.append([records], leader_epoch=first_epoch + number // 12)
     log.flush()
     return machine, manager, log
 
@@ -97,6 +98,45 @@ def test_a_corrupt_copy_makes_no_sound_batch_wrong_and_a_sound_one_repairs_all(s
     assert all(new in (old, right) for new, old, right in zip(content(machine), before, sound, strict=True))
     assert repair(machine, manager, corrupt_copy, sound_copy) == {}
     assert without_epochs(content(machine)) == without_epochs(sound)
+
+
+def test_the_same_offsets_of_another_leader_are_no_replacement():
+    (machine, manager, _), (other, *_) = filled(), filled(first_epoch=1)
+    machine.disk.open(segments_in(machine.disk, PATH)[0]).write_at(200, [bytes(100)])
+    before = content(machine)
+    assert (list(repair(machine, manager, other)), content(machine)) == ([("t", 0)], before)
+
+
+@pytest.mark.parametrize("compacted", ["the log", "the source"])
+def test_a_lost_segment_is_not_taken_across_a_compaction(compacted):
+    policy = frozenset(["compact" if compacted == "the log" else "delete"])
+    (machine, manager, log), (other, *_) = filled(cleanup_policy=policy), filled()
+    _, first, following, *_ = log.segments.base_offsets
+    manager.shutdown()
+    machine.disk.unlink(path := f"{PATH}/{first:020d}.log")
+    if compacted == "the source":
+        other.disk.open(path).truncate(0)
+        epoch = log.leader_epochs.epoch_for(first)
+        other.disk.open(path).write_at(0, [empty_batch(first, following - 1, epoch)])
+    manager = machine.start()
+    assert (list(repair(machine, manager, other)), machine.disk.exists(path)) == ([("t", 0)], False)
+
+
+def test_a_log_that_is_truncated_and_written_again_during_its_repair_keeps_the_new_records():
+    (machine, manager, log), (other, *_), later = filled(batches=8), filled(batches=8), []
+    machine.disk.open(segments_in(machine.disk, PATH)[0]).write_at(200, [bytes(100)])
+
+    def change(what, path):
+        if what == "sync" and path.endswith(".repair.deleted") and not later:
+            later.append(None)
+            log.truncation.truncate_to(0)
+            for _ in range(8):
+                log.append([batch(value_bytes=50)], leader_epoch=5)
+            later[0] = content(machine)
+
+    machine.disk.on_operation = change
+    repair(machine, manager, other)
+    assert [content(machine)] == later
 
 
 @pytest.mark.parametrize("lost", ["bytes", "segment", "two segments", "first segment", "end"])

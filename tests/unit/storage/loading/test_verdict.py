@@ -12,7 +12,7 @@ from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.loading.verdict import CASES, Evidence, Facts, Flaw, LogFiles, SegmentEnd, State, judge
 from barnabas.storage.producer_state.states import AppendOrigin
-from barnabas.storage.quarantine import find_batches
+from barnabas.storage.repair.replacement import FileSource, quarantined_segments
 from tests.support.recovery_setup import CONFIG, SIZE, damage, filled, name
 from tests.support.storage_setup import LogHarness, batch, marker
 
@@ -124,8 +124,8 @@ def test_a_torn_end_stays_in_place_if_there_is_no_space_to_quarantine_it():
     assert ([harness.content(name(offset)) for offset in (4, 8)], harness.failures) == (before, [])
     harness.disk.on_operation = None
     assert harness.open().log_end_offset == 5
-    assert find_batches(harness.disk, harness.path, 6, may_skip=False) == before[0][2 * SIZE :]
-    assert find_batches(harness.disk, harness.path, 5, may_skip=True) == b""
+    kept = FileSource(harness.disk, quarantined_segments(harness.disk, harness.path))
+    assert (kept.read(6, 1 << 20), kept.read(5, 1 << 20)) == (before[0][2 * SIZE :], b"")
 
 
 @pytest.mark.parametrize("lost", ["index", "txnindex"])
