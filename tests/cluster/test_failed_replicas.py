@@ -62,13 +62,13 @@ def test_r23_a_log_that_cannot_be_opened_leaves_the_isr_until_it_is_repaired(sta
     assert (stage.values(1), stage.services(2).replicas.offline_replicas(stage.state)) == ([b"b"], [])
 
 
-def test_a_replica_that_is_corrupt_before_its_recovery_point_is_kept_and_copied_again(stage):
+def test_a_replica_that_is_corrupt_before_its_recovery_point_is_repaired_from_its_leader(stage):
     assert stage.produce(b"b") == E.NONE
     stage.stop(1)
     disk, path = stage.disks[1], f"/data/{TOPIC}-0"
     disk.unlink("/data/.kafka_cleanshutdown")
     disk.open(f"{path}/{0:020d}.log").write_at(30, [b"corrupt"])
-    size = disk.size(f"{path}/{0:020d}.log")
+    size = disk.size(f"{path}/{0:020d}.log") // 2
     stage.start(1)
     stage.wait_for_isr(1, 2, 3)
     assert stage.values(1) == [b"a", b"b"]
@@ -106,31 +106,32 @@ def test_r23_an_only_replica_leads_again_after_its_repair():
         assert (stage.state.leader, stage.values(1)) == (1, [b"a"])
 
 
-@pytest.mark.parametrize(("stopped", "leader"), [((), 2), ((2, 3), 1)])
-def test_r23_a_leader_with_a_corrupt_segment_resigns_if_another_replica_can_lead(stage, stopped, leader):
+@pytest.mark.parametrize("stopped", [(), (2, 3)])
+def test_r23_a_leader_with_a_corrupt_segment_keeps_leading_and_is_repaired_if_it_can_be(stage, stopped):
+    stage.run_for(500)
     for node_id in stopped:
         stage.stop(node_id)
     corrupt(stage, 1)
     stage.replica(1).log.segments.first.remember_from(1)
     assert stage.fetch(1).error_code == E.CORRUPT_MESSAGE
     stage.run_for(1000)
-    assert stage.state.leader == leader
+    assert stage.state.leader == 1
     assert state_for_tools(stage, 1) == E.NONE
     assert stopped or stage.values(1) == [b"a"]
 
 
-def test_r23_a_coordinator_that_cannot_load_resigns(stage):
+def test_r23_a_coordinator_that_cannot_load_is_repaired_and_loads_again(stage):
     stage.ask(1, requests.find_coordinator("g"))
     stage.run_for(300)
-    first, second, third = stage.image.partition("__consumer_offsets", 0).replicas
+    first, second, _ = stage.image.partition("__consumer_offsets", 0).replicas
     assert stage.result(first, requests.commit(stage.topic_id, "g", 5)).error_code == E.NONE
     stage.partition(second, "__consumer_offsets").log.segments.first.remember_from(1)
     corrupt(stage, second, "__consumer_offsets")
     stage.stop(first)
     stage.start(first)
     stage.run_for(1000)
-    assert stage.image.partition("__consumer_offsets", 0).leader == third
-    assert stage.result(third, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 5
+    assert stage.image.partition("__consumer_offsets", 0).leader == second
+    assert stage.result(second, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 5
 
 
 def test_r23_a_follower_that_cannot_reach_its_leader_reports_it(stage, caplog):

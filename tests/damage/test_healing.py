@@ -372,6 +372,28 @@ def test_r26_a_whole_copy_never_takes_the_isr_below_what_writes_need(obstacle, c
             assert f"move {TOPIC}-0 out of its log directory" in caplog.text
 
 
+@pytest.mark.parametrize("slow", ["the copy", "the controller"])
+def test_r26_no_write_waits_for_a_whole_copy(slow):
+    with compacted(replica_lag_time_max_ms=3000, broker_session_timeout_ms=20_000) as stage:
+        stage.run_for(3000)
+        unprovable(stage, 2)
+        is_slow = {
+            "the copy": lambda source, target, _: (
+                (source, target) == (2, 1) and not stage.replica(2).log.size
+            ),
+            "the controller": lambda source, _, api_key: (
+                (source, api_key) == (2, ApiKey.ASSIGN_REPLICAS_TO_DIRS)
+            ),
+        }
+        stage.holds.append(is_slow[slow])
+        for _ in range(150):
+            before_ms = stage.now_ms
+            put(stage, b"k", b"v")
+            assert stage.now_ms - before_ms < 150
+            stage.run_for(50)
+        assert (2 in stage.state.isr) is (slow == "the controller")
+
+
 def test_r26_a_replica_is_copied_only_so_often(caplog):
     with compacted() as stage:
         for _ in range(COPIES_MAX + 1):

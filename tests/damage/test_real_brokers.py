@@ -180,9 +180,9 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
                 broker.kill()
         if program is None:
             assert not re.findall(
-                r".*(?:corrupt|cannot be opened|are missing|not fit).*", broker.log_path.read_text()
+                r".*(?:corrupt|cannot be opened|is repaired|not fit).*", broker.log_path.read_text()
             )
     done = subprocess.run(
         [sys.executable, "-m", "barnabas", "doctor", data], capture_output=True, text=True, check=False
     )
-    assert "damage" not in done.stdout, done.stdout
+    assert not re.search("^(damage|start) ", done.stdout, re.MULTILINE), done.stdout

@@ -26,7 +26,7 @@ from barnabas.cluster.repair_sources import ClusterReplicas
 from barnabas.cluster.replica_fetcher import epoch_end_request
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
 from barnabas.controller.directory_changes import directory_of
-from barnabas.metadata.features import ACCEPTS_DATA_LOSS
+from barnabas.metadata.features import ACCEPTS_DATA_LOSS, DURABLE_BATCHES
 from barnabas.metadata.image import NO_LEADER, PartitionImage
 from barnabas.metadata.recovery_configs import PartitionId, chosen_replica
 from barnabas.replica.partition import Partition
@@ -54,6 +54,9 @@ COPIES_MAX: Final = 3
 _TURN_MS: Final = 2000
 """Replicas leave the ISR in turns by the wall clock, or two would count on each other to stay."""
 
+_STEPS_TO_LEAVE: Final = 50
+"""A replica that the controller does not remove within a step fetches again for this many."""
+
 _STUCK_MS: Final = 10_000
 """A copy that fails for this long is given up. It is also the first pause between two handovers."""
 
@@ -72,6 +75,7 @@ class _History:
 
     copies: int = 0
     handovers: int = 0
+    steps_in_isr: int = 0
     next_handover_ms: int = 0
     stuck_since_ms: int | None = None
     may_put_back: bool = True
@@ -85,6 +89,7 @@ class ReplicaRepair:
 
     Args:
         ranges: repairs their ranges first. Without it, only a log that does not open is copied again.
+        lag_max_ms: `replica.lag.time.max.ms`.
 
     Attributes:
         withheld: the replicas to report as lost, although they are online.
@@ -101,6 +106,7 @@ class ReplicaRepair:
         peers: Peers,
         consent: LossConsent,
         ranges: LogRepair | None = None,
+        lag_max_ms: int = 0,
     ) -> None:
         self._controller = controller
         self._image = controller.image
@@ -112,6 +118,7 @@ class ReplicaRepair:
         self._consent = consent
         self._ranges = ranges
         self._obstacles = ranges.obstacles if ranges else {}
+        self._lag_over_ms = replicas.clock.monotonic_ms() + lag_max_ms
         self._is_running = False
         self._busy: set[TopicPartition] = set()
         self._histories: dict[TopicPartition, _History] = defaultdict(_History)
@@ -183,8 +190,10 @@ class ReplicaRepair:
             self._to_compare[key] = False
             _log.info("%s is repaired", key)
         is_leaving = self._should_leave(key, partition, state)
-        # While it fetches, its leader would add it to the ISR again.
-        self._fetchers.suspend(partition, is_leaving)
+        # While it fetches, its leader adds it to the ISR again. While it is a member, acks=all waits for it.
+        history, is_lost = self._histories[key], is_leaving and not self._is_usable(state, own)
+        history.steps_in_isr = history.steps_in_isr + 1 if is_lost and own in state.isr else 0
+        self._fetchers.suspend(partition, is_lost and history.steps_in_isr % _STEPS_TO_LEAVE < 2)
         is_resigning = self._should_hand_over(key, state)
         is_withheld = is_leaving or is_resigning or key in logs.copying
         if is_withheld != (key in self.withheld):
@@ -295,9 +304,14 @@ class ReplicaRepair:
             return False
         if [one.damage.kind for one in obstacles] == [LOG_END]:
             return False  # it is fetched as usual, once there is a leader
-        if not self._others_in_sync(key, state, 2):
+        if state.leader == NO_LEADER or not self._others_in_sync(key, state, 2):
             self._note(key, f"too few other replicas are in sync; {self._by_hand(key)}")
             return False
+        if DURABLE_BATCHES not in self._image.brokers[state.leader].features:
+            # Apache Kafka holds the high watermark for a replica that was caught up within the lag time.
+            if key not in logs.unopened:
+                self._note(key, f"its leader would delay acks=all meanwhile; {self._by_hand(key)}")
+            return key in logs.unopened and self._now_ms() > self._lag_over_ms
         return True
 
     def _by_hand(self, key: TopicPartition) -> str:
@@ -432,6 +446,7 @@ class ReplicaRepair:
             self._replicas.take_offline(partition, reason)
             self._replicas.partitions.forget(key)
             record = logs.close_as_damaged(key, reason)
+            logs.checkpoints.unopened_marks[key] = partition.high_watermark
         directory, evidence = logs.directory_of_unopened(key), record.evidence
         disk, path = directory.disk, f"{directory.path}/{key}"
         try:

@@ -35,6 +35,7 @@ class Replication:
         self.controller = controller
         self._replicas = replicas
         self._peers = peers
+        self._lag_max_ms = settings.integer("replica.lag.time.max.ms")
         self.leader_throttle = ReplicationThrottle("leader", controller, settings, clock)
         throttle = ReplicationThrottle("follower", controller, settings, clock)
         self._consent = LossConsent(controller, replicas.partitions, replicas.local_id)
@@ -50,7 +51,7 @@ class Replication:
             controller.quorum,
             clock=clock,
             broker_epoch=controller.broker_epoch,
-            lag_max_ms=settings.integer("replica.lag.time.max.ms"),
+            lag_max_ms=self._lag_max_ms,
         )
         self.isr_changes.check_lag()
         replicas.partitions.adopts_logs = False
@@ -68,7 +69,7 @@ class Replication:
         """From now on, repair replicas from the others. `report` tells the controller their directories."""
         repair = ReplicaRepair(
             self.controller, self._replicas, logs.registry, self.fetchers,
-            peers=self._peers, consent=self._consent, ranges=ranges,
+            peers=self._peers, consent=self._consent, ranges=ranges, lag_max_ms=self._lag_max_ms,
         )  # fmt: skip
         repair.report, self._withheld = report, repair.withheld
         self.isr_changes.on_no_progress = lambda partition, offset: logs.scrub.check_soon(

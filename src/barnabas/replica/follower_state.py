@@ -44,6 +44,9 @@ class FollowerState:
         self.last_fetch_ms = now_ms if in_sync else 0
         self.last_caught_up_ms = now_ms if in_sync else 0
 
+    def forget_catching_up(self) -> None:
+        self.last_caught_up_ms, self.last_fetch_leader_log_end_offset = 0, -1
+
     def fetched(
         self,
         offset_metadata: LogOffsetMetadata,

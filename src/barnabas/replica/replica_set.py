@@ -47,6 +47,9 @@ class ReplicaSet:
         self.followers: dict[int, FollowerState] = {}
 
     def assign(self, replicas: Sequence[int], isr: Sequence[int]) -> None:
+        for replica_id in self.followers.keys() & set(self.isr).difference(isr):
+            # It may be offline now. If it still counted as caught up, the high watermark would wait for it.
+            self.followers[replica_id].forget_catching_up()
         self.replicas = tuple(replicas)
         self.isr = tuple(isr)
         self.all_in_sync = bool(isr) and len(isr) >= len(replicas)

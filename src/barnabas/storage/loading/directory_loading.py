@@ -293,7 +293,8 @@ class DirectoryLoading:
             log_opening.prepare()
             result = log_opening.finish(partial(scan_segment, progress=self._keep_alive))
             self.loaded.damaged.pop(key, None)
-        if log_opening.problem and not log_opening.keeps_start:
+        is_known = log_opening.evidence.clean or log_opening.evidence.noted_start is not None
+        if log_opening.problem and is_known and not log_opening.keeps_start:
             self.loaded.problems[key] = log_opening.problem
         return result
 

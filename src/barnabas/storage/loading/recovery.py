@@ -241,6 +241,8 @@ class OpeningLog:
             verdict = judge(files, evidence)
             if verdict.state is State.DAMAGED:
                 self._mark_suspect()
+                for segment in self._segments:
+                    segment.abandon()
                 raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
             start, end = self._carry_out(verdict)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
@@ -256,7 +258,7 @@ class OpeningLog:
             result = self._result(start, end)
             if log_notes.DAMAGED_FILE in (self._names or ()) or self.problem:
                 self._recall_findings(result.log)
-            if start > (first or 0) and start != evidence.kept_start:
+            if evidence.clean and start > (first or 0) and start != evidence.kept_start:
                 result.log.note_offsets()
         if self._is_rebuilt:
             # The checkpoint must not fall back to where the scan began.

@@ -212,7 +212,7 @@ def judge(files: LogFiles, evidence: Evidence) -> Verdict:
     if case.state is State.DAMAGED:
         return Verdict(case.state, start, end, reason, case=case.name)
     if lost_from is not None:
-        warnings.append(missing)
+        warnings.append(f"{missing}, unless retention deleted them just before a crash")
     if max(start, end) < evidence.high_watermark and not evidence.clean:
         warnings.append(f"offsets {end} to {evidence.high_watermark - 1} were not synced and are lost")
     warning = "; ".join(filter(None, warnings))

@@ -181,7 +181,9 @@ class LogRepair:
             log.warning("%s was read again, and nothing is corrupt", key)
             known.repairs += known.repairs < _SECOND_CHANCES
         left = {place: f"{one.path}, {one.damage}" for place, one in obstacles.items()}
-        self._logs.replace_findings(known, findings, left)
+        # A finding near a range stays, or each failing fetch would report it as a new one.
+        damaged = {base_offset for base_offset, _ in obstacles}
+        self._logs.replace_findings(known, [at for at in findings if at[0] not in damaged], left)
         return list(obstacles.values())
 
     def _ranges(self, key: TopicPartition, known: Log, segment: LogSegment) -> RangeRepair:
@@ -267,11 +269,10 @@ class LogRepair:
         known.end_cleaning()
         known.watch.notify()
         try:
+            empty.abandon()
             for base_offset in reversed(scans):
                 disk.rename(stage.files[base_offset], f"{path}/{base_offset:020d}{LOG_SUFFIX}")
-            if empty.base_offset in scans:
-                empty.abandon()
-            else:
+            if empty.base_offset not in scans:
                 known.delete_segment(empty, with_snapshot=False)
             producers, added = ProducerStates(disk, path, known.producers.expiration_ms), []
             for base_offset, scan in scans.items():
