@@ -16,6 +16,7 @@ AREAS = {
         fuzz simulation unit
     """,
     "durability": "crash damage power_loss",
+    "repair": "damage/test_no_false_alarms.py damage/test_real_brokers.py damage/test_second_faults.py",
     "server": "console golden net registry security server tiered transcripts",
     "testing": "testing",
     "interop": "interop oracle",
