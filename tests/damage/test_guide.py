@@ -11,6 +11,8 @@ from pathlib import Path
 import pytest
 
 from barnabas.protocol.record_batch import iter_batches
+from barnabas.storage import log_notes
+from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
 from harness.console import Visitor, console_broker, reserved_port
 from harness.threaded_broker import ThreadedBroker
@@ -234,6 +236,29 @@ def test_doctor_counts_and_puts_back_the_records_of_an_interrupted_copy(data):
     assert f"--copy-from {finished}/orders-0" in run(CHECK, finished)[1]
     code, output = run(COPY_FROM.replace("/var/backups", "/var/lib/barnabas"), finished)
     assert (code, read(finished)) == (0, (VALUES, 30)), output
+
+
+def test_doctor_reports_and_fills_the_empty_segment_that_stands_for_deleted_ones(data):
+    folder = data / "orders-0"
+    shutil.copytree(folder, data.parent / "backups/orders-0", dirs_exist_ok=True)
+    for path in folder.glob(f"{0:020d}.*"):
+        path.write_bytes(b"")
+    (folder / ".barnabas-damaged").write_text("0:-1\n")
+    log_notes.write_segments(OsDisk(), str(folder), [log_notes.SegmentNote(0, 0, 10, 0)])
+    code, output = run(CHECK, data)
+    assert (code, "offsets 0 to 9 are missing" in output) == (1, True), output
+    code, output = run(COPY_FROM, data)
+    assert (code, read(data)) == (0, (VALUES, 30)), output
+
+
+def test_a_running_broker_restores_a_flipped_bit(data):
+    sound = (path := data / f"orders-0/{10:020d}.log").read_bytes()
+    with ThreadedBroker(data, "fetch.verify.crc=true") as broker, Wire(broker.port) as wire:
+        overwrite(path, 67, b"w")  # one bit of the value
+        wait_until(
+            lambda: values_of(wire.fetch("orders", 10).records or b"")[:1] == VALUES[10:11], "the repair"
+        )
+    assert path.read_bytes() == sound
 
 
 def test_doctor_and_startup_agree_that_zeros_after_a_closed_log_are_no_damage(data):

@@ -330,9 +330,11 @@ def test_r26_a_less_compacted_source_brings_back_no_deleted_key():
         )  # fmt: skip
         for key, value in [(b"a", b"1"), (b"gone", b"old"), (b"b", b"2"), (b"c", b"3"), (b"gone", None)]:
             put(stage, key, value)
-        for number in range(40):
+        for number in range(400):
             put(stage, b"hot", b"%d" % number)
             stage.run_for(100)
+            if number >= 40 and b"gone" not in stage.log_bytes(2, TOPIC):
+                break
         assert b"gone" not in stage.log_bytes(2, TOPIC)
         corrupt(stage, 2, 2, at=0, content=bytes(30))
         scrub(stage, 2)
@@ -493,3 +495,74 @@ def test_r26_a_quarantine_is_deleted_only_as_far_as_the_log_holds_its_records():
         wait_until_healed(stage, VALUES[10:])
         stage.run_for(2000)
         assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]
+
+
+def test_r26_a_quarantine_that_no_copy_has_replaced_outlasts_the_deletion_of_its_offsets():
+    with filled((1, 2), min_insync_replicas=1) as stage:
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        stage.disks[2].open(quarantined_in(stage.disks[2], PATH)[-1]).write_at(12, [(7).to_bytes(4)])
+        stage.start(2)
+        wait_until_healed(stage)
+        stage.run_for(2000)
+        stage.ask(1, requests.delete_records(TOPIC, 30))
+        stage.run_for(2000)
+        stage.stop(2), stage.start(2)
+        stage.run_for(5000)
+        assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]
+
+
+# Misleading files and peers
+
+
+def keyed(stage, replicas, policy):
+    stage.create([replicas], internal_segment_bytes="800", cleanup_policy=policy)
+    for number, value in enumerate(VALUES):
+        put(stage, b"%02d" % number, value)
+    stage.run_for(1500)
+
+
+def test_r26_a_stray_segment_costs_no_intact_batch():
+    with filled() as stage:
+        stage.stop(2)
+        stage.disks[2].open(f"{PATH}/{5:020d}.log", create=True)
+        stage.start(2)
+        wait_until_healed(stage)
+
+
+@pytest.mark.parametrize("policy", ["delete", "compact"])
+def test_r26_segments_that_every_replica_lacks_start_no_copy_and_stop_no_new_follower(policy, caplog):
+    with Stage(min_insync_replicas=1) as stage:
+        keyed(stage, (1, 2), policy)
+        for node_id in (2, 1):
+            stage.stop(node_id), remove_segment(stage, node_id, 0)
+        stage.start(1), stage.start(2)
+        stage.run_until(stage.is_in_sync)
+        stage.run_for(12_000)
+        assert "is copied again" not in caplog.text
+        assert "hands over" not in caplog.text
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
+        stage.wait_for_isr(1, 2, 3)
+        assert [stage.values(one) for one in (1, 2, 3)] == [VALUES[10:]] * 3
+
+
+def test_r26_a_follower_does_not_copy_the_gap_of_segments_that_a_stopped_replica_has():
+    with filled((1, 2), min_insync_replicas=1) as stage:
+        stage.stop(2), stage.stop(1)
+        remove_segment(stage, 1, 0)
+        stage.start(1)
+        stage.run_until(lambda: stage.state.leader == 1)
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
+        stage.run_for(5000)
+        assert stage.values(3) == []
+        stage.start(2)
+        wait_until_healed(stage)
+
+
+def test_r27_a_new_follower_of_a_compacted_topic_does_not_copy_a_shifted_batch():
+    with Stage() as stage:
+        keyed(stage, (1, 2), "compact")
+        flip(stage, 1, 9, at=7, bit=16)
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
+        stage.run_for(100)
+        wait_until_healed(stage)
+        assert stage.log_bytes(3, TOPIC) == stage.log_bytes(2, TOPIC)

@@ -81,6 +81,7 @@ def served(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
     tls = [f"{name}={value}" for name, value in certificates.broker_overrides().items()]
     listeners = "listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"
     overrides = ["fetch.verify.crc=true", "log.retention.ms=-1", *tls]  # the timestamps are old
+    overrides.append("log.repair.enable=false")  # or a flipped bit would not last
     with ThreadedBroker(directory / "data", listeners, *overrides) as running:
         yield Served(running, directory / "data", certificates)
 

@@ -79,6 +79,10 @@ class ClusterReplicas(Replicas):
             for one in filter(self._is_other, ranked)
         }
 
+    def are_all_running(self, key: TopicPartition) -> bool:
+        state = self._image.partition(*key)
+        return state is not None and len(self.peers(key)) == len(state.replicas) - 1
+
     def leader_start(self, key: TopicPartition) -> Steps[int | None]:
         state = self._image.partition(*key)
         if state is None or self._node_id in state.isr or not self._is_other(state.leader):

@@ -500,9 +500,7 @@ def _without_doubt(one: Following, records: Buffer) -> Buffer:
         if head.base_offset > due and end <= len(view):
             following = int.from_bytes(view[end : end + 8]) if len(view) - end >= HEADER_BYTES else None
             is_wrong = following is not None and following <= head.last_offset
-            is_doubtful = (
-                following is None and not log.config.compact and head.base_offset != one.confirmed_gap
-            )
+            is_doubtful = following is None and head.base_offset != one.confirmed_gap
             if position and (is_wrong or is_doubtful):
                 return view[:position]
             if is_wrong:

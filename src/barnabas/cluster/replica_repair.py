@@ -71,6 +71,7 @@ class _History:
     Attributes:
         seen: the partition epoch and the running replicas, at the last attempt to repair it.
         may_put_back: the quarantine has not been searched since the last copy began.
+        has_copied: a copy has ended, so the quarantine has the same history as the log.
     """
 
     copies: int = 0
@@ -79,6 +80,7 @@ class _History:
     next_handover_ms: int = 0
     stuck_since_ms: int | None = None
     may_put_back: bool = True
+    has_copied: bool = False
     seen: object = None
     remains: Remains | None = None
     obstacle: str | None = None
@@ -187,7 +189,7 @@ class ReplicaRepair:
         logs, own, identity = self._logs, self._node_id, self._identity(key)
         if key in logs.copying and self._is_complete(partition, state):
             logs.end_copy(partition.log)
-            self._to_compare[key] = False
+            self._to_compare[key], self._histories[key].has_copied = False, True
             _log.info("%s is repaired", key)
         is_leaving = self._should_leave(key, partition, state)
         # While it fetches, its leader adds it to the ISR again. While it is a member, acks=all waits for it.
@@ -465,11 +467,12 @@ class ReplicaRepair:
         if not self._logs.config.repairs:
             return None
         log, lacking = partition.log, 0
-        is_compacted = is_in_sync and (log.config.compact or self._logs.checkpoints.was_compacted(key))
+        is_copy = is_in_sync and self._histories[key].has_copied
+        is_compacted = is_copy and (log.config.compact or self._logs.checkpoints.was_compacted(key))
         with suppress(OSError):  # retention or compaction was at work
             lacking = -1
             lacking = yield from delete_redundant(
-                log, expired_to=log.local_log_start_offset * is_in_sync,
+                log, expired_to=log.local_log_start_offset * is_copy,
                 compacted_to=partition.high_watermark * is_compacted,
             )  # fmt: skip
         if lacking < 0 or (lacking and not is_in_sync):

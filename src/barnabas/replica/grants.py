@@ -277,9 +277,11 @@ class Grants:
 
     def issue(self, partition: Partition) -> Grant | None:
         """Compute, cache and return what the fast path may do with a partition; None if it is unsound."""
-        if partition.state is not PartitionState.ONLINE or partition.log.damage is not None:
+        log = partition.log
+        is_unsound = log.damage is not None or (log.findings and not log.hole_is_final)
+        if partition.state is not PartitionState.ONLINE or is_unsound:
             return None
-        grant = partition.log.watch.grant = Grant(self, partition)
+        grant = log.watch.grant = Grant(self, partition)
         return grant
 
     def decompress(self, codec: int, stored: bytes, count: int) -> Buffer | None:

@@ -336,6 +336,8 @@ class Partition:
             bound, is_read_committed = log_end, False
         bound_offset = bound.message_offset
         if fetch_offset < bound_offset:
+            if log.findings and params.is_from_follower and self._would_copy_hole(fetch_offset):
+                return FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
             try:
                 data = log.read(
                     fetch_offset,
@@ -357,9 +359,15 @@ class Partition:
             result.aborted_transactions = data.aborted_transactions
             return result
         result.offset_metadata = bound if fetch_offset == bound_offset else log.offset_metadata(fetch_offset)
-        if is_read_committed:
-            result.aborted_transactions = ()
+        result.aborted_transactions = () if is_read_committed else None
         return result
+
+    def _would_copy_hole(self, offset: int) -> bool:
+        """Whether a follower would skip deleted segments that a repair may still bring back (R26)."""
+        try:
+            return not self.log.hole_is_final and offset < self.log.hole_end()
+        except OSError:
+            return True
 
     def _read_failed(self, failure: ApiError, offset: int) -> None:
         segment = self.log.segments.floor(offset)  # all replicas share the remote tier

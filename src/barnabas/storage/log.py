@@ -115,6 +115,7 @@ class Log:
         findings: what is or may be corrupt, by (segment's base offset, position); see WHOLE_LOG and HOLE.
         on_damage: called when a finding is added; see `report_damage`.
         repairs: rises with each repair, after which what failed on the log may try again.
+        hole_is_final: no replica has what a HOLE lacks, so followers may copy the gap.
         epochs_fit: False once the batches contradict the leader epoch cache. It then judges none of them.
     """
 
@@ -130,6 +131,7 @@ class Log:
         "findings",
         "first_unstable_offset",
         "flushes",
+        "hole_is_final",
         "is_idle",
         "leader_epochs",
         "log_end_offset_metadata",
@@ -199,6 +201,7 @@ class Log:
         self.findings: Mapping[tuple[int, int], str] = _NO_FINDINGS
         self.repairs = 0
         self.epochs_fit = True
+        self.hole_is_final = False
         self.on_damage: Callable[[Log, bool], None] | None = None
 
     def __repr__(self) -> str:
@@ -264,6 +267,18 @@ class Log:
         self.findings = findings
         self.damage = next((reason for at, reason in findings.items() if at[1] != HOLE), None)
         self.watch.notify()
+
+    def hole_end(self) -> int:
+        """Return the offset after those that are missing at the start, or 0. Raises OSError."""
+        bases = [base for base, position in self.findings if position == HOLE]
+        for segment in self.segments.from_floor(max(bases)) if bases else ():
+            if segment.size:  # compaction may have merged the empty segment with later ones
+                return (
+                    segment.base_offset
+                    if segment.base_offset > max(bases)
+                    else int.from_bytes(segment.leased.file.read_at(0, 8))
+                )
+        return self.segments.active.base_offset if bases else 0
 
     def doubt_epochs(self) -> None:
         if self.epochs_fit:

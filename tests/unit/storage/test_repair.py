@@ -213,3 +213,17 @@ def test_a_fetched_batch_counts_only_if_the_header_after_it_agrees(wanted):
         return [head.base_offset for head, _ in found][:1]
 
     assert (fetched(5, 6), fetched(5), fetched(5, 5), fetched(5, 2)) == ([5], [5], [], [])
+
+
+@pytest.mark.parametrize("mistake", ["stray", "renamed"])
+def test_a_wrong_segment_name_costs_no_intact_batch(mistake):
+    machine, manager, log = filled(batches=60)
+    sound, bases = content(machine), list(log.segments.base_offsets)
+    manager.shutdown()
+    wrong = f"{PATH}/{bases[1] - 6:020d}.log"
+    if mistake == "stray":
+        machine.disk.open(wrong, create=True)
+    else:
+        machine.disk.rename(f"{PATH}/{bases[1]:020d}.log", wrong)
+    manager = machine.start()
+    assert (list(repair(machine, manager)), content(machine)) == ([("t", 0)], sound)

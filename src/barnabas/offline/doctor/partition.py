@@ -34,6 +34,7 @@ from barnabas.storage.loading.verdict import (
     judge,
     lost_start,
 )
+from barnabas.storage.log import HOLE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.producer_state import snapshots
@@ -253,6 +254,7 @@ class _Examination:
             compacted=target.compacted,
         )  # fmt: skip
         self._evidence = with_own_evidence(evidence, disk, target.path, names, target.last_run)
+        self._findings = log_notes.read_findings(disk, target.path)
         self._lost_segments = [] if target.live else lost_segments(disk, target.path, names)
         self._ends: list[SegmentEnd] = []
         self._ends_corrupt = False  # the last segment read does, which a finding covers
@@ -339,6 +341,7 @@ class _Examination:
             finding = Finding(severity=Severity.DAMAGE, kind="offset-gap", file=path, offset=due, cause=cause)
         else:
             is_lost = has_gap(before._replace(next_offset=due), self._lost_segments, self._evidence)
+            is_lost |= not self._disk.size(before.path) and (due, HOLE) in self._findings
             if self._ends_corrupt or (self._target.compacted and not is_lost):
                 return
             if not is_lost:

@@ -46,6 +46,7 @@ class FutureLog:
         "_cuts",
         "_limit_doublings",
         "_reached",
+        "_repairs",
         "_snapshots",
         "_unsynced",
         "_unsynced_bytes",
@@ -66,7 +67,7 @@ class FutureLog:
         self._snapshots: set[int] = set()
         self._unsynced: dict[str, None] = {}
         self._unsynced_bytes = 0
-        self._cuts = source.durability.cuts
+        self._cuts, self._repairs = source.durability.cuts, source.repairs
         self._limit_doublings = 0
         self._reached = self.end_offset  # `end_offset` after the running step
 
@@ -190,10 +191,10 @@ class FutureLog:
         return self._remaining_bytes() > self._allowed(REST_BYTES_MAX) or incomplete > UNSYNCED_FILES_MAX // 4
 
     def _remove_stale_copies(self, step: CopyStep) -> None:
-        """Remove the copies of deleted segments. After a truncation, which is rare, remove all."""
+        """Remove the copies of deleted segments. After a truncation or repair, which are rare, remove all."""
         source = self.source
-        if source.durability.cuts != self._cuts:
-            self._cuts = source.durability.cuts
+        if (source.durability.cuts, source.repairs) != (self._cuts, self._repairs):
+            self._cuts, self._repairs = source.durability.cuts, source.repairs
             gone = list(self._copied)
         else:
             there = set(source.segments)

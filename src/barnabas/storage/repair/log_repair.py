@@ -34,8 +34,8 @@ from barnabas.storage.repair.ranges import (
     read_file,
     require_room,
 )
-from barnabas.storage.repair.replacement import PIECE_BYTES, Source
-from barnabas.storage.repair.survey import Damage, Survey, missing
+from barnabas.storage.repair.replacement import PIECE_BYTES, Source, lacks_range
+from barnabas.storage.repair.survey import LOG_START, Damage, Survey, missing
 from barnabas.storage.repair.unopened import LOG_END, UnopenedRepair
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.segment_files import sync_files
@@ -64,6 +64,10 @@ class Replicas:
     def peers(self, key: TopicPartition) -> Mapping[Hashable, Source]:  # noqa: ARG002
         """Return the other replicas that can be asked for a range."""
         return {}
+
+    def are_all_running(self, key: TopicPartition) -> bool:  # noqa: ARG002
+        """Whether `peers` returns every other replica."""
+        return True
 
     def leader_start(self, key: TopicPartition) -> Steps[int | None]:  # noqa: ARG002
         """Return the leader's log start offset, if another broker leads and this replica is not in sync."""
@@ -114,7 +118,11 @@ class LogRepair:
         self._call_soon(self._begin_due)
 
     def _begin_due(self) -> None:
-        damaged = self._logs.repairable() if self._logs.config.repairs else []
+        damaged = self._logs.repairable()
+        if not self._logs.config.repairs:
+            for known in filter(None, map(self._logs.logs.get, damaged)):
+                known.hole_is_final = True
+            damaged = []
         for key in self._progress.keys() - {*damaged, *self._running}:
             del self._progress[key]
             self.obstacles.pop(key, None)
@@ -159,6 +167,7 @@ class LogRepair:
         findings, repairs, reached = sorted(known.findings), known.repairs, (-1, 0)
         places = [(one.base_offset, None) for one in known.segments] if WHOLE_LOG in findings else []
         obstacles: dict[tuple[int, int], Obstacle] = {}
+        cuts = known.durability.cuts
         for base_offset, position in [*places, *findings]:
             segment = known.segments.floor(base_offset)
             if segment is None or segment.base_offset != base_offset:
@@ -167,6 +176,7 @@ class LogRepair:
             if position == HOLE:
                 if obstacle := (yield from self._fill(known, segment, ranges)):
                     obstacles[base_offset, HOLE] = obstacle
+                    yield from self._settle_hole(key, known, obstacle)
             elif position is None or not (places or (base_offset == reached[0] and position < reached[1])):
                 found, end = yield from self._survey(known, segment, position, ranges)
                 reached = base_offset, end
@@ -175,7 +185,7 @@ class LogRepair:
                         obstacles[base_offset, damage.position] = obstacle
                     else:
                         self._repaired(known, segment)
-        if self._logs.logs.get(key) is not known:
+        if self._logs.logs.get(key) is not known or known.durability.cuts != cuts:
             raise LogChangedError
         if not obstacles and known.repairs == repairs:
             log.warning("%s was read again, and nothing is corrupt", key)
@@ -244,7 +254,9 @@ class LogRepair:
         higher, path = known.segments.higher(empty.base_offset), empty.path(LOG_SUFFIX)
         if higher is None or (empty.size and not ranges.is_compacted):
             return None
-        hole = missing(0, known.log_start_offset, higher.base_offset, "log-start")
+        if known.hole_end() <= known.log_start_offset:
+            return None
+        hole = missing(0, known.log_start_offset, known.hole_end(), LOG_START)
         offsets = higher.base_offset - known.log_start_offset
         try:
             size = known.size * offsets // max(1, known.log_end_offset - higher.base_offset)
@@ -255,6 +267,18 @@ class LogRepair:
             )
         install = None if ranges.is_compacted else partial(self._adopt, known, empty, ranges)
         return (yield from ranges.repair(path, hole, install, _FREE_SHARE_TO_REFILL))
+
+    def _settle_hole(self, key: TopicPartition, known: Log, hole: Obstacle) -> Steps[None]:
+        """Let followers copy the gap once every other replica has said that it lacks those offsets too."""
+        is_final, stop = self.replicas.are_all_running(key), hole.damage.next_offset or 0
+        for name, source in self.replicas.peers(key).items():
+            if (yield from lacks_range(source, hole.damage.first_offset, stop)):
+                hole.holders.discard(name)
+            else:
+                is_final = False
+        known.hole_is_final |= is_final
+        if not known.hole_is_final:
+            hole.reason += "; until all replicas are known to lack them, no follower can fetch across the gap"
 
     def _adopt(self, known: Log, empty: LogSegment, ranges: RangeRepair, stage: Stage) -> Steps[None]:
         """Put staged segments in the place of an empty one, with their indexes."""

@@ -27,7 +27,7 @@ from barnabas.storage.repair.replacement import (
     base_offset_of,
     quarantined_segments,
 )
-from barnabas.storage.repair.survey import BASE_OFFSET, LEADER_EPOCH, ORDER, Damage
+from barnabas.storage.repair.survey import BASE_OFFSET, LEADER_EPOCH, LOG_START, ORDER, Damage
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.system.disk import Buffer, Disk
@@ -222,8 +222,15 @@ class RangeRepair:
         kept = yield from in_thread(partial(quarantined_segments, self.disk, self.directory))
         own: dict[Hashable, Source] = {_QUARANTINE: FileSource(self.disk, kept)} if kept else {}
         sources = {} if self.peers is None else {**own, **self.peers}
-        replacement = Replacement(damage, sources, self.epochs, self.log_start)
+        if damage.has_batches and damage.first_offset == damage.next_offset:
+            obstacle.holders, obstacle.is_unprovable = set(self.peers or ()), True
+            obstacle.reason = "intact batches would be lost; check the names of the segments"
+            return False
+        may_be_gone = self.is_compacted and damage.kind != LOG_START
+        replacement = Replacement(damage, sources, self.epochs, self.log_start, may_be_gone=may_be_gone)
         may_pad = damage.first_offset < self.log_start and not self.is_compacted and size <= _PADDED_BYTES_MAX
+        if damage.has_batches:
+            install, may_pad = None, False
         try:
             is_found = yield from stage_replacement(
                 self.disk, path, replacement, stage, bool(install or may_pad)

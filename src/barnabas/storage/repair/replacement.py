@@ -14,7 +14,7 @@ from functools import partial
 from itertools import takewhile
 from os.path import basename
 
-from barnabas.base.errors import ApiError
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CRC_POSITION, HEADER_BYTES
 from barnabas.storage.batch_scan import BatchHead, parse_head
 from barnabas.storage.leader_epochs import EpochEntry
@@ -40,6 +40,7 @@ class Replacement:
 
     Args:
         log_start: no source has the offsets below it, so a replacement begins with the batch that holds it.
+        may_be_gone: compaction may have removed the range, so a source with only later batches is sound.
 
     Attributes:
         holders: the sources with sound batches at the offset where the search failed, or all that were used.
@@ -52,7 +53,10 @@ class Replacement:
         sources: Mapping[Hashable, Source],
         epochs: Sequence[EpochEntry],
         log_start: int = 0,
+        *,
+        may_be_gone: bool = False,
     ) -> None:
+        self._may_be_gone = may_be_gone
         self._log_start = log_start
         self.holders: set[Hashable] = set()
         self.problems: dict[Hashable, str] = {}
@@ -111,6 +115,8 @@ class Replacement:
                 self._sources = {name: source} | self._sources
                 self.holders.add(name)
                 return taken
+            if batches and batches[0][0].base_offset >= self._stop >= 0 and not self._may_be_gone:
+                batches = []
             self.problems[name] = "its batches are not provably the same" if batches else "it has none there"
             holders |= {name} if batches else set()
         self.holders = holders
@@ -143,6 +149,16 @@ def fetch_sound(source: Source, offset: int, wanted: int) -> Steps[list[Batch]]:
         is_contradicted = following is not None and following.base_offset < verifier.next_offset
         return batches[:-1] if is_cut or is_contradicted else batches
     return []
+
+
+def lacks_range(source: Source, start: int, stop: int) -> Steps[bool]:
+    """Whether a source says that its log ends before `stop`, or has no batch from `start` up to there."""
+    try:
+        yield from source(stop, 1)
+        records = yield from source(start, 1)
+    except (ApiError, OSError) as error:
+        return isinstance(error, ApiError) and error.code is ErrorCode.OFFSET_OUT_OF_RANGE
+    return len(records) >= HEADER_BYTES and int.from_bytes(records[:8]) >= stop
 
 
 def _complete_from(lowest: int, due: int, batches: list[Batch]) -> list[Batch]:

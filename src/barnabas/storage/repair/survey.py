@@ -24,6 +24,7 @@ WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
 """No larger range is tried as one batch. This is over 100 times Kafka's default limit."""
 
 BASE_OFFSET, LEADER_EPOCH, ORDER = "batch-base-offset", "batch-leader-epoch", "batch-order"
+LOG_START = "log-start"
 _CERTAIN_BYTES_MAX = 64 * 1024
 """Other corruption in a batch of this size passes for one flipped bit once in 8,000 cases."""
 
@@ -48,6 +49,7 @@ class Damage:
         patches: restore the range, if its own bytes show how.
         is_certain: no other fault explains the bytes as well as the one that the patches undo.
         epoch: the leader epoch of the batch before the range.
+        has_batches: some of it is intact batches whose offsets do not fit. A segment's name may be wrong.
     """
 
     position: int
@@ -59,6 +61,7 @@ class Damage:
     patches: tuple[Patch, ...] = ()
     is_certain: bool = True
     epoch: int = 0
+    has_batches: bool = False
 
     def __str__(self) -> str:
         last = "the end" if self.next_offset is None else self.next_offset - 1
@@ -251,7 +254,8 @@ class Survey:
             position=verifier.position, end=end, first_offset=verifier.next_offset, next_offset=None,
             kind=kind, cause=cause, epoch=self._epoch or 0,
         )  # fmt: skip
-        self._corrupt, verifier.position = replace(begun, end=end), end
+        self._corrupt = replace(begun, end=end, has_batches=begun.has_batches or kind == ORDER)
+        verifier.position = end
 
     def _close(self, next_offset: int | None) -> None:
         if self._corrupt is not None:

@@ -14,7 +14,7 @@ from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, has_gap, lost_start
 from barnabas.storage.repair.ranges import Obstacle, RangeRepair, read_file
 from barnabas.storage.repair.replacement import Source, base_offset_of, segments_in
-from barnabas.storage.repair.survey import Damage, Survey, missing
+from barnabas.storage.repair.survey import LOG_START, Damage, Survey, missing
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Buffer, Disk
@@ -93,7 +93,7 @@ class UnopenedRepair:
         bases, found = list(map(base_offset_of, segments)), []
         end = bases[0] if bases else max(evidence.log_start, evidence.kept_start or 0, min(lost, default=0))
         if bases and lost and (start := lost_start(LogFiles(end, (), lost), evidence)) is not None:
-            found.append((file_stem(path, start) + LOG_SUFFIX, missing(0, start, end, "log-start")))
+            found.append((file_stem(path, start) + LOG_SUFFIX, missing(0, start, end, LOG_START)))
         for segment, next_base in zip(segments, [*bases[1:], None], strict=False):
             if next_base is None or next_base > self.scanned_from:
                 ranges, end = yield from in_thread(partial(self._survey, segment, next_base, lost))

@@ -237,6 +237,23 @@ def test_a_move_includes_appends_rolls_and_truncations_made_while_it_runs(seed: 
     assert records(again) == before
 
 
+def test_a_move_does_not_undo_a_repair_of_bytes_that_it_has_copied() -> None:
+    machine = MoveHarness()
+    log = machine.log(60)
+    sound, file = records(log), machine.disk.open(log.segments.first.path(".log"))
+    byte = file.read_at(65, 1)
+    file.write_at(65, [bytes([byte[0] ^ 1])])
+    machine.move(log)
+    (future,) = machine.manager.registry.future_logs.futures_in(machine.manager.directories[1]).values()
+    while not future.size:
+        machine.step()
+    assert log.directory.path == "/a"
+    file.write_at(65, [byte])
+    log.repairs += 1
+    machine.run()
+    assert (log.directory.path, records(log)) == ("/b", sound)
+
+
 def test_slices_in_flight_and_open_transactions_survive_a_move() -> None:
     machine = MoveHarness()
     log = machine.log(2)
