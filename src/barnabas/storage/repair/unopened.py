@@ -4,8 +4,10 @@ from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, product
 
+from barnabas.base.errors import ApiError
+from barnabas.protocol.record_batch import DELETE_HORIZON_BIT, HEADER, HeaderFields
 from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.leader_epochs import EpochEntry, LeaderEpochs
@@ -13,7 +15,7 @@ from barnabas.storage.loading.evidence import lost_segments
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, has_gap, lost_start
 from barnabas.storage.repair.ranges import Obstacle, RangeRepair, read_file
-from barnabas.storage.repair.replacement import Source, base_offset_of, segments_in
+from barnabas.storage.repair.replacement import Source, base_offset_of, fetch_sound, segments_in
 from barnabas.storage.repair.survey import LOG_START, Damage, Survey, missing
 from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
 from barnabas.storage.verifier import Verifier
@@ -47,6 +49,7 @@ class UnopenedRepair:
         self.ranges: RangeRepair
         self.progress: Callable[[int], None] = lambda _: None
         self._seen = LeaderEpochs("")  # as the batches have them
+        self._samples: list[HeaderFields] = []  # the first and the last sound batch
 
     def run(
         self,
@@ -64,6 +67,20 @@ class UnopenedRepair:
             segment_bytes=segment_bytes, is_compacted=evidence.compacted, is_only_copy=is_only_copy,
             log_start=evidence.log_start, peers=peers, is_current=is_current,
         )  # fmt: skip
+        if (
+            peers
+            and found
+            and found[-1][1].kind == LOG_END
+            and (holders := (yield from self._contradicting(peers)))
+        ):
+            path, damage = found[-1][0], replace(found[-1][1], kind="log-foreign")
+            reason = (
+                "other replicas have different batches at its offsets; is it another partition's directory?"
+            )
+            self.obstacles = [
+                Obstacle(path=path, damage=damage, reason=reason, holders=holders, is_unprovable=True)
+            ]
+            return
         for path, damage in found:
             is_last, is_junk = damage.kind == LOG_END, damage.first_offset == damage.next_offset
             is_at_end = damage.end == (disk.size(path) if disk.exists(path) else 0)
@@ -75,6 +92,18 @@ class UnopenedRepair:
             else:
                 self.repaired += 1
                 self.scanned_from = min(self.scanned_from, base_offset_of(path))
+
+    def _contradicting(self, peers: Mapping[Hashable, Source]) -> Steps[set[Hashable]]:
+        """Return the peers that show this to be another log. Its end must then not be fetched."""
+        holders: set[Hashable] = set()
+        for (name, source), own in product(peers.items(), self._samples):
+            with suppress(ApiError, OSError):
+                for head, batch in (yield from fetch_sound(source, own[0], 1))[:1]:
+                    other = HEADER.unpack_from(batch)
+                    is_settled = other[2] == own[2] or own[0] < self._evidence.high_watermark
+                    if head.base_offset <= own[0] and is_settled and _differ_as_produced(own, other):
+                        holders.add(name)
+        return holders
 
     def delete_before(self, log_start: int) -> None:
         """Delete the segments before the leader's log start offset, as a follower would. Raises OSError."""
@@ -132,6 +161,7 @@ class UnopenedRepair:
             is_after_damage = bool(survey.damage) and survey.damage[-1].next_offset == header[0]
             has_skipped |= header[0] != due and not is_after_damage
             due = verifier.next_offset
+            self._samples[1:] = [header]
             if header[2] > self._seen.latest_epoch:
                 self._seen.assign(header[2], header[0])
         ranges, size = survey.damage, verifier.size
@@ -140,6 +170,12 @@ class UnopenedRepair:
         if not ends_corrupt and has_gap(end, lost, evidence):
             ranges.append(missing(size, due, next_base, "offset-gap"))
         return ranges, due
+
+
+def _differ_as_produced(*headers: HeaderFields) -> bool:
+    """Whether batches have different CRCs, although compaction has rewritten none of them."""
+    is_original = all(one[12] == one[6] + 1 and not one[5] & DELETE_HORIZON_BIT for one in headers)
+    return is_original and len({one[4] for one in headers}) > 1
 
 
 def read_epochs(disk: Disk, path: str) -> list[EpochEntry]:
