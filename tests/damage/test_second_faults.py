@@ -178,7 +178,7 @@ def test_r26_no_repair_ends_worse_than_none(number, monkeypatch, record_property
     case = EVERY[number]
     repaired, at_ms = run_case(case, monkeypatch, repairs=True)
     left, _ = run_case(case, monkeypatch, repairs=False, at_ms=at_ms)
-    record_property("outcome", (repaired, left))
+    record_property("outcome", str((repaired, left)))
     assert (repaired.lost <= left.lost, repaired.wrong <= left.wrong) == (True, True), (repaired, left)
     assert repaired.refused_ms <= left.refused_ms + ELECTION_MS, (repaired, left)
     if case[0] != "compacted" and "power" not in case[3]:
