@@ -151,7 +151,10 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
     for number, program in enumerate([None, *(one for other in others for one in (other, None))]):
         folder = tmp_path / str(number)
         if program == KAFKA:
-            broker = ApacheKafka(folder, data_dir=data, overrides=settings)
+            # Without a delay, it deletes segments that it is still sending.
+            broker = ApacheKafka(
+                folder, data_dir=data, overrides=SCRUB | {"log.segment.delete.delay.ms": "2000"}
+            )
         else:
             command = program and release_program(program, tmp_path)
             own = {"fetch.verify.crc": "true"} | settings
