@@ -11,7 +11,7 @@ import pytest
 from barnabas.diagnostics.local_health import health
 from barnabas.system import reserve
 from tests.cluster import requests
-from tests.damage.world import ROOT, Standalone, World
+from tests.damage.world import ROOT, Standalone, UnavailableError, World
 from tests.support.efforts import seeds
 
 QUICK = {
@@ -31,6 +31,17 @@ def restart(world, node_id, chance):
     world.run_for(1500 * (len(world.replicas) > 1))
     world.start(node_id)
     world.run_until(world.is_in_sync)
+
+
+def read(world, topic):
+    """Read all records, and again if retention overtakes the reader."""
+    start = world.offset(topic, -2)
+    try:
+        world.records(topic)
+    except UnavailableError:
+        if world.offset(topic, -2) <= start:
+            raise
+        read(world, topic)
 
 
 def assert_no_alarm(world, caplog):
@@ -68,7 +79,7 @@ def test_retention_compaction_policy_changes_and_kills_raise_no_alarm(kind, seed
             else:
                 restart(world, chance.choice(world.replicas), chance)
             world.run_for(chance.choice([0, 50, 1000]))
-            world.records("table"), world.records("orders")
+            read(world, "table"), read(world, "orders")
             assert_no_alarm(world, caplog)
         world.run_for(4000)
         assert_no_alarm(world, caplog)

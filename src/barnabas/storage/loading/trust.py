@@ -79,7 +79,9 @@ class Trust:
                 is_known = note == before and not self._lost_segments
                 if not is_known or number + 1 == limit:
                     head = self._check_end(segment, next_base, evidence, is_known=is_known)
-                    if head is not None and not _has_epoch(epochs, head):
+                    # The cache is empty once all records are deleted, although their batches remain.
+                    is_live = head is not None and (epochs.entries or head.last_offset >= evidence.log_start)
+                    if head is not None and is_live and not _has_epoch(epochs, head):
                         log.warning(
                             "%s: the leader epochs do not fit the batches; rebuilding them", self._path
                         )
