@@ -18,6 +18,7 @@ AREAS = {
     "durability": "crash damage power_loss",
     "server": "console golden net registry security server tiered transcripts",
     "testing": "testing",
+    "bugs": "bugs",
     "interop": "interop oracle",
     "librdkafka": "interop/test_librdkafka_suite.py",
     "streams": "interop/test_exactly_once_streams.py interop/test_stream_processing.py",

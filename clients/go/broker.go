@@ -172,6 +172,13 @@ func (b *Broker) WaitUntilConsumed(t testing.TB, group string, topics ...string)
 	b.wait(t, "wait_until_consumed", Params{"group": group, "topics": append([]string{}, topics...)}, nil)
 }
 
+// CommittedOffsets returns a group's committed offsets, by topic and partition.
+func (b *Broker) CommittedOffsets(t testing.TB, group string) (offsets map[string]map[int32]int64) {
+	t.Helper()
+	b.must(t, "committed_offsets", Params{"group": group}, &offsets)
+	return offsets
+}
+
 // WaitForCleanup runs the retention and compaction that are due, as after [Faults.AdvanceClock].
 func (b *Broker) WaitForCleanup(t testing.TB) {
 	t.Helper()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -164,6 +165,28 @@ func TestFaultsAndOutagesOfOneNode(t *testing.T) {
 	leader.Restart(t)
 	kafka.WaitUntilInSync(t)
 	contains(t, leader.Log(t), "INFO")
+}
+
+func TestFaultsForTheApplicationAndItsInput(t *testing.T) {
+	t.Parallel()
+	kafka := Start(t, WithTopic("a", 2))
+	faults := kafka.Faults()
+	faults.HoldOutput(t, 1500*time.Millisecond, ForTopic("out"))
+	faults.RefuseOutput(t, Times(1))
+	faults.TakePartitions(t, ForGroup("other"))
+	faults.RebalanceMidBatch(t, "out", 3)
+	faults.AddGaps(t, "gaps")
+	faults.AddAborted(t, "aborted")
+	faults.AddTombstones(t, "tombstones")
+	faults.AddPoison(t, "poison")
+	faults.AddPartitions(t, "a", 1)
+	kafka.Produce(t, "tombstones", "x")
+	equal(t, kafka.Records(t, "tombstones").Values(), []string{"", "x"})
+	contains(t, kafka.Report(t), "a-2", "hold_output seconds=1.5 topic=out", "count=3")
+	equal(t, strings.Count(kafka.Report(t), "hit(s)"), 9)
+	consume := strings.Fields("consume tombstones --group g --from-beginning --exit-at-end -b " + kafka.Addrs()[0])
+	equal(t, exec.Command("barnabas", consume...).Run(), nil)
+	equal(t, kafka.CommittedOffsets(t, "g"), map[string]map[int32]int64{"tombstones": {0: 2}})
 }
 
 func TestReplicasLogDirectoriesAndTheController(t *testing.T) {

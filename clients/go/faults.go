@@ -105,6 +105,61 @@ func (f Faults) Rebalance(t testing.TB, group string) Rule {
 	return f.add(t, "rebalance", Params{"group": group}, nil)
 }
 
+// HoldOutput stores no produce request for a while, from the first one on.
+func (f Faults) HoldOutput(t testing.TB, hold time.Duration, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "hold_output", Params{"seconds": hold.Seconds()}, filters)
+}
+
+// RefuseOutput fails produce requests with INVALID_RECORD, which no client retries.
+func (f Faults) RefuseOutput(t testing.TB, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "refuse_output", Params{}, filters)
+}
+
+// TakePartitions treats a member that commits as replaced until it rejoins, once unless [Times] says otherwise.
+func (f Faults) TakePartitions(t testing.TB, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "take_partitions", Params{}, filters)
+}
+
+// RebalanceMidBatch delivers some records of a topic, and withholds the rest until a group has rebalanced.
+// Its only filter is [ForGroup].
+func (f Faults) RebalanceMidBatch(t testing.TB, topic string, records int, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "rebalance_mid_batch", Params{"topic": topic, "records": records}, filters)
+}
+
+// AddGaps leaves offsets unused before and within each batch of a topic.
+func (f Faults) AddGaps(t testing.TB, topic string, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "add_gaps", Params{"topic": topic}, filters)
+}
+
+// AddAborted puts an aborted copy of a record before and within each batch of a topic.
+func (f Faults) AddAborted(t testing.TB, topic string, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "add_aborted", Params{"topic": topic}, filters)
+}
+
+// AddTombstones puts a record with a null value before and within each batch of a topic.
+func (f Faults) AddTombstones(t testing.TB, topic string, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "add_tombstones", Params{"topic": topic}, filters)
+}
+
+// AddPoison puts a value that cannot be decoded before and within each batch of a topic.
+func (f Faults) AddPoison(t testing.TB, topic string, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "add_poison", Params{"topic": topic}, filters)
+}
+
+// AddPartitions gives a topic this many more partitions, now or when it is created.
+func (f Faults) AddPartitions(t testing.TB, topic string, count int) Rule {
+	t.Helper()
+	return f.add(t, "add_partitions", Params{"topic": topic, "count": count}, nil)
+}
+
 // AdvanceClock moves the broker's time forward, so that sessions, transactions and records expire.
 func (f Faults) AdvanceClock(t testing.TB, by time.Duration) {
 	t.Helper()

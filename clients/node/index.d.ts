@@ -151,6 +151,8 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
   waitForRecords(topic: string, count?: number, options?: WaitOptions): Promise<KafkaRecord[]>;
   /** Waits until a group has committed past every record of the topics, by default its own. */
   waitUntilConsumed(group: string, options?: WaitOptions & { topics?: string[] }): Promise<void>;
+  /** A group's committed offsets, by topic and partition. */
+  committedOffsets(group: string): Promise<Record<string, Record<number, number>>>;
   /** Runs the retention and compaction that are due, as after `faults.advanceClock`. */
   waitForCleanup(options?: WaitOptions): Promise<void>;
   /** Waits until all running replicas of a cluster are in sync. */
@@ -210,6 +212,24 @@ export interface Faults {
   diskFull(filter?: Filter): Promise<Rule>;
   /** Rebalances a group, by default any, at its next heartbeat. */
   rebalance(group?: string, options?: { times?: number }): Promise<Rule>;
+  /** Stores no produce request for a while, from the first one on. */
+  holdOutput(ms: number, filter?: Omit<Filter, "group">): Promise<Rule>;
+  /** Fails produce requests with INVALID_RECORD, which no client retries. */
+  refuseOutput(filter?: Omit<Filter, "group">): Promise<Rule>;
+  /** Treats a member that commits as replaced until it rejoins, by default once. */
+  takePartitions(filter?: Omit<Filter, "topic">): Promise<Rule>;
+  /** Delivers some records of a topic, by default 1, and withholds the rest until a group has rebalanced. */
+  rebalanceMidBatch(topic: string, options?: { records?: number; group?: string }): Promise<Rule>;
+  /** Leaves offsets unused before and within each batch of a topic. */
+  addGaps(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
+  /** Puts an aborted copy of a record before and within each batch of a topic. */
+  addAborted(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
+  /** Puts a record with a null value before and within each batch of a topic. */
+  addTombstones(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
+  /** Puts a value that cannot be decoded before and within each batch of a topic. */
+  addPoison(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
+  /** Gives a topic more partitions, by default 2, now or when it is created. */
+  addPartitions(topic: string, count?: number): Promise<Rule>;
   /** Moves the broker's time forward, so that sessions, transactions and records expire. */
   advanceClock(ms: number): Promise<void>;
   /** Removes all rules. */

@@ -133,6 +133,15 @@ function controls(callBroker, node) {
       throttle: (api, ms, filter) => addRule("throttle", { api, seconds: ms / 1000 }, filter),
       diskFull: (filter) => addRule("disk_full", {}, filter),
       rebalance: (group, options) => addRule("rebalance", { group }, options),
+      holdOutput: (ms, filter) => addRule("hold_output", { seconds: ms / 1000 }, filter),
+      refuseOutput: (filter) => addRule("refuse_output", {}, filter),
+      takePartitions: (filter) => addRule("take_partitions", {}, filter),
+      rebalanceMidBatch: (topic, options) => addRule("rebalance_mid_batch", { topic }, options),
+      addGaps: (topic, filter) => addRule("add_gaps", { topic }, filter),
+      addAborted: (topic, filter) => addRule("add_aborted", { topic }, filter),
+      addTombstones: (topic, filter) => addRule("add_tombstones", { topic }, filter),
+      addPoison: (topic, filter) => addRule("add_poison", { topic }, filter),
+      addPartitions: (topic, count) => addRule("add_partitions", { topic, count }),
       advanceClock: (ms) => call("faults.advance_clock", { seconds: ms / 1000 }),
       clear: () => call("faults.clear"),
     },
@@ -248,6 +257,7 @@ async function start(options) {
     waitForRecords: async (topic, count, options) =>
       (await call("wait_for_records", toParams(options, { topic, count }))).map(toRecord),
     waitUntilConsumed: async (group, options) => call("wait_until_consumed", toParams(options, { group })),
+    committedOffsets: (group) => call("committed_offsets", { group }),
     waitForCleanup: async (options) => call("wait_for_cleanup", toParams(options)),
     waitUntilInSync: async (options) => call("wait_until_in_sync", toParams(options)),
     async leader(topic, partition) {

@@ -9,8 +9,10 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas.testing import KafkaBroker, KafkaCluster
-from barnabas.testing.fault_plan import Fault, plan
-from barnabas.testing.fault_search import Outcome, excerpt, search
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.findings import Outcome, excerpt
+from barnabas.testing.exploration.request_plan import plan
+from barnabas.testing.exploration.search import search
 from barnabas.testing.processes import wait_while
 from harness import toolchain
 from harness.wire import Wire

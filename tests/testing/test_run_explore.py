@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from barnabas.testing import KafkaBroker
-from barnabas.testing.fault_plan import Fault
-from barnabas.testing.fault_search import Trial
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.processes import wait_while
 from harness.wire import Wire
 from tests.support.user_commands import run

@@ -33,6 +33,28 @@ test("records keep every field", async (t) => {
   assert.deepEqual(values, [binary, Buffer.from("é")]);
 });
 
+test("faults for the application and its input", async (t) => {
+  const kafka = await startBroker(t, { topics: { a: 2 } });
+  const { faults } = kafka;
+  await faults.holdOutput(1500, { topic: "out" });
+  await faults.refuseOutput({ times: 1 });
+  await faults.takePartitions({ group: "other" });
+  await faults.rebalanceMidBatch("out", { records: 3 });
+  await faults.addGaps("gaps");
+  await faults.addAborted("aborted");
+  await faults.addTombstones("tombstones");
+  await faults.addPoison("poison");
+  await faults.addPartitions("a", 1);
+  await kafka.produce("tombstones", "x");
+  assert.equal((await kafka.records("tombstones"))[0].value, null);
+  const report = await kafka.report();
+  assert.match(report, /a-2[^]*hold_output seconds=1.5 topic=out[^]*count=3/);
+  assert.equal(report.match(/hit\(s\)/g).length, 9);
+  const consume = `consume tombstones --group g --from-beginning --exit-at-end -b ${kafka.bootstrapServers}`;
+  spawnSync("barnabas", consume.split(" "));
+  assert.deepEqual(await kafka.committedOffsets("g"), { tombstones: { 0: 2 } });
+});
+
 test("a wait blocks no other call, and outlasts an outage", async (t) => {
   const kafka = await startBroker(t);
   const waiting = kafka.waitForRecords("a", 1, { timeoutMs: 600_000 });

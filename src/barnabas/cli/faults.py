@@ -26,6 +26,13 @@ _MATCH = (
     click.Option(["--probability"], type=float, help="Hit this share of the requests, from 0 to 1."),
     click.Option(["--seed"], type=int, help="Seed for --probability.  [default: 0]"),
 )
+_TOPIC = click.Argument(["topic"])
+
+
+def _without(*names: str) -> tuple[click.Parameter, ...]:
+    return tuple(one for one in _MATCH if one.name not in names)
+
+
 _RULES: dict[str, tuple[click.Parameter, ...]] = {
     "delay": (_API, _SECONDS, *_MATCH),
     "drop_request": (_API, *_MATCH),
@@ -35,6 +42,18 @@ _RULES: dict[str, tuple[click.Parameter, ...]] = {
     "throttle": (_API, _SECONDS, *_MATCH),
     "disk_full": _MATCH,
     "rebalance": (click.Argument(["group"]), click.Option(["--times"], default=1, help="How many.")),
+    "hold_output": (click.Argument(["seconds"], type=float, required=False), *_without("group")),
+    "refuse_output": _without("group"),
+    "take_partitions": _without("topic"),
+    "rebalance_mid_batch": (
+        _TOPIC,
+        click.Option(["--records", "count"], type=int, help="How many to deliver first.  [default: 1]"),
+        click.Option(["--group"], help="The group to rebalance.  [default: any]"),
+    ),
+    **{
+        action: (_TOPIC, *_without("topic", "group"))
+        for action in ("add_gaps", "add_aborted", "add_tombstones", "add_poison")
+    },
 }
 
 

@@ -4,7 +4,7 @@ import os
 import shlex
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -17,9 +17,15 @@ from barnabas.cli.output import print_notice, warn_once
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
-from barnabas.testing import shared_trial
-from barnabas.testing.fault_plan import Fault, check_acceptance, plan, unplanned
-from barnabas.testing.fault_search import Outcome, Seen, search
+from barnabas.testing.exploration import shared_trial
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.findings import Outcome, check_acceptance, explain
+from barnabas.testing.exploration.findings import options as fault_options
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.planning import KINDS, Scope, choose, parse_kinds
+from barnabas.testing.exploration.request_plan import unplanned
+from barnabas.testing.exploration.search import search, verdicts_of
+from barnabas.testing.exploration.trial import Seen
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS
 from barnabas.testing.processes import StartupError, now_s
@@ -27,7 +33,14 @@ from barnabas.testing.seed import command_topics
 
 Kafka = KafkaBroker | KafkaCluster
 
-_OF_EXPLORATION = ("explore_accept", "explore_budget", "explore_timeout")
+_OF_EXPLORATION = (
+    "explore_accept",
+    "explore_budget",
+    "explore_timeout",
+    "explore_kinds",
+    "explore_topic",
+    "explore_client",
+)
 _NOT_REPLAYED = ("arguments", "explore", *_OF_EXPLORATION)
 _OF_ANY_BROKER = (*_NOT_REPLAYED, "fault", "report")
 # A command that needs one of these fails without it. Without any other option, it may pass and prove nothing.
@@ -118,8 +131,26 @@ _CACHE_HINT = (
 @click.option(
     "--explore-accept",
     multiple=True,
-    metavar="FAULT",
-    help="A known finding that does not fail the run. FAULT* covers every position. May be repeated.",
+    metavar="FINDING",
+    help="A cause or fault that does not fail the run. FAULT* covers every position. May be repeated.",
+)
+@click.option(
+    "--explore-kinds",
+    default="default",
+    metavar="KINDS",
+    help=f"Separated by commas: all, default, {', '.join(KINDS)}.  [default: those up to requests]",
+)
+@click.option(
+    "--explore-topic",
+    multiple=True,
+    metavar="PATTERN",
+    help="Place faults only at this topic, or with a leading ! not there. May be repeated.",
+)
+@click.option(
+    "--explore-client",
+    multiple=True,
+    metavar="PATTERN",
+    help="Place faults only at this client id, or with a leading ! not there. May be repeated.",
 )
 @click.option("--fault", metavar="FAULT", help="Inject one fault, as --explore prints it.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
@@ -135,6 +166,9 @@ def command(
     explore_budget: int = 50,
     explore_timeout: float = 60,
     explore_accept: tuple[str, ...] = (),
+    explore_kinds: str = "default",
+    explore_topic: tuple[str, ...] = (),
+    explore_client: tuple[str, ...] = (),
     fault: str | None = None,
     arguments: tuple[str, ...],
     **given: Any,
@@ -159,7 +193,7 @@ def command(
     if explore and fault:
         raise click.UsageError("--fault cannot be combined with --explore")
     if not explore and any(map(_is_given, _OF_EXPLORATION)):
-        raise click.UsageError("--explore-accept, --explore-budget and --explore-timeout need --explore")
+        raise click.UsageError("the --explore-* options need --explore")
     try:
         declared = command_topics(parse_topics(topics), os.environ, brokers, _warn)
         options = {key: value for key, value in given.items() if value is not None}
@@ -170,25 +204,21 @@ def command(
         make()
         injected = None if fault is None else Fault.parse(fault)
         accepted = [check_acceptance(text) for text in explore_accept]
+        scope = Scope(kinds=parse_kinds(explore_kinds), topics=explore_topic, clients=explore_client)
         if not explore_timeout > 0:
             raise ValueError("--explore-timeout must be a number")
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    runs = _Runs(make=make, options=options, wants_reports=report)
-    with runs.one(injected) as (kafka, variables):
-        if given["console"]:
-            print_notice(f"console on {kafka.console_url}")
-        began_s = now_s()
-        code = run_in_foreground(arguments, variables)
-        timeout_s = explore_timeout + 2 * (now_s() - began_s)
-        runs.collect(kafka)
-        if code and report:
-            click.echo(runs.report(kafka), err=True)
-    _check_options_applied(runs.trial, has_passed=not code)
-    if injected and not runs.is_hit and not runs.trial.lost:
-        _warn(f"no request met the fault {fault}")
-    if explore and not code:
-        code = _explore(runs, arguments, explore_budget, timeout_s, accepted)
+    is_judged = injected is not None and injected.kind != "requests"
+    runs = _Runs(make=make, options=options, wants_reports=report, wants_histories=explore or is_judged)
+    if injected and is_judged:
+        code = _replay(runs, arguments, injected)
+    else:
+        code, seconds = runs.in_foreground(arguments, injected)
+        if explore and not code:
+            code = _explore(
+                runs, arguments, explore_budget, explore_timeout + 2 * seconds, accepted, scope=scope
+            )
     click.get_current_context().exit(code)
 
 
@@ -236,31 +266,60 @@ class _Runs:
     make: Callable[[], Kafka]
     options: Mapping[str, Any]
     wants_reports: bool
+    wants_histories: bool
     trial: shared_trial.SharedTrial = field(init=False)
     is_hit: bool = False
     seen: Seen = field(default_factory=dict)
+    histories: list[History] = field(default_factory=list)
     warn: Callable[[str], None] = field(default_factory=warn_once)
 
     @contextmanager
     def one(self, fault: Fault | None) -> Iterator[tuple[Kafka, dict[str, str]]]:
         """Start a broker for one run of the command; yield it and the command's environment variables."""
+
+        def begin_trial(started: Any) -> AbstractContextManager[None]:
+            self.trial = shared_trial.SharedTrial.create(
+                started.brokers[0].data_dir.parent,
+                fault,
+                wants_reports=self.wants_reports,
+                wants_histories=self.wants_histories,
+            )
+            return self.trial.including(started)
+
         with warnings.catch_warnings(record=True) as warned:
             try:
-                kafka = self.make().start()
+                kafka = self.make()
+                kafka._trials.append(begin_trial)
+                kafka.start()
             except (StartupError, ImportError) as error:
                 raise CommandFailed(str(error)) from None
         with closing(kafka):
             for warning in warned:
                 self.warn(str(warning.message))
             directory = kafka.brokers[0].data_dir.parent
-            self.trial = shared_trial.SharedTrial.create(directory, fault, wants_reports=self.wants_reports)
-            self.trial.add(kafka)
             yield kafka, self._variables(kafka) | {shared_trial.VARIABLE: str(directory)}
 
+    def in_foreground(self, arguments: Sequence[str], fault: Fault | None) -> tuple[int, float]:
+        """Run the command with the terminal; return its exit code and the seconds that it took."""
+        with self.one(fault) as (kafka, variables):
+            if self.options.get("console"):
+                print_notice(f"console on {kafka.console_url}")
+            began_s = now_s()
+            code = run_in_foreground(arguments, variables)
+            seconds = now_s() - began_s
+            self.collect(kafka)
+            if code and self.wants_reports:
+                click.echo(self.report(kafka), err=True)
+        _check_options_applied(self.trial, has_passed=not code)
+        if fault and not self.is_hit and not self.trial.lost:
+            _warn(f"no request met the fault {fault.option}")
+        return code, seconds
+
     def collect(self, kafka: Kafka) -> None:
-        """After the command has ended, set `is_hit`, `seen` and the results in `trial`."""
+        """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
         self.trial.finish(kafka)
         self.is_hit, self.seen = self.trial.collect()
+        self.histories = self.trial.histories()
 
     def report(self, kafka: Kafka) -> str:
         """Return the reports of the brokers that the command used."""
@@ -295,13 +354,36 @@ class _Runs:
         return variables
 
 
+def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault) -> int:
+    """Run the command without a fault and with it, and return an exit code, which is not 0 for a finding."""
+    print_notice("first a run without the fault, to compare with")
+    if code := runs.in_foreground(arguments, None)[0]:
+        return code
+    baselines = runs.histories
+    print_notice(f"now with {fault.option}")
+    code = runs.in_foreground(arguments, fault)[0]
+    outcome = Outcome(runs.is_hit, f"exit code {code}" if code else None, histories=runs.histories)
+    verdicts = [one for one in verdicts_of(fault, outcome, baselines) if one.sentence]
+    for verdict in verdicts:
+        click.echo(explain(verdict, outcome), err=True)
+    if code and not verdicts and fault.may_stop_application:
+        print_notice("the history shows no loss, so exploration does not report this failure")
+    return code or (EXIT_FAILURE if verdicts else 0)
+
+
 def _explore(
-    runs: _Runs, arguments: tuple[str, ...], budget: int, timeout_s: float, accepted: Sequence[str]
+    runs: _Runs,
+    arguments: tuple[str, ...],
+    budget: int,
+    timeout_s: float,
+    accepted: Sequence[str],
+    *,
+    scope: Scope,
 ) -> int:
     """Rerun the command with up to `budget` faults, one at a time, and return an exit code.
 
-    It is 1 if no fault hit a request, the command failed twice with a fault that is not accepted, or it
-    failed without any.
+    It is 1 if no fault hit a request, a fault gave a finding that is not accepted, or the command failed
+    without any.
     """
 
     def run(fault: Fault | None) -> Outcome:
@@ -311,7 +393,8 @@ def _explore(
             report = runs.report(kafka) if failure and runs.wants_reports else ""
         # A Python test that the time limit kills cannot say that the fault hit.
         is_hit = runs.is_hit or bool(failure and runs.trial.lost)
-        return Outcome(is_hit, failure, "\n".join(filter(None, [output.rstrip(), report, f"({failure})"])))
+        details = "\n".join(filter(None, [output.rstrip(), f"({failure})"]))
+        return Outcome(is_hit, failure, details, runs.histories, report)
 
     def replay(fault: Fault) -> str:
         return shlex.join(["barnabas", "run", *_given_options(), "--fault", fault.option, "--", *arguments])
@@ -320,12 +403,29 @@ def _explore(
         click.echo(f"explore: {text}", err=True)
 
     seen, lost = runs.seen, runs.trial.lost
+    plan = choose(seen, runs.histories, scope)
     findings = search(
-        plan(seen), budget, run=run, name=lambda one: one.option, replay=replay, show=show, accepted=accepted
+        plan.faults,
+        budget,
+        run=run,
+        name=lambda one: one.option,
+        replay=replay,
+        show=show,
+        accepted=accepted,
+        baselines=runs.histories,
+        scope=scope,
     )
-    show(f"{findings.tried} fault(s) injected; {len(findings.broken)} broke the command")
-    for fault in findings.broken:
-        click.echo(f"  {replay(fault)}", err=True)
+    causes = findings.by_cause()
+    show(
+        f"{findings.tried} fault(s) injected; {len(findings.broken)} broke the command, "
+        f"for {len(causes)} cause(s), in {findings.runs} rerun(s)"
+    )
+    for fault, *others in causes:
+        click.echo(f"  {findings.headline(fault)}\n    {replay(fault)}", err=True)
+        if others:
+            click.echo(f"    The same cause shows with: {fault_options(others)}", err=True)
+    if findings.safe:
+        show(f"{len(findings.safe)} fault(s) failed it without loss, which is safe")
     if findings.unconfirmed:
         show(f"{len(findings.unconfirmed)} failure(s) did not repeat, so the command also fails by chance")
     if findings.known:
@@ -335,8 +435,10 @@ def _explore(
     gaps = findings.gaps("--explore-budget") if findings.is_repeatable else ["the remaining faults"]
     gaps += [f"{lost} broker(s) that ended without giving their request counts"] if lost else []
     gaps += [f"requests that get no faults: {', '.join(apis)}"] if (apis := unplanned(seen)) else []
-    for text in gaps:
+    for text in (*gaps, *plan.notes):
         show(f"not explored: {text}")
+    if scope.left_out:
+        show(f"kinds left out (--explore-kinds): {', '.join(scope.left_out)}")
     if findings.is_repeatable and not findings.tried:
         show(f"the command sent no request that a fault could hit; {_CACHE_HINT}")
     return 0 if findings.is_repeatable and findings.tried and not findings.broken else EXIT_FAILURE

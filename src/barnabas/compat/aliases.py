@@ -135,6 +135,8 @@ MODULES: dict[str, str] = {
     "web.partition_families": ".web.metrics.partitions",
     "web.transaction_catalogue": ".web.metrics.transactions",
     "web.transaction_families": ".web.metrics.transactions",
+    "testing.shared_trial": ".testing.exploration.shared_trial",
+    "testing.time_limit": ".testing.exploration.time_limit",
 }
 """Old module -> the module that replaces it. Both paths import the same object."""
 
@@ -288,6 +290,17 @@ NAMES: dict[str, dict[str, str]] = {
         ".system.signals": "signal",
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
+    "testing.exploration": {".testing.exploration.pytest_hooks": "Explorer Injector"},
+    "testing.fault_plan": {
+        ".testing.exploration.fault": "Fault",
+        ".testing.exploration.findings": "check_acceptance",
+        ".testing.exploration.request_plan": "plan unplanned",
+    },
+    "testing.fault_search": {
+        ".testing.exploration.findings": "Findings Outcome excerpt",
+        ".testing.exploration.search": "search",
+        ".testing.exploration.trial": "Seen Trial",
+    },
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
 

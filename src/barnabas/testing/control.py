@@ -16,12 +16,12 @@ from typing import Any, Final
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
 from barnabas.testing import arguments
+from barnabas.testing.exploration.shared_trial import SharedTrial
 from barnabas.testing.faults import Faults, Rule
 from barnabas.testing.json_rpc import UnknownMethodError
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.node import Node
 from barnabas.testing.node_settings import Login
-from barnabas.testing.shared_trial import SharedTrial
 
 _BYTES_KEY: Final = "$base64"
 _CLIENT_SETTINGS: Final = ("bootstrap_servers", "confluent_config", "java_config", "kafka_python_config")
@@ -147,18 +147,15 @@ class Control:
         started: _Started = _take("broker", params, self._started)
         if method == "close" and not params:
             self._started.pop(handle, None)
-            if self._trial:
-                self._trial.finish(started.kafka)
         member = getattr(started.owner(method, params), method.rpartition(".")[2])
         return self._to_json(_invoke(method, member, params), started)
 
     def _start(self, options: dict[str, Any]) -> object:
         kafka = KafkaCluster(**options) if "brokers" in options else KafkaBroker(**options)
-        kafka._joins_run = self._trial is None
+        if self._trial:
+            kafka._trials = [self._trial.including]
         started, handle = _Started(kafka.start()), next(self._handles)
         self._started[handle] = started
-        if self._trial:
-            self._trial.add(kafka)
         result = {"broker": handle, "warnings": kafka._warnings}
         for name in ("brokers", *_CLIENT_SETTINGS, *_OPTIONAL_ADDRESSES):
             with suppress(RuntimeError, AttributeError):  # it is not enabled, or needs a cluster

@@ -2,32 +2,51 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from fnmatch import fnmatchcase
+from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 
+from barnabas.client import admin
+from barnabas.client.cluster import Cluster
 from barnabas.testing import arguments
+from barnabas.testing.node_settings import HOST
+from barnabas.testing.processes import wait_while
 
 if TYPE_CHECKING:
     from barnabas.testing.node import Node
 
 
-class Match(TypedDict, total=False):
+class InputMatch(TypedDict, total=False):
+    """The filters of `Match` for a fault that has its topic as an argument."""
+
+    client_id: str
+    after: int
+    times: int
+    probability: float
+    seed: int
+
+
+class Match(InputMatch, total=False):
     """Which requests a rule applies to. Counts are per broker.
 
     Attributes:
-        topic, client_id, group: match only requests with this value.
+        topic, client_id, group: match only requests with this value. In a topic or group, `*` is any text.
         after: let this many matching requests pass first.
         times: stop after this many hits; unlimited by default.
         probability, seed: hit this share of the requests; the same seed makes the same choices.
     """
 
     topic: str
-    client_id: str
     group: str
-    after: int
-    times: int
-    probability: float
-    seed: int
+
+
+def _lacking_partitions(client: Cluster, totals: Mapping[str, int]) -> list[str]:
+    return [
+        f"{one.name!r} lacks partitions"
+        for one in client.topics()
+        if len(one.partitions) < totals.get(one.name, 0)
+    ]
 
 
 class Rule:
@@ -105,6 +124,55 @@ class Faults:
     def rebalance(self, group: str | None = None, *, times: int = 1) -> Rule:
         """Rebalance a group at its next heartbeat. A KIP-848 member loses its partitions and rejoins."""
         return self._add("rebalance", group=group, times=times)
+
+    def hold_output(self, seconds: float = 2, **match: Unpack[Match]) -> Rule:
+        """From the first produce request on, store none for this long. A commit meanwhile comes too early."""
+        return self._add("hold_output", seconds=seconds, **match)
+
+    def refuse_output(self, **match: Unpack[Match]) -> Rule:
+        """Fail produce requests with INVALID_RECORD, which no client retries."""
+        return self._add("refuse_output", **match)
+
+    def take_partitions(self, **match: Unpack[Match]) -> Rule:
+        """Treat a member that commits as replaced until it rejoins, so that it reads records again. Once."""
+        return self._add("take_partitions", **match)
+
+    def rebalance_mid_batch(self, topic: str, records: int = 1, *, group: str | None = None) -> Rule:
+        """Deliver some records of a topic, and withhold the rest until a group has rebalanced."""
+        return self._add("rebalance_mid_batch", topic=topic, count=records, group=group)
+
+    def add_gaps(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
+        """Leave offsets unused before and within each batch that is written to a topic."""
+        return self._add("add_gaps", topic=topic, **match)
+
+    def add_aborted(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
+        """Put an aborted copy of a record before and within each batch that is written to a topic."""
+        return self._add("add_aborted", topic=topic, **match)
+
+    def add_tombstones(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
+        """Put a record with a null value before and within each batch that is written to a topic."""
+        return self._add("add_tombstones", topic=topic, **match)
+
+    def add_poison(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
+        """Put an undecodable value, or an unknown schema id, before and within each batch of a topic."""
+        return self._add("add_poison", topic=topic, **match)
+
+    def add_partitions(self, topic: str, count: int = 2) -> Rule:
+        """Give a topic more partitions, now or when it is created. `produce` spreads keyless records."""
+        rule = self._add("add_partitions", topic=topic, count=count)
+        running = [node for node in self._nodes() if node.is_running]
+        with Cluster([(HOST, node._internal_port) for node in running]) as client:
+            widened = {
+                one.name: len(one.partitions) + int(count)
+                for one in client.topics()
+                if not one.internal and fnmatchcase(one.name, topic)
+            }
+            for name, total in widened.items():
+                admin.create_partitions(client, name, total)
+        for node in running:
+            with Cluster([(HOST, node._internal_port)]) as client:
+                wait_while(partial(_lacking_partitions, client, widened))
+        return rule
 
     def advance_clock(self, seconds: float) -> None:
         """Move the broker's time forward: sessions, transactions and retained records expire."""

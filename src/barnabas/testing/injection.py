@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -24,9 +24,13 @@ from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import Broker
 from barnabas.system.region import FileSlice
+from barnabas.testing import odd_input
+from barnabas.testing.exploration.history import Event, Kind
+from barnabas.testing.group_faults import BatchCut, Replacements, is_joining_or_leaving
 from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER
-from barnabas.testing.rules import FaultRule, check_number
+from barnabas.testing.recording import Completion, Recorder
+from barnabas.testing.rules import INPUT_ACTIONS, FaultRule, check_number
 from barnabas.testing.traffic import RecentTraffic, groups_in, topics_in
 
 if TYPE_CHECKING:
@@ -39,7 +43,10 @@ _INSPECTED_BYTES_MAX: Final = 256 * 1024
 """Except for fetches, a larger message has so many entries that inspecting it would stall the broker."""
 
 _RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
+_CREATING_APIS: Final = (ApiKey.CREATE_TOPICS, ApiKey.METADATA)
 _DROPPED: Final = "dropped by a fault rule"
+_WITHHELD_DELAY_MS: Final = 50
+"""A consumer fetches again at once, so a response without its records must take some time."""
 
 
 class ShiftedClock(SystemClock):
@@ -77,9 +84,15 @@ class FaultBroker(Broker):
         """The traffic recorded for failure reports."""
         return self._dispatcher.recent
 
-    def resume_trial(self, rules: Sequence[Mapping[str, Any]], requests: Mapping[str, int]) -> None:
-        """Before startup, take over an exploration's rules and request counts from an earlier process."""
+    def resume_trial(
+        self,
+        rules: Sequence[Mapping[str, Any]],
+        requests: Mapping[str, int],
+        history: Mapping[str, Any] | None = None,
+    ) -> None:
+        """Before startup, take over an exploration's rules, counts and history from an earlier process."""
         self._dispatcher.resume_trial(rules, requests)
+        self._dispatcher.record(history)
 
     def _restart(self) -> None:
         if not self._is_restarting:
@@ -113,6 +126,12 @@ def _take_bytes(parts: Sequence[Part]) -> bytes:
                 part.release()
 
 
+def _encoded(header: frames.RequestHeader, request: Any) -> memoryview:
+    return memoryview(
+        bytearray(frames.encode_request_header(*header[:4]) + request.encode(header.api_version))
+    )
+
+
 def _topic_list(message: messages.Message | None) -> str | None:
     names = ("topic_data", "topics", "responses", "results")
     return next((name for name in names if getattr(message, name, None)), None)
@@ -123,11 +142,20 @@ class _FaultContext(RequestContext):
 
     Args:
         failed: the response for the topic that an error rule took out of the request.
+        completion: records the response in the history.
     """
 
-    def __init__(self, owner: FaultDispatcher, rule: FaultRule | None, failed: Any, *arguments: Any) -> None:
+    def __init__(
+        self,
+        owner: FaultDispatcher,
+        rule: FaultRule | None,
+        failed: Any,
+        completion: Completion | None,
+        *arguments: Any,
+    ) -> None:
         super().__init__(*arguments)
-        self._owner, self._failed = owner, failed
+        self._owner, self._failed, self._completion = owner, failed, completion
+        self._cut = owner.cuts.get(id(rule)) if self.spec.key == ApiKey.FETCH else None
         self._action = rule.action if rule else None
         self._duration_ms = round((rule.seconds or 0) * 1000) if rule else 0
 
@@ -145,7 +173,13 @@ class _FaultContext(RequestContext):
         elif size <= _INSPECTED_BYTES_MAX or self.spec.key in _RECORD_APIS:
             with suppress(OSError, DecodeError):  # the send path handles the same failure
                 response = self._decode(_joined(parts))[1]
+        self._record(response)
         self._finish(partial(self._note_and_respond, parts, response))
+
+    def _record(self, response: messages.Message | str | None) -> None:
+        completion, self._completion = self._completion, None
+        if completion:
+            completion(response)
 
     def _note_and_respond(self, parts: Sequence[Part], response: messages.Message | None) -> None:
         if response is None:
@@ -160,9 +194,11 @@ class _FaultContext(RequestContext):
             self._owner.recent.note_error(self.client_id, self.spec.name, what)
 
     def respond_nothing(self) -> None:
+        self._record(None)
         self._finish(super().respond_nothing)
 
     def hang_up(self, reason: str) -> None:
+        self._record(reason)
         self._note(f"no response, {reason}")
         super().hang_up(reason)
 
@@ -176,6 +212,8 @@ class _FaultContext(RequestContext):
             getattr(response, name).extend(getattr(self._failed, name))
         if self._action == "throttle":
             response.throttle_time_ms = self._duration_ms
+        elif self._cut and self._cut.cut(response, self.services.image, self.services.clock.monotonic_ms()):
+            self._action, self._duration_ms = "delay", _WITHHELD_DELAY_MS
         elif not name:
             return frame, response
         return frame[:body] + bytes(response.encode(self.api_version)), response
@@ -200,9 +238,12 @@ class _MeteredFaultContext(MeteredContext, _FaultContext):
 
 
 class FaultDispatcher(Dispatcher):
-    """A dispatcher that applies the first fault rule that fires. The internal listener is exempt.
+    """A dispatcher that applies the first fault rule that fires.
+
+    The internal listener is exempt, except from the faults that change a topic's input.
 
     Attributes:
+        cuts: the state of each `rebalance_mid_batch` rule, by the id of that object.
         reactor, compact, restart: set by `FaultBroker`.
     """
 
@@ -217,19 +258,40 @@ class FaultDispatcher(Dispatcher):
         self._rules: dict[int, FaultRule] = {}
         self._last_id = 0
         self._requests: Counter[int] = Counter()
+        self.cuts: dict[int, BatchCut] = {}
+        self._holds_end_ms: dict[int, int] = {}
+        self._replacements = Replacements()
+        self._recorder: Recorder | None = None
 
     def inherit(self, previous: FaultDispatcher) -> None:
         """Take over the rules, counts and recorded traffic from before a restart."""
         self.recent, self._requests = previous.recent, previous._requests
         self._rules, self._last_id = previous._rules, previous._last_id
+        self.cuts, self._holds_end_ms = previous.cuts, previous._holds_end_ms
+        self._replacements, self._recorder = previous._replacements, previous._recorder
+
+    def record(self, history: Mapping[str, Any] | None) -> None:
+        """Write a history from now on, given the arguments of a `Recorder`. None stops."""
+        if self._recorder:
+            self._recorder.close()
+            self._recorder = None
+        try:
+            self._recorder = Recorder(**history) if history else None
+        except FileNotFoundError:  # this broker has outlived the exploration
+            return
+        except (TypeError, OSError) as error:
+            raise ValueError(f"history: {error}") from None
+
+    def _write(self, event: Event) -> None:
+        if self._recorder:
+            self._recorder.write(event)
 
     def resume_trial(self, rules: Sequence[Mapping[str, Any]], requests: Mapping[str, int]) -> None:
-        """Such a rule has no filter, so it has matched every request of its APIs."""
         keys = {messages.BY_KEY[key].name: key for key in ROUTES} if requests else {}
         self._requests.update({keys[name]: count for name, count in requests.items()})
         for state in rules:
             rule = FaultRule(**{name: state[name] for name in FaultRule.__annotations__})
-            rule.resume(state["hits"], sum(self._requests[key] for key in rule.errors))
+            rule.resume(state["hits"], state["matched"])
             self._rules[state["id"]] = rule
         self._last_id = max(self._rules, default=0)
 
@@ -242,14 +304,8 @@ class FaultDispatcher(Dispatcher):
         assert isinstance(clock, ShiftedClock)
         match list(arguments.items()):
             case [("add", dict(fields))]:
-                try:
-                    rule = FaultRule(**fields)
-                except TypeError as error:
-                    raise ValueError(str(error).partition("() ")[2]) from None
-                if rule.action == "restart" and self.restart is None:
-                    raise ValueError("restart needs a broker of `barnabas run` or barnabas.testing")
-                self._last_id += 1
-                listed[self._last_id] = self._rules[self._last_id] = rule
+                self._add_rule(fields)
+                listed = dict(self._rules)
             case [("remove", int(rule_id))]:
                 if self._rules.pop(rule_id, None) is None:
                     raise ValueError(f"there is no rule {rule_id}")
@@ -260,6 +316,8 @@ class FaultDispatcher(Dispatcher):
                 clock.shift_ms += round(seconds * 1000)
             case [("reset_counts", True)]:
                 self._requests.clear()
+            case [("history", dict() | None as history)]:
+                self.record(history)
             case [("traffic", True)]:
                 return self.recent.state(self.services.image)
             case [("clear_traffic", True)]:
@@ -270,13 +328,29 @@ class FaultDispatcher(Dispatcher):
                 return {"pending": pending}
             case [_, *_]:
                 raise ValueError("faults takes one of add, remove, clear and advance_clock")
+        for gone in listed.keys() - self._rules.keys():
+            self.cuts.pop(id(listed[gone]), None)
+            self._holds_end_ms.pop(id(listed[gone]), None)
         return {
-            "rules": [{"id": key, **asdict(rule), "hits": rule.hits} for key, rule in listed.items()],
+            "rules": [
+                {"id": key, **asdict(rule), "hits": rule.hits, "matched": rule.matched}
+                for key, rule in listed.items()
+            ],
             "now_ms": clock.wall_ms(),
             "requests": {messages.BY_KEY[key].name: count for key, count in self._requests.items()},
             "errors": self.recent.errors,
             "fetches": list(self.recent.fetches.values()),
         }
+
+    def _add_rule(self, fields: Mapping[str, Any]) -> None:
+        try:
+            rule = FaultRule(**fields)
+        except TypeError as error:
+            raise ValueError(str(error).partition("() ")[2]) from None
+        if rule.action == "restart" and self.restart is None:
+            raise ValueError("restart needs a broker of `barnabas run` or barnabas.testing")
+        self._last_id += 1
+        self._rules[self._last_id] = rule
 
     def connection_closed(self, connection: ClientConnection) -> None:
         self.muted_until.pop(connection, None)
@@ -287,6 +361,8 @@ class FaultDispatcher(Dispatcher):
         metering = self.services.metering
         # A request that a quota holds back is delivered again, and matched then.
         if connection.listener_name == INTERNAL_LISTENER or (metering and metering.is_muted(connection)):
+            if connection.listener_name == INTERNAL_LISTENER:
+                frame = self._from_helper(connection, frame)
             self._make_context = RequestContext
             if metering:
                 metering.make_context = MeteredContext
@@ -297,21 +373,107 @@ class FaultDispatcher(Dispatcher):
             self.reactor.call_later(wait_ms, partial(self._unmute, connection, frame))
             return
         header = frames.decode_request_header(frame)
+        self._serve(connection, header, self._widened(header, frame))
+
+    def _serve(self, connection: ClientConnection, header: frames.RequestHeader, frame: memoryview) -> None:
+        """Pass a client's request to the ordinary path, or to the fault that fires."""
         rule, request = self._match(connection, header, frame)
-        self._apply_to_next(rule)
-        if rule is not None and rule.action == "drop_request":
+        completion = None
+        if self._recorder and request is not None:
+            completion = self._recorder.follow(self.services, self.recent, connection, header, request)
+        self._apply_to_next(rule, None, completion)
+        if rule is None:
+            super().request_received(connection, frame)
+        elif rule.action == "drop_request":
             api = messages.BY_KEY[header.api_key].name
             self.recent.note_error(header.client_id, api, f"not handled, {_DROPPED}")
+            if completion:
+                completion(_DROPPED)
             connection.close(_DROPPED)
-        elif rule is not None and rule.errors[header.api_key]:
-            self._fail(connection, header, request, rule)
+        elif rule.action == "hold_output":
+            self._note_batches("held", connection, header, request)
+            if request.acks == 0:  # its producer has moved on, and may disconnect
+                connection.outlive_peer()
+            now_ms = self.services.clock.monotonic_ms()
+            end_ms = self._holds_end_ms.setdefault(id(rule), now_ms + round((rule.seconds or 0) * 1000))
+            self.reactor.call_later(
+                max(0, end_ms - now_ms), partial(self._release, connection, frame, completion)
+            )
+        elif rule.action in INPUT_ACTIONS:
+            odd_input.insert(self.services, rule, request, self._write)
+            super().request_received(connection, _encoded(header, request))
+        elif rule.action == "take_partitions" or rule.errors[header.api_key]:
+            self._fail(connection, header, request, rule, completion)
         else:
             super().request_received(connection, frame)
 
-    def _apply_to_next(self, rule: FaultRule | None, failed: messages.Message | None = None) -> None:
-        self._make_context = partial(_FaultContext, self, rule, failed)
+    def _apply_to_next(
+        self, rule: FaultRule | None, failed: messages.Message | None, completion: Completion | None
+    ) -> None:
+        self._make_context = partial(_FaultContext, self, rule, failed, completion)
         if self.services.metering is not None:
-            self.services.metering.make_context = partial(_MeteredFaultContext, self, rule, failed)
+            self.services.metering.make_context = partial(
+                _MeteredFaultContext, self, rule, failed, completion
+            )
+
+    def _release(
+        self, connection: ClientConnection, frame: memoryview, completion: Completion | None
+    ) -> None:
+        """Serve a held Produce request. If its producer has gone, it is lost, as in a crash."""
+        try:
+            if connection.is_open:
+                self._apply_to_next(None, None, completion)
+                super().request_received(connection, frame)
+            elif completion:
+                completion("the producer disconnected")
+        except ProtocolError as error:
+            connection.close(str(error))
+
+    def _note_batches(
+        self, kind: Kind, connection: ClientConnection, header: frames.RequestHeader, request: Any
+    ) -> None:
+        if self._recorder:
+            for event in self._recorder.batches(self.services, header.client_id, request, connection):
+                self._recorder.write(replace(event, kind=kind))
+
+    def _decoded(self, header: frames.RequestHeader, frame: memoryview) -> Any:
+        """Return a request, or None if the ordinary path has to refuse it."""
+        decode = self._served_version(header.api_key, header.api_version).decode
+        try:
+            return decode and decode(frame, header.body_offset, REFUSED_ENTRIES_MAX)[0]
+        except DecodeError:
+            return None
+
+    def _widened(self, header: frames.RequestHeader, frame: memoryview) -> memoryview:
+        """Apply the `add_partitions` rules to a request that may create topics, and return its new frame."""
+        rules = [rule for rule in self._rules.values() if rule.action == "add_partitions"]
+        if (
+            not rules
+            or header.api_key not in _CREATING_APIS
+            or (request := self._decoded(header, frame)) is None
+        ):
+            return frame
+        for rule in rules:
+            odd_input.widen(self.services, rule, request)
+        return frame if header.api_key == ApiKey.METADATA else _encoded(header, request)
+
+    def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
+        """Record and change the input that the test's helper methods write, and return the new frame."""
+        rules = [rule for rule in self._rules.values() if rule.action in INPUT_ACTIONS]
+        if not (rules or self._recorder):
+            return frame
+        header = frames.decode_request_header(frame)
+        if header.api_key != ApiKey.PRODUCE or (request := self._decoded(header, frame)) is None:
+            return self._widened(header, frame)
+        topics = topics_in(request, self.services.image)
+        self._note_batches("seeded", connection, header, request)
+        if rule := next((rule for rule in rules if rule.fires(header.client_id, topics, ())), None):
+            self._write(
+                Event(kind="fault", client=header.client_id, topic=" ".join(topics), detail="Produce")
+            )
+            odd_input.insert(self.services, rule, request, self._write)
+            return _encoded(header, request)
+        return frame
 
     def _unmute(self, connection: ClientConnection, frame: memoryview) -> None:
         try:
@@ -325,30 +487,55 @@ class FaultDispatcher(Dispatcher):
     ) -> tuple[FaultRule | None, Any]:
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
-        decode = self._served_version(key, header.api_version).decode
+        self._served_version(key, header.api_version)  # an API that is not served has no name to count
         self._requests[key] += 1
         # Clients refresh the metadata of every topic that they ever used.
         is_noted = key in _RECORD_APIS or (key != ApiKey.METADATA and len(frame) <= _INSPECTED_BYTES_MAX)
-        if decode is None or not (rules or is_noted):
-            return None, None
-        try:
-            request = decode(frame, header.body_offset, REFUSED_ENTRIES_MAX)[0]
-        except DecodeError:  # the ordinary path deals with it
+        if not (rules or is_noted) or (request := self._decoded(header, frame)) is None:
             return None, None
         if is_noted:
             self.recent.note_request(request, image)
         if key == ApiKey.FETCH:
             self.recent.note_fetch(header.client_id, request, image, connection)
-        if not rules:
-            return None, None
-        topics = topics_in(request, image)
+        event = self._recorder and self._recorder.note_request(
+            self.services, header, request, self._requests[key] - 1
+        )
+        if (replaced_by := self._replacements.rule_for(key, request)) and any(
+            rule is replaced_by for rule in self._rules.values()
+        ):
+            return replaced_by, request
+        rule = self._first_to_fire(rules, header, request) if rules else None
+        if event and rule and not (rule.action == "rebalance_mid_batch" and key == ApiKey.FETCH):
+            self._write(replace(event, kind="fault"))
+        return rule, request
+
+    def _first_to_fire(
+        self, rules: list[FaultRule], header: frames.RequestHeader, request: Any
+    ) -> FaultRule | None:
+        key, services = header.api_key, self.services
+        topics, groups, now_ms = (
+            topics_in(request, services.image),
+            groups_in(request),
+            services.clock.monotonic_ms(),
+        )
         if key == ApiKey.FETCH:
             topics = {name for name, _ in self._fetched(request, header.api_version)}
-        has_epoch = key in (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
-        if has_epoch and request.member_epoch <= 0:  # joining or leaving
-            rules = [rule for rule in rules if rule.action != "rebalance"]
-        groups = groups_in(request)
-        return next((rule for rule in rules if rule.fires(header.client_id, topics, groups)), None), request
+        for rule in rules:
+            if rule.action == "rebalance_mid_batch":
+                cut = self.cuts.setdefault(id(rule), BatchCut(rule))
+                is_other_fetch = key == ApiKey.FETCH and not any(map(rule.covers, topics))
+                if not is_other_fetch and cut.applies_to(key, request, services.image, services.node_id):
+                    return rule
+            elif (
+                not (rule.action == "rebalance" and is_joining_or_leaving(key, request))
+                and not (rule.action == "take_partitions" and not request.member_id)
+                and now_ms < self._holds_end_ms.get(id(rule), now_ms + 1)
+                and rule.fires(header.client_id, topics, groups)
+            ):
+                if rule.action == "take_partitions":
+                    self._replacements.add(request, rule)
+                return rule
+        return None
 
     def _fetched(self, request: messages.FetchRequest, version: int) -> set[tuple[str, int]]:
         """Return a Fetch request's partitions, including those that only its fetch session lists."""
@@ -362,22 +549,32 @@ class FaultDispatcher(Dispatcher):
         return found
 
     def _fail(
-        self, connection: ClientConnection, header: frames.RequestHeader, request: Any, rule: FaultRule
+        self,
+        connection: ClientConnection,
+        header: frames.RequestHeader,
+        request: Any,
+        rule: FaultRule,
+        completion: Completion | None,
     ) -> None:
         key, version = header[:2]
         services, served = self.services, self._served_version(key, version)
-        error = ApiError(rule.errors[key], f"injected by a fault rule ({rule.action})")
+        code = (
+            self._replacements.error(key, request) if rule.action == "take_partitions" else rule.errors[key]
+        )
+        error = ApiError(code, f"injected by a fault rule ({rule.action})")
         context = self._make_context(services, connection, served, header, services.clock.monotonic_us())
         if key == ApiKey.FETCH:
             context.respond(self._failed_fetch(request, version, rule))
             return
-        if key == ApiKey.HEARTBEAT and rule.action == "rebalance":
+        if key == ApiKey.HEARTBEAT and rule.action in ("rebalance", "rebalance_mid_batch"):
             services.groups.write(request.group_id, partial(_rebalance, request.group_id), _ignore, _ignore)
         rest = copy(request)
         if name := _topic_list(request):
             hit: dict[bool, list[Any]] = {True: [], False: []}
             for entry in getattr(request, name):
-                hit[rule.topic in (None, *topics_in(entry, services.image))].append(entry)
+                hit[rule.topic is None or any(map(rule.covers, topics_in(entry, services.image)))].append(
+                    entry
+                )
             setattr(request, name, hit[True])
             setattr(rest, name, hit[False])
         failed = served.route.error_response(request, error, version)
@@ -385,9 +582,8 @@ class FaultDispatcher(Dispatcher):
             context.hang_up(str(error))
         elif _topic_list(failed) and (_topic_list(rest) or (key == ApiKey.METADATA and version)):
             # The other topics are served, and Metadata still lists the brokers.
-            self._apply_to_next(rule, failed)
-            frame = bytearray(frames.encode_request_header(*header[:4]) + rest.encode(version))
-            super().request_received(connection, memoryview(frame))
+            self._apply_to_next(rule, failed, completion)
+            super().request_received(connection, _encoded(header, rest))
         else:
             context.respond(failed)
 
@@ -403,7 +599,7 @@ class FaultDispatcher(Dispatcher):
                 response.responses.append(messages.FetchResponseFetchableTopicResponse(topic=name))
                 if name in services.image.topics:
                     response.responses[-1].topic_id = services.image.topics[name].topic_id
-            code = error if rule.topic in (None, name) else ErrorCode.NONE
+            code = error if rule.covers(name) else ErrorCode.NONE
             response.responses[-1].partitions.append(failed_partition(number, code))
         services.fetch_sessions.close(request.session_id)
         return response

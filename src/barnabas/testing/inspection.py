@@ -197,7 +197,7 @@ def _error_lines(node: Node, errors: dict[str, int]) -> Iterator[str]:
 def describe_rule(rule: Mapping[str, Any]) -> str:
     """Format a fault rule as one line, without its id and hits."""
     hidden = {"after": 0, "probability": 1, "seed": 0, "is_removed": True, "is_kept": True}
-    hidden |= {key: rule[key] for key in ("id", "hits", "action")}
+    hidden |= {key: rule[key] for key in ("id", "hits", "action", "matched") if key in rule}
     return " ".join(
         [rule["action"], *(f"{key}={value}" for key, value in rule.items() if value != hidden.get(key))]
     )

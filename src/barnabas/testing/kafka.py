@@ -10,12 +10,14 @@ import warnings
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
+from fnmatch import fnmatchcase
 from functools import cached_property, partial
+from itertools import count as counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypedDict, Unpack
 
 from barnabas.base.errors import ErrorCode
-from barnabas.client import admin, security
+from barnabas.client import admin, groups, security
 from barnabas.client.address import PORT_MAX, address_text, parse_container_address
 from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
@@ -23,8 +25,9 @@ from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
 from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
-from barnabas.testing import arguments, clearing, inspection, shared_trial
+from barnabas.testing import arguments, clearing, inspection
 from barnabas.testing.arguments import Data, Headers
+from barnabas.testing.exploration import shared_trial
 from barnabas.testing.faults import Faults
 from barnabas.testing.node import Node, _reserve_port
 from barnabas.testing.node_settings import (
@@ -142,7 +145,9 @@ class _Kafka:
         self._owner = 0
         self._warnings: list[str] = []
         self._used = inspection.Used()
-        self._joins_run = True
+        self._trials: list[Callable[[_Kafka], AbstractContextManager[object]]] = [shared_trial.as_guest]
+        """Entered once the brokers run, before the seed, so that an exploration can change that input."""
+        self._spread = counter()
         self._on_report: Callable[[str], None] | None = None
         self.faults = Faults(lambda: self.brokers)
 
@@ -196,9 +201,9 @@ class _Kafka:
                 self._warnings.append("the container listener is open to the network")
             for text in self._warnings:
                 warnings.warn(text, stacklevel=3)
+            for trial in self._trials:
+                cleanup.enter_context(trial(self))
             self._apply_seed()
-            if self._joins_run:
-                cleanup.enter_context(shared_trial.as_guest(self))
             self._cleanup = cleanup.pop_all()
         return self
 
@@ -485,12 +490,22 @@ class _Kafka:
         return self._used.note("topic", arguments.topic_name(argument, name))
 
     def _write(self, topic: str, records: list[Record]) -> None:
-        now_ms = self._running()[0]._admin_command("faults")["now_ms"]
+        state = self._running()[0]._admin_command("faults")
+        now_ms = state["now_ms"]
+        is_widened = any(
+            rule["action"] == "add_partitions" and fnmatchcase(topic, rule["topic"])
+            for rule in state["rules"]
+        )
         may_create = not self._is_set("auto.create.topics.enable", "false")
         with self._client() as client:
             known = client.topic(topic, create=may_create)
             self._wait_on_each(partial(inspection.missing_topic, topic))
-            numbers = [one.partition_in(topic, len(known.partitions)) for one in records]
+            numbers = [
+                next(self._spread) % len(known.partitions)
+                if is_widened and one.key is None and one.partition is None
+                else one.partition_in(topic, len(known.partitions))
+                for one in records
+            ]
             producer = Producer(client, known)
             for number, one in zip(numbers, records, strict=True):
                 time_ms = now_ms if one.timestamp_ms is None else one.timestamp_ms
@@ -539,6 +554,15 @@ class _Kafka:
         for topic in topics:
             self._use_topic("each of topics", topic)
         self._wait(lambda client: inspection.unconsumed(client, group, topics), timeout)
+
+    def committed_offsets(self, group: str) -> dict[str, dict[int, int]]:
+        """Return a group's committed offsets by topic and partition; none for a group that does not exist."""
+        self._used.note("group", arguments.text("group", group))
+        found: dict[str, dict[int, int]] = {}
+        with self._client() as client:
+            for (topic, partition), offset in sorted(groups.committed_offsets(client, group).items()):
+                found.setdefault(topic, {})[partition] = offset
+        return found
 
     def wait_for_cleanup(self, *, timeout: float = TIMEOUT_S) -> None:
         """Run the retention and compaction that are due and wait for them, or raise TimeoutError."""

@@ -62,6 +62,7 @@ class Node:
         self._clock_shift_ms = 0
         self._rules: dict[int, dict[str, Any]] = {}
         self._requests: dict[str, int] | None = None
+        self._history: Mapping[str, object] | None = None
         self._lock = threading.RLock()  # a test may stage an outage from another thread
         self._ended_rules: deque[dict[str, Any]] = deque(maxlen=_ENDED_RULES_MAX)
         self._recent: dict[str, Any] | None = None
@@ -170,6 +171,7 @@ class Node:
                 "recent": self._recent,
                 "rules": list(self._rules.values()),
                 "requests": self._requests,
+                "history": self._history,
             }
         )
 
@@ -214,6 +216,13 @@ class Node:
         self._admin_command("faults", reset_counts=True)
         self._requests = {}
         return self._requests
+
+    def _record(self, history: Mapping[str, object] | None) -> None:
+        """Make this and later processes write a history, given the arguments of a `Recorder`; None stops."""
+        with self._lock:
+            self._history = history
+            if self.is_running:
+                self._admin_command("faults", history=history)
 
     def _add_rule(self, fields: Mapping[str, object]) -> dict[str, Any]:
         with self._lock:

@@ -113,7 +113,7 @@ def run(channel: socket.socket) -> None:
         if isinstance(server, FaultBroker) and order["recent"]:
             server.recent.restore(order["recent"])
         if isinstance(server, FaultBroker):
-            server.resume_trial(order["rules"], order["requests"] or {})
+            server.resume_trial(order["rules"], order["requests"] or {}, order["history"])
         threading.Thread(target=_run_commands, args=(reader, lambda: server, stopping), daemon=True).start()
         web = start()
     except (SettingsError, StartError, MetricsError) as error:

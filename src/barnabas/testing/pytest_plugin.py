@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Generator, Iterator, Mapping
+from functools import partial
 from typing import Any, Final
 
 import pytest
@@ -35,9 +36,23 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--kafka-explore-accept",
         action="append",
         default=[],
-        metavar="FAULT",
-        help="a known finding that fails no test; FAULT* covers every position; may be repeated",
+        metavar="FINDING",
+        help="a cause or fault that fails no test; FAULT* covers every position; may be repeated",
     )
+    add(
+        "--kafka-explore-kinds",
+        default="default",
+        metavar="KINDS",
+        help="the kinds of faults, separated by commas, or all (default: all that leave the input as it is)",
+    )
+    for name, what in ("topic", "this topic"), ("client", "this client id"):
+        add(
+            f"--kafka-explore-{name}",
+            action="append",
+            default=[],
+            metavar="PATTERN",
+            help=f"place faults only at {what}, or with a leading ! not there; may be repeated",
+        )
     add(
         "--kafka-fault",
         metavar="FAULT",
@@ -53,28 +68,33 @@ def pytest_configure(config: pytest.Config) -> None:
         "barnabas(**arguments): the arguments of KafkaBroker or KafkaCluster, for the kafka_broker and "
         "kafka_cluster fixtures",
     )
-    if fault := config.getoption("kafka_fault", None):
-        from barnabas.testing.exploration import Injector  # noqa: PLC0415
-        from barnabas.testing.fault_plan import Fault  # noqa: PLC0415
+    if config.getoption("kafka_fault", None) or config.getoption("kafka_explore", False):
+        config.pluginmanager.register(_fault_plugin(config.option), "barnabas-faults")
 
-        if config.option.kafka_explore:
-            raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
-        try:
-            config.pluginmanager.register(Injector(_used_by, Fault.parse(fault)), "barnabas-fault")
-        except ValueError as error:
-            raise pytest.UsageError(f"--kafka-fault: {error}") from None
-    elif config.getoption("kafka_explore", False):
-        from barnabas.testing.exploration import Explorer  # noqa: PLC0415
-        from barnabas.testing.fault_plan import check_acceptance  # noqa: PLC0415
 
-        budget, timeout_s = config.option.kafka_explore_budget, config.option.kafka_explore_timeout
-        if budget < 1 or not 0 < timeout_s <= 86_400:
-            raise pytest.UsageError("--kafka-explore-budget must be positive, and the timeout within a day")
-        try:
-            accepted = [check_acceptance(text) for text in config.option.kafka_explore_accept]
-        except ValueError as error:
-            raise pytest.UsageError(f"--kafka-explore-accept: {error}") from None
-        config.pluginmanager.register(Explorer(_used_by, budget, timeout_s, accepted), "barnabas-explore")
+def _fault_plugin(given: Any) -> object:
+    from barnabas.testing.exploration import fault, findings, planning, pytest_hooks  # noqa: PLC0415
+
+    if given.kafka_fault and given.kafka_explore:
+        raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
+    budget, timeout_s = given.kafka_explore_budget, given.kafka_explore_timeout
+    if budget < 1 or not 0 < timeout_s <= 86_400:
+        raise pytest.UsageError("--kafka-explore-budget must be positive, and the timeout within a day")
+    option = "--kafka-fault"
+    try:
+        if given.kafka_fault:
+            replayed = fault.Fault.parse(given.kafka_fault)
+            if replayed.kind == "requests":
+                return pytest_hooks.Injector(_used_by, replayed)
+            return pytest_hooks.Replayer(_used_by, replayed, timeout_s)
+        option = "--kafka-explore-accept"
+        accepted = [findings.check_acceptance(text) for text in given.kafka_explore_accept]
+        option = "--kafka-explore-kinds"
+        kinds = planning.parse_kinds(given.kafka_explore_kinds)
+    except ValueError as error:
+        raise pytest.UsageError(f"{option}: {error}") from None
+    scope = planning.Scope(kinds=kinds, topics=given.kafka_explore_topic, clients=given.kafka_explore_client)
+    return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope)
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
@@ -103,6 +123,8 @@ def _in_use(config: pytest.Config) -> dict[str, Any]:
 
 def _provide(request: pytest.FixtureRequest, kafka: Any) -> Iterator[Any]:
     in_use, name = _in_use(request.config), str(request.fixturename)
+    if including := getattr(request.config.pluginmanager.get_plugin("barnabas-faults"), "including", None):
+        kafka._trials.append(partial(including, name))
     with kafka:
         in_use[name] = kafka
         yield kafka

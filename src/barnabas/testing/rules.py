@@ -7,6 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from difflib import get_close_matches
 from enum import IntEnum
+from fnmatch import fnmatchcase
 from random import Random
 from typing import Final
 
@@ -15,6 +16,14 @@ from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import schema
 from barnabas.protocol.api_keys import ApiKey
 
+_REBALANCE_ERRORS: Final[dict[int, ErrorCode]] = {
+    ApiKey.HEARTBEAT: ErrorCode.REBALANCE_IN_PROGRESS,
+    ApiKey.CONSUMER_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
+    ApiKey.STREAMS_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
+}
+INPUT_ACTIONS: Final = ("add_gaps", "add_aborted", "add_tombstones", "add_poison", "add_partitions")
+"""These also apply to the test's helper methods."""
+
 _IMPLIED_ERRORS: Final[dict[str, dict[int, ErrorCode]]] = {
     # A coordinator reports a storage error as NOT_COORDINATOR.
     "disk_full": {
@@ -22,12 +31,28 @@ _IMPLIED_ERRORS: Final[dict[str, dict[int, ErrorCode]]] = {
         ApiKey.OFFSET_COMMIT: ErrorCode.NOT_COORDINATOR,
         ApiKey.TXN_OFFSET_COMMIT: ErrorCode.NOT_COORDINATOR,
     },
-    "rebalance": {
-        ApiKey.HEARTBEAT: ErrorCode.REBALANCE_IN_PROGRESS,
-        ApiKey.CONSUMER_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
-        ApiKey.STREAMS_GROUP_HEARTBEAT: ErrorCode.FENCED_MEMBER_EPOCH,
-    },
+    "rebalance": _REBALANCE_ERRORS,
+    "rebalance_mid_batch": _REBALANCE_ERRORS
+    | dict.fromkeys((ApiKey.FETCH, ApiKey.JOIN_GROUP), ErrorCode.NONE),
+    "refuse_output": {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD},
+    "take_partitions": dict.fromkeys(
+        (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT), ErrorCode.ILLEGAL_GENERATION
+    ),
+    **{action: {ApiKey.PRODUCE: ErrorCode.NONE} for action in ("hold_output", *INPUT_ACTIONS)},
 }
+_DEFAULTS: Final = {
+    "hold_output": ("seconds", 2),
+    "take_partitions": ("times", 1),
+    "rebalance_mid_batch": ("count", 1),
+    "add_partitions": ("count", 2),
+}
+_UNUSED_FILTERS: Final = {
+    "take_partitions": ("topic",),
+    "rebalance_mid_batch": ("client_id", "times", "after"),
+    "add_partitions": ("group", "client_id", "times", "after"),
+    **dict.fromkeys(("hold_output", "refuse_output", *INPUT_ACTIONS[:-1]), ("group",)),
+}
+_EXTRA_PARTITIONS_MAX: Final = 1000
 _ACTIONS: Final = ("delay", "drop_request", "drop_response", "error", "restart", "throttle", *_IMPLIED_ERRORS)
 _SECONDS_MAX: Final = 86_400
 
@@ -49,6 +74,11 @@ def _look_up(what: str, given: object, known: Collection[IntEnum]) -> int:
         ]
         raise ValueError(f"unknown {what} {given!r}{''.join(hints)}")
     return by_name[name]
+
+
+def matches(pattern: str | None, name: str) -> bool:
+    """Whether a name passes a filter, in which `*` stands for any text. None passes every name."""
+    return pattern in (None, name) or fnmatchcase(name, re.sub(r"[?[]", r"[\g<0>]", pattern or ""))
 
 
 def _has_field(struct: schema.StructSpec, pattern: str) -> bool:
@@ -73,11 +103,13 @@ class FaultRule:
     after: int = 0
     probability: float = 1.0
     seed: int = 0
+    count: int | None = None
 
     def __post_init__(self) -> None:
         if self.action not in _ACTIONS:
             raise ValueError(f"unknown fault {self.action!r}")
-        if self.action in ("delay", "throttle"):
+        self._check_own_fields()
+        if self.action in ("delay", "throttle", "hold_output"):
             check_number("seconds", self.seconds, 0, _SECONDS_MAX)
         elif self.seconds is not None:
             raise ValueError(f"{self.action} takes no seconds")
@@ -91,8 +123,31 @@ class FaultRule:
         self.errors = _IMPLIED_ERRORS.get(self.action) or self._resolve()
         """The APIs that it matches, each with the error to return, if any."""
         self.hits = 0
-        self._matched = 0
+        self.matched = 0
         self._random = Random(self.seed)
+
+    def _check_own_fields(self) -> None:
+        name, default = _DEFAULTS.get(self.action, ("", 0))
+        if name and getattr(self, name) is None:
+            setattr(self, name, default)
+        if self.action == "add_partitions":
+            check_number("count", self.count, 1, _EXTRA_PARTITIONS_MAX, whole=True)
+        elif self.action == "rebalance_mid_batch":
+            check_number("records", self.count, 0, whole=True)
+        elif self.count is not None:
+            raise ValueError(f"{self.action} takes no count")
+        self.count = None if self.count is None else int(self.count)
+        if self.action in (*INPUT_ACTIONS, "rebalance_mid_batch") and not self.topic:
+            raise ValueError(f"{self.action} needs a topic")
+        for name in _UNUSED_FILTERS.get(self.action, ()):
+            if getattr(self, name):
+                raise ValueError(f"{self.action} takes no {name}")
+
+    def covers(self, topic: str) -> bool:
+        return matches(self.topic, topic)
+
+    def covers_group(self, group: str) -> bool:
+        return matches(self.group, group)
 
     def _resolve(self) -> dict[int, ErrorCode]:
         key = _look_up("API", self.api, [ApiKey(key) for key in ROUTES])
@@ -110,15 +165,17 @@ class FaultRule:
 
     def resume(self, hits: int, matched: int) -> None:
         """Continue with the counts of an earlier broker process."""
-        self.hits, self._matched = hits, matched
+        self.hits, self.matched = hits, matched
 
     def fires(self, client_id: str, topics: Collection[str], groups: Collection[str]) -> bool:
         """Count a request of one of its APIs, and return whether the fault applies to it."""
-        filters = ((self.client_id, [client_id]), (self.topic, topics), (self.group, groups))
-        if self.hits == self.times or any(wanted not in (None, *found) for wanted, found in filters):
+        if self.hits == self.times or self.client_id not in (None, client_id):
             return False
-        self._matched += 1
-        if self._matched <= self.after or self._random.random() >= self.probability:
+        for wanted, found in ((self.topic, topics), (self.group, groups)):
+            if wanted is not None and not any(matches(wanted, name) for name in found):
+                return False
+        self.matched += 1
+        if self.matched <= self.after or self._random.random() >= self.probability:
             return False
         self.hits += 1
         return True

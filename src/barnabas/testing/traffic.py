@@ -51,6 +51,11 @@ def _own_topics(one: Struct, image: MetadataImage) -> Iterator[str]:
             yield from value if isinstance(value, list) else [value]
 
 
+def topic_of(entry: Struct, image: MetadataImage) -> str:
+    """Return the name of the topic that one entry of a message is for; empty for an unknown id."""
+    return next(_own_topics(entry, image), "")
+
+
 def topics_in(root: Struct, image: MetadataImage) -> set[str]:
     """Return the topics that a message, or a part of one, refers to by name or by id."""
     return {name for one in structs(root) for name in _own_topics(one, image)}
@@ -60,7 +65,7 @@ def groups_in(root: Struct) -> set[str]:
     return {one.group_id for one in structs(root) if hasattr(one, "group_id")}
 
 
-def _keep(recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_MAX) -> None:
+def keep(recent: dict[Key, Value], key: Key, value: Value, limit: int = _KEPT_MAX) -> None:
     recent.pop(key, None)
     recent[key] = value
     if len(recent) > limit:
@@ -84,13 +89,13 @@ class Used:
 
     def note(self, kind: Literal["topic", "group"], name: str) -> str:
         key = f"{kind} {name}"
-        _keep(self.now, key, key not in self._earlier, _TRACKED_MAX)
+        keep(self.now, key, key not in self._earlier, _TRACKED_MAX)
         return name
 
     def clear(self) -> None:
         """Start the next test: the names used so far now belong to earlier tests."""
         for key in list(self.now):
-            _keep(self._earlier, key, None, _TRACKED_MAX)
+            keep(self._earlier, key, None, _TRACKED_MAX)
         self.now = {}
 
 
@@ -223,7 +228,7 @@ class RecentTraffic:
                             client_id=client_id, first_offset=offset, continues=continues, position=offset
                         )
                     if reader.query.get("offset") != offset:
-                        _keep(self._readers, key, reader, _TRACKED_MAX)
+                        keep(self._readers, key, reader, _TRACKED_MAX)
                         reader.problem = None
                     reader.position = offset
                     reader.query = {
@@ -254,17 +259,22 @@ class RecentTraffic:
                 for one in entry.partitions:
                     key = (connection, name, one.partition_index)
                     if (reader := self._readers.get(key)) and reader.receive(one):
-                        _keep(self._readers, key, reader, _TRACKED_MAX)
+                        keep(self._readers, key, reader, _TRACKED_MAX)
                         if reader.received:
                             end = reader.received[-1][1]
-                            _keep(self._positions, (client_id, *key[1:]), end, _TRACKED_MAX)
+                            keep(self._positions, (client_id, *key[1:]), end, _TRACKED_MAX)
+
+    def last_fetch(self, connection: ClientConnection, topic: str, partition: int) -> dict[str, Any]:
+        """Return the offset and parameters of a connection's last fetch of a partition, if they are known."""
+        reader = self._readers.get((connection, topic, partition))
+        return reader.query if reader else {}
 
     def note_error(self, client_id: str, api: str, what: str, topics: Collection[str] = ()) -> None:
         """Count an error that a client got; `what` is its name, or describes a missing response."""
         names = sorted(filter(None, topics))
         more = f" and {len(names) - 5} more" if len(names) > 5 else ""
         line = f"{api} {', '.join(names[:5])}{more}".strip() + f" from {client_id!r}: {what}"
-        _keep(self.errors, line, self.errors.get(line, 0) + 1)
+        keep(self.errors, line, self.errors.get(line, 0) + 1)
 
     def note_close(self, connection: ClientConnection) -> None:
         for key, reader in self._readers.items():

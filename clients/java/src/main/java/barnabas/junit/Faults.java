@@ -93,6 +93,51 @@ public final class Faults {
     return forGroup(group).add("rebalance");
   }
 
+  /** Stores no produce request for a while, from the first one on. */
+  public Rule holdOutput(Duration hold) {
+    return with("seconds", seconds(hold)).add("hold_output");
+  }
+
+  /** Fails produce requests with INVALID_RECORD, which no client retries. */
+  public Rule refuseOutput() {
+    return add("refuse_output");
+  }
+
+  /** Treats a member that commits as replaced until it rejoins, once unless {@link #times} is set. */
+  public Rule takePartitions() {
+    return add("take_partitions");
+  }
+
+  /** Delivers some records of a topic, and withholds the rest until a group has rebalanced. */
+  public Rule rebalanceMidBatch(String topic, int records) {
+    return forTopic(topic).with("records", records).add("rebalance_mid_batch");
+  }
+
+  /** Leaves offsets unused before and within each batch of a topic. */
+  public Rule addGaps(String topic) {
+    return forTopic(topic).add("add_gaps");
+  }
+
+  /** Puts an aborted copy of a record before and within each batch of a topic. */
+  public Rule addAborted(String topic) {
+    return forTopic(topic).add("add_aborted");
+  }
+
+  /** Puts a record with a null value before and within each batch of a topic. */
+  public Rule addTombstones(String topic) {
+    return forTopic(topic).add("add_tombstones");
+  }
+
+  /** Puts a value that cannot be decoded before and within each batch of a topic. */
+  public Rule addPoison(String topic) {
+    return forTopic(topic).add("add_poison");
+  }
+
+  /** Gives a topic this many more partitions, now or when it is created. */
+  public Rule addPartitions(String topic, int count) {
+    return forTopic(topic).with("count", count).add("add_partitions");
+  }
+
   /** Moves the broker's time forward, so that sessions, transactions and records expire. */
   public void advanceClock(Duration by) {
     node.send("faults.advance_clock", with("seconds", seconds(by)).params);

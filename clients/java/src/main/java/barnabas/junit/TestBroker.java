@@ -3,6 +3,7 @@ package barnabas.junit;
 import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
+import com.google.gson.reflect.TypeToken;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
@@ -148,6 +149,12 @@ public final class TestBroker extends Node implements AutoCloseable {
   /** Waits until a group has committed past every record of the topics, by default its own. */
   public void waitUntilConsumed(String group, String... topics) {
     await("wait_until_consumed", Map.of("group", group, "topics", topics));
+  }
+
+  /** Returns a group's committed offsets, by topic and partition. */
+  public Map<String, Map<Integer, Long>> committedOffsets(String group) {
+    var type = new TypeToken<Map<String, Map<Integer, Long>>>() {}.getType();
+    return TestServer.JSON.fromJson(send("committed_offsets", Map.of("group", group)), type);
   }
 
   /** Runs the retention and compaction that are due, as after {@link Faults#advanceClock}. */

@@ -49,6 +49,28 @@ class TestBrokerTest {
   }
 
   @Test
+  void faultsForTheApplicationAndItsInput(TestBroker kafka) throws Exception {
+    Faults faults = kafka.faults();
+    faults.forTopic("out").holdOutput(Duration.ofMillis(1500));
+    faults.times(1).refuseOutput();
+    faults.forGroup("other").takePartitions();
+    faults.rebalanceMidBatch("out", 3);
+    faults.addGaps("gaps");
+    faults.addAborted("aborted");
+    faults.addTombstones("tombstones");
+    faults.addPoison("poison");
+    faults.addPartitions("a", 1);
+    kafka.produce("tombstones", "x");
+    assertEquals(Arrays.asList(null, "x"), kafka.values("tombstones"));
+    assertContains(kafka.report(), "a-2", "hold_output seconds=1.5 topic=out", "count=3");
+    assertEquals(9, kafka.report().lines().filter(line -> line.contains("hit(s)")).count());
+    assertEquals(Map.of(), kafka.committedOffsets("g"));
+    String consume = "consume tombstones --group g --from-beginning --exit-at-end -b ";
+    new ProcessBuilder(("barnabas " + consume + kafka.bootstrapServers()).split(" ")).start().waitFor();
+    assertEquals(Map.of("tombstones", Map.of(0, 2L)), kafka.committedOffsets("g"));
+  }
+
+  @Test
   void aWaitBlocksNoOtherCallAndOutlastsAnOutage(TestBroker kafka) {
     var waiting = CompletableFuture.supplyAsync(() -> kafka.waitForRecords("a", 1));
     kafka.stop();

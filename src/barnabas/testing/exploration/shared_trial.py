@@ -10,6 +10,7 @@ from __future__ import annotations
 import atexit
 import json
 import os
+import secrets
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -20,8 +21,9 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.system.file_calls import open_for_append
 from barnabas.system.locks import lock_shared, try_exclusive_lock
 from barnabas.system.processes import leave_group
-from barnabas.testing.fault_plan import Fault
-from barnabas.testing.fault_search import Seen, Trial
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.trial import Seen, Trial
 from barnabas.testing.processes import wait_while
 
 if TYPE_CHECKING:
@@ -52,9 +54,20 @@ class SharedTrial:
         self.is_used = False
 
     @classmethod
-    def create(cls, directory: Path, fault: Fault | None, *, wants_reports: bool = False) -> SharedTrial:
+    def create(
+        cls,
+        directory: Path,
+        fault: Fault | None,
+        *,
+        wants_reports: bool = False,
+        wants_histories: bool = False,
+    ) -> SharedTrial:
         """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
-        (directory / "fault").write_text(fault.option if fault else "")
+        (directory / "fault").touch()
+        if fault:  # a guest of 0.5.0 must not find a fault that it cannot read
+            (directory / ("fault" if fault.counts_all_requests else "fault-2")).write_text(fault.option)
+        if wants_histories:
+            (directory / "histories").mkdir()
         (directory / "events").touch()
         if wants_reports:
             (directory / "wants-reports").touch()
@@ -80,13 +93,25 @@ class SharedTrial:
     def add(self, kafka: _Kafka) -> None:
         """Start counting the requests to a started broker or cluster, and inject the shared fault."""
         try:
-            text = (self._directory / "fault").read_text()
+            newer = self._directory / "fault-2"
+            text = (newer if newer.exists() else self._directory / "fault").read_text()
         except FileNotFoundError:  # this process has outlived `barnabas run`
             return
-        self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None)
+        folder = self._directory / "histories"
+        history = folder / secrets.token_hex(8) if folder.exists() else None
+        self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None, history)
         self._note("started")
         if self._is_guest and (self._directory / "wants-reports").exists():
             kafka._on_report = partial(self._note, "asked")
+
+    @contextmanager
+    def including(self, kafka: _Kafka) -> Iterator[None]:
+        """Call `add`, and `finish` at the end of the block unless that has been done."""
+        self.add(kafka)
+        try:
+            yield
+        finally:
+            self.finish(kafka)
 
     def _note(self, event: str, report: str = "") -> None:
         if self._is_guest:
@@ -126,6 +151,10 @@ class SharedTrial:
             seen["", broker] = Counter(seen.get(("", broker))) | Counter(counts)
         return any(is_hit for is_hit, _ in results), seen
 
+    def histories(self) -> list[History]:
+        """After `collect`, return the history of each broker or cluster, if they were asked for."""
+        return [History.parse(path.read_text()) for path in self._directory.glob("histories/*")]
+
     def _read(self, name: str) -> list[Any]:
         complete_lines = (self._directory / name).read_text().split("\n")[:-1]
         return [json.loads(line) for line in complete_lines]
@@ -139,9 +168,8 @@ def as_guest(kafka: _Kafka) -> Iterator[None]:
         return
     at_exit = atexit.register(partial(shared.finish, kafka, is_left_open=True))
     try:
-        shared.add(kafka)
-        yield
-        shared.finish(kafka)
+        with shared.including(kafka):
+            yield
     finally:
         atexit.unregister(at_exit)
         os.close(shared._results)

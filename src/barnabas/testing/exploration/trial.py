@@ -1,0 +1,68 @@
+"""One broker's or cluster's part in one run of a test: its fault, request counts and history."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from barnabas.net.local_client import NoBrokerError
+from barnabas.testing.exploration.fault import Fault
+
+if TYPE_CHECKING:
+    from barnabas.testing.faults import Rule
+    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.node import Node
+
+Seen = dict[tuple[str, int | None], dict[str, int]]
+"""(fixture, position in a cluster's brokers) -> API -> the number of requests."""
+
+
+class Trial:
+    """Counts the requests that one broker or cluster gets from now on, and injects a fault, if any.
+
+    Both continue across restarts.
+
+    Args:
+        history: a file to which the brokers append their history until `finish`.
+
+    Attributes:
+        left_out: the ids of the brokers that were not running at the start.
+    """
+
+    def __init__(self, fixture: str, kafka: _Kafka, fault: Fault | None, history: Path | None = None) -> None:
+        nodes = list(kafka._nodes)
+        self._nodes: list[Node] = [node for node in nodes if node.is_running]
+        self.left_out = [node.node_id for node in nodes if node not in self._nodes]
+        self.seen: Seen = {
+            (fixture, nodes.index(node) if len(nodes) > 1 else None): node._count_requests()
+            for node in self._nodes
+        }
+        self._recording = nodes if history else []
+        for position, node in enumerate(self._recording):
+            node._record({"path": str(history), "position": position})
+        self._rule: Rule | None = None
+        if fault and fault.fixture in ("", fixture):
+            chosen = nodes if fault.broker is None else nodes[fault.broker : fault.broker + 1]
+            if any(node in self._nodes for node in chosen):
+                self._rule = fault.install(kafka)
+                self.keep_fault()
+
+    def keep_fault(self) -> None:
+        """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""
+        for _, state in self._rule._installed if self._rule else ():
+            state["is_kept"] = True
+
+    def finish(self) -> bool:
+        """Complete the request counts in `seen`, remove the fault, and return whether it hit a request."""
+        states = [state for _, state in self._rule._installed] if self._rule else []
+        for state in states:
+            state["is_removed"] = True
+        for node in self._nodes:
+            with suppress(NoBrokerError):
+                node._sync_rules()
+            node._requests = None
+        for node in self._recording:
+            with suppress(NoBrokerError):
+                node._record(None)
+        return any(state["hits"] for state in states)

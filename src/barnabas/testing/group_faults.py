@@ -1,0 +1,120 @@
+"""The faults that last for several requests of a group: a replaced member, and a rebalance within a batch."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.base.errors import DecodeError, ErrorCode
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.record_batch import iter_batches, parse_records
+from barnabas.testing.odd_input import part_of
+from barnabas.testing.rules import FaultRule
+from barnabas.testing.traffic import keep, topic_of
+
+if TYPE_CHECKING:
+    from barnabas.metadata.image import MetadataImage
+
+_MEMBERS_MAX: Final = 10_000
+_WITHHELD_MS_MAX: Final = 10_000
+"""Far above the default heartbeat.interval.ms. It ends a wait for a group that never sends one."""
+
+_ELSEWHERE_WITHHELD_MS: Final = 4_000
+"""A broker that is not the coordinator sees no heartbeat, so it waits for one default interval."""
+
+_WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
+_COMMITS: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT)
+
+
+def is_joining_or_leaving(key: int, request: Any) -> bool:
+    return key == ApiKey.JOIN_GROUP or (key in _WITH_EPOCHS and request.member_epoch <= 0)
+
+
+class Replacements:
+    """The members whose partitions were taken. Their commits and heartbeats fail until they join again."""
+
+    def __init__(self) -> None:
+        self._members: dict[tuple[str, str], FaultRule] = {}
+        self._has_epochs: dict[tuple[str, str], bool] = {}
+
+    def add(self, request: Any, rule: FaultRule) -> None:
+        keep(self._members, (request.group_id, request.member_id), rule, _MEMBERS_MAX)
+
+    def rule_for(self, key: int, request: Any) -> FaultRule | None:
+        """Follow a request, and return the rule that replaced its sender, if any."""
+        if key not in (*_COMMITS, *_WITH_EPOCHS, ApiKey.HEARTBEAT, ApiKey.JOIN_GROUP):
+            return None
+        member = request.group_id, request.member_id
+        if key not in _COMMITS:
+            keep(self._has_epochs, member, key in _WITH_EPOCHS, _MEMBERS_MAX)
+        if is_joining_or_leaving(key, request):
+            self._members.pop(member, None)
+        return self._members.get(member)
+
+    def error(self, key: int, request: Any) -> ErrorCode:
+        if key in _WITH_EPOCHS:
+            return ErrorCode.FENCED_MEMBER_EPOCH
+        if key == ApiKey.OFFSET_COMMIT and self._has_epochs.get((request.group_id, request.member_id)):
+            return ErrorCode.UNKNOWN_MEMBER_ID
+        return ErrorCode.ILLEGAL_GENERATION
+
+
+class BatchCut:
+    """Delivers some records of a topic, and withholds the rest until a group has rebalanced.
+
+    The test cannot end meanwhile, so the group lives until its next heartbeat.
+    """
+
+    def __init__(self, rule: FaultRule) -> None:
+        self._rule = rule
+        self._left = rule.count or 0
+        self._cut_ms: int | None = None
+        self._is_coordinator = False
+        self._rebalanced: str | None = None
+        self._is_over = rule.hits > 0
+
+    def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
+        """Follow a request; return whether it is a fetch to cut, or the heartbeat to rebalance at."""
+        if self._is_over or key == ApiKey.FETCH:
+            return not self._is_over
+        if not self._rule.covers_group(request.group_id):
+            return False
+        self._is_coordinator = True
+        if is_joining_or_leaving(key, request):
+            self._is_over = request.group_id == self._rebalanced
+            return False
+        topics = [topic for name, topic in image.topics.items() if self._rule.covers(name)]
+        is_read_elsewhere = bool(topics) and not any(
+            one.leader == node_id for topic in topics for one in topic.partitions.values()
+        )
+        if self._rebalanced is not None or (self._cut_ms is None and not is_read_elsewhere):
+            return False
+        self._rebalanced = request.group_id
+        self._rule.hits += 1
+        return True
+
+    def cut(self, response: Any, image: MetadataImage, now_ms: int) -> bool:
+        """Remove the withheld records from a Fetch response, and return whether there were any."""
+        limit_ms = _WITHHELD_MS_MAX if self._is_coordinator else _ELSEWHERE_WITHHELD_MS
+        self._is_over |= self._cut_ms is not None and now_ms - self._cut_ms > limit_ms
+        is_cut = False
+        for topic in () if self._is_over else response.responses:
+            if not self._rule.covers(topic_of(topic, image)):
+                continue
+            for one in (one for one in topic.partitions if one.records):
+                with suppress(DecodeError):
+                    whole, one.records = one.records, self._allowed(one.records)
+                    is_cut |= whole != one.records
+                if not self._left and self._cut_ms is None:
+                    self._cut_ms = now_ms
+        return is_cut
+
+    def _allowed(self, records: bytes) -> bytes:
+        for position, header in iter_batches(records, allow_partial_tail=True):
+            count = 0 if header.is_control else header.records_count
+            if count > self._left or not self._left:
+                first = parse_records(records, position, header)[: self._left]
+                self._left = 0
+                return bytes(records[:position]) + (part_of(header, first, is_stored=True) if first else b"")
+            self._left -= count
+        return records

@@ -1,0 +1,198 @@
+"""Writes a test broker's history for an exploration: what was stored, delivered and committed.
+
+The brokers of a cluster append to one file, which orders their events and outlasts a kill. An event is
+written before its response is sent, so it precedes whatever the client does next.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.base.errors import DecodeError, ErrorCode
+from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.record_batch import iter_batches, parse_header
+from barnabas.system.file_calls import open_for_append
+from barnabas.testing.exploration.history import Event
+from barnabas.testing.exploration.request_plan import POLLING
+from barnabas.testing.exploration.verdicts import OLD_TIMESTAMPS
+from barnabas.testing.traffic import RecentTraffic, groups_in, structs, topic_of, topics_in
+
+if TYPE_CHECKING:
+    from barnabas.handlers.services import Services
+    from barnabas.net.contracts import ClientConnection
+    from barnabas.protocol.frames import RequestHeader
+
+_EVENTS_MAX: Final = 100_000
+"""For each broker process: about 15 MB, which takes a second or two to judge."""
+
+_PRODUCER_EXPIRATION_MS: Final = 86_400_000
+
+Completion = Callable[[Any], None]
+"""Takes a request's response; None if it needs none, or the reason why it gets none."""
+
+
+class Recorder:
+    """Turns requests and responses into events.
+
+    Args:
+        position: of this broker in its cluster.
+    """
+
+    def __init__(self, path: str, position: int) -> None:
+        self._file, self._position = open_for_append(path), position
+        self._count = 0
+        self._polled: set[tuple[str, str]] = set()
+
+    def close(self) -> None:
+        self._count = _EVENTS_MAX + 1  # responses that are still due
+        os.close(self._file)
+
+    def write(self, event: Event) -> None:
+        self._count += 1
+        if self._count <= _EVENTS_MAX:
+            fields = {name: value for name in Event.__slots__ if (value := getattr(event, name))}
+            fields = fields if self._count < _EVENTS_MAX else {"kind": "truncated"}
+            os.write(self._file, json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n")
+
+    def note_request(self, services: Services, header: RequestHeader, request: Any, number: int) -> Event:
+        """Record a request with its number within its API, and return that event."""
+        event = Event(
+            kind="request",
+            client=header.client_id,
+            group=min(groups_in(request), default=""),
+            topic=" ".join(sorted(topics_in(request, services.image))),
+            partition=self._position,
+            offset=number,
+            detail=messages.BY_KEY[header.api_key].name,
+        )
+        if event.detail not in POLLING or not number or (event.detail, event.group) not in self._polled:
+            self.write(event)
+            if self._count < _EVENTS_MAX:
+                self._polled.add((event.detail, event.group))
+        return event
+
+    def batches(
+        self, services: Services, client: str, request: Any, connection: ClientConnection
+    ) -> Iterator[Event]:
+        """Yield a `stored` event for each batch of a Produce request, without writing it."""
+        for topic in request.topic_data:
+            for one in topic.partition_data:
+                with suppress(DecodeError):
+                    batch = parse_header(one.records or b"")
+                    age_ms = services.clock.wall_ms() - batch.max_timestamp
+                    yield Event(
+                        kind="stored",
+                        client=client,
+                        connection=zlib.crc32(connection.id.encode()),
+                        topic=topic_of(topic, services.image),
+                        partition=one.index,
+                        offset=-1,
+                        count=batch.records_count,
+                        transaction=request.transactional_id or "" if batch.is_transactional else "",
+                        detail=OLD_TIMESTAMPS
+                        if batch.has_producer_id and age_ms > _PRODUCER_EXPIRATION_MS
+                        else "",
+                    )
+
+    def follow(
+        self,
+        services: Services,
+        recent: RecentTraffic,
+        connection: ClientConnection,
+        header: RequestHeader,
+        request: Any,
+    ) -> Completion | None:
+        """Record what a request means by itself, and return what records its response, if that matters."""
+        client, image = header.client_id, services.image
+        match header.api_key:
+            case ApiKey.PRODUCE:
+                return partial(
+                    self._complete, services, list(self.batches(services, client, request, connection))
+                )
+            case ApiKey.FETCH:
+                return partial(self._deliver, services, client, partial(recent.last_fetch, connection))
+            case ApiKey.OFFSET_COMMIT | ApiKey.TXN_OFFSET_COMMIT:
+                commits = [
+                    Event(
+                        kind="committed",
+                        client=client,
+                        group=request.group_id,
+                        topic=topic_of(topic, image),
+                        partition=one.partition_index,
+                        offset=one.committed_offset,
+                        transaction=getattr(request, "transactional_id", ""),
+                    )
+                    for topic in request.topics
+                    for one in topic.partitions
+                ]
+                return partial(self._complete, services, commits)
+            case ApiKey.END_TXN | ApiKey.INIT_PRODUCER_ID if request.transactional_id:
+                detail = "commit" if getattr(request, "committed", False) else "abort"
+                detail = detail if header.api_key == ApiKey.END_TXN else "a new producer, which aborts any"
+                ending = Event(kind="transaction", transaction=request.transactional_id, detail=detail)
+                return lambda response: None if getattr(response, "error_code", 1) else self.write(ending)
+            case ApiKey.OFFSET_FETCH:
+                for group in request.groups or [request]:
+                    for name in sorted(topics_in(group, image)):
+                        self.write(Event(kind="assigned", group=group.group_id, topic=name))
+            case ApiKey.LEAVE_GROUP:
+                self.write(Event(kind="left", group=request.group_id))
+            case ApiKey.CONSUMER_GROUP_HEARTBEAT | ApiKey.STREAMS_GROUP_HEARTBEAT if request.member_epoch < 0:
+                self.write(Event(kind="left", group=request.group_id))
+        return None
+
+    def _complete(self, services: Services, events: list[Event], response: Any) -> None:
+        """Write the batches or commits of a request, each as its partition's result says."""
+        results = {}
+        for topic in getattr(response, "responses", None) or getattr(response, "topics", ()):
+            for one in structs(topic):
+                if hasattr(one, "error_code"):
+                    number = one.index if hasattr(one, "index") else one.partition_index
+                    results[topic_of(topic, services.image), number] = one
+        for event in events:
+            result, error = results.get(event.place), response if isinstance(response, str) else ""
+            if result is not None and result.error_code:
+                error = ErrorCode(result.error_code).name
+            if error:
+                self.write(
+                    replace(
+                        event, kind="refused" if event.kind == "stored" else "commit refused", detail=error
+                    )
+                )
+            else:
+                self.write(replace(event, offset=getattr(result, "base_offset", event.offset)))
+
+    def _deliver(
+        self, services: Services, client: str, last_fetch: Callable[[str, int], dict[str, Any]], response: Any
+    ) -> None:
+        for topic in getattr(response, "responses", ()):
+            name = topic_of(topic, services.image)
+            for one in (one for one in topic.partitions if one.records):
+                query, ranges = last_fetch(name, one.partition_index), []
+                with suppress(DecodeError):
+                    for _, batch in iter_batches(one.records, allow_partial_tail=True):
+                        start = max(batch.base_offset, query.get("offset", 0))
+                        if batch.records_count and not batch.is_control and start < batch.next_offset:
+                            ranges.append((start, batch.next_offset, batch.records_count))
+                if ranges:
+                    self.write(
+                        Event(
+                            kind="delivered",
+                            client=client,
+                            topic=name,
+                            partition=one.partition_index,
+                            offset=ranges[0][0],
+                            end=ranges[-1][1],
+                            count=sum(min(count, end - start) for start, end, count in ranges),
+                            detail="read_committed" if query.get("read_committed") else "read_uncommitted",
+                        )
+                    )

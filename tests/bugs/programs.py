@@ -1,0 +1,94 @@
+"""Builds the services of the bug collection, and explores their tests as a user would."""
+
+import functools
+import re
+import shutil
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import toolchain
+from tests.support.user_commands import run, run_pytest
+
+FOLDER = Path(__file__).parent
+TOPICS = [f"--topic={name}" for name in ("orders", "invoices", "latest", "dead-letters")]
+
+
+@dataclass(frozen=True)
+class Exploration:
+    """The output of an exploration.
+
+    Attributes:
+        findings: the kind of fault and the cause of each, in order.
+    """
+
+    code: int
+    output: str
+
+    @property
+    def findings(self):
+        found = re.findall(
+            r"\] (\S+).*: BROKE IT(?:\n| for the same cause:) .* \[(\w+)\]$", self.output, re.MULTILINE
+        )
+        kinds = [re.match(r"(?:add_)?(\w+)", fault)[1] for fault, _ in found]
+        assert len(found) == self.output.count("BROKE IT"), self.output
+        return list(zip(kinds, [cause for _, cause in found], strict=True))
+
+    @property
+    def reruns(self):
+        return int(re.search(r"in (\d+) rerun", self.output)[1])
+
+    @property
+    def faults(self):
+        return int(re.search(r"(\d+) fault.s. injected", self.output)[1])
+
+
+def spring_classpath():
+    jars = toolchain._jars("spring-jars", FOLDER / "spring/pom.xml")
+    return ":".join(map(str, sorted(jars.glob("*.jar"))))
+
+
+def java(folder, classpath, main):
+    classes = toolchain.compiled_java(FOLDER / folder, classpath)
+    quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
+    return [toolchain.java_command(), *toolchain.JVM_FLAGS, quiet, "-cp", f"{classes}:{classpath()}", main]
+
+
+@functools.cache
+def command(language):
+    match language:
+        case "go":
+            return [str(toolchain.built_go(FOLDER / "go"))]
+        case "node":
+            return ["node", str(toolchain.installed_node(FOLDER / "node", "kafkajs"))]
+        case "spring":
+            return java("spring", spring_classpath, "SpringBilling")
+    return java("streams", toolchain.streams_classpath, "StreamsBilling")
+
+
+def pytest_on(directory, service, *arguments):
+    """Run the Python service's test. `service` is the value of its SERVICE variable."""
+    shutil.copy(FOLDER / "python/billing.py", directory)
+    test = (FOLDER / "python/happy_path.py").read_text().replace('os.environ["SERVICE"]', repr(service))
+    (directory / "test_billing.py").write_text(test)
+    done = run_pytest(directory, *arguments)
+    return Exploration(done.returncode, done.stdout)
+
+
+def explore(directory, language, service, kinds="default", budget=50):
+    if language == "python":
+        options = [f"--kafka-explore-kinds={kinds}", f"--kafka-explore-budget={budget}"]
+        return pytest_on(directory, service, "--kafka-explore", *options)
+    options = ["--explore", f"--explore-kinds={kinds}", f"--explore-budget={budget}", *TOPICS]
+    done = run(
+        sys.executable,
+        "-m",
+        "barnabas",
+        "run",
+        *options,
+        "--",
+        *command(language),
+        *service.split(),
+        cwd=directory,
+    )
+    return Exploration(done.returncode, done.stdout)

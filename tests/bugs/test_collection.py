@@ -1,0 +1,176 @@
+"""Exploration finds the classic bugs of the collection, and reports nothing about its correct services."""
+
+import re
+import shlex
+
+import pytest
+
+from harness import toolchain
+from tests.bugs.programs import FOLDER, explore, pytest_on
+
+pytestmark = pytest.mark.timeout(1800)
+
+ROOT = FOLDER.parents[1]
+MODES = ("restarted", "once")
+DEFAULT_KINDS = ("hold_output", "refuse_output", "take_partitions", "rebalance_mid_batch")
+
+BUGS = {
+    "Commits, then processes": ("plain commits_first", "hold_output", "early_commit"),
+    "Auto-commits what a worker thread has not processed": (
+        "worker auto_commits", "hold_output", "early_commit",
+    ),
+    "Commits while its output is still queued": ("plain output_queued", "hold_output", "early_commit"),
+    "Flushes, but reads no delivery report": ("plain ignores_delivery", "refuse_output", "lost"),
+    "Has a side effect that is not idempotent": ("plain charges_again", "take_partitions", "duplicates"),
+    "Has a random transactional id, and commits outside the transaction": (
+        "transactional offsets_outside", "hold_output", "bypassed_transaction",
+    ),
+    "Commits the last offset, not the next": ("plain last_offset", "hold_output", "last_offset"),
+    "Keeps its batch when its partitions are revoked": (
+        "transactional keeps_batch", "rebalance_mid_batch", "visible_twice",
+    ),
+    "Takes a gap in the offsets for lost data": ("plain fears_gaps", "gaps", "gaps"),
+    "Processes aborted records": ("plain reads_aborted", "aborted", "read_uncommitted"),
+    "Dies on a null value": ("plain dies_on_null", "tombstones", "tombstones"),
+    "Dies on a value that it cannot decode": ("plain dies_on_poison", "poison", "poison"),
+    "Takes an offset for a unique id": ("deduplicating offset_as_id", "partitions", "partitions"),
+}  # fmt: skip
+"""A row of the guide's table -> the Python service with that bug, and the kind and cause that report it."""
+
+MISSED = {
+    "Commits, then writes only to a database": "sink commits_first",
+    "Commits part of an aggregate that is only in memory": "aggregating total_in_memory",
+}
+
+FOUND_BY = {service.split()[1]: (kind, cause) for service, kind, cause in BUGS.values()}
+FOUND_BY["skips_failures"] = ("refuse_output", "lost")
+
+OTHER_BUGS = {
+    "spring": ("output_queued", "skips_failures", "charges_again", "reads_aborted", "dies_on_poison"),
+    "go": ("commits_first", "ignores_delivery", "charges_again", "reads_aborted", "dies_on_poison"),
+    "node": ("output_queued", "ignores_delivery", "charges_again", "last_offset", "dies_on_null"),
+}
+DESIGNS = (
+    "plain",
+    "worker",
+    "transactional",
+    "deduplicating",
+    "filtering",
+    "aggregating",
+    "dead_lettering",
+    "sink",
+)
+CORRECT = [
+    *(("python", f"{design} correct") for design in DESIGNS),
+    ("spring", "correct"),
+    ("spring", "stopping"),
+    ("go", "correct"),
+    ("node", "correct"),
+    ("streams", "at_least_once"),
+    ("streams", "exactly_once_v2"),
+]
+
+
+def cases(rows, *marks):
+    """Return slow cases of (language, service), in both modes. Any worker can take any of them."""
+    return [
+        pytest.param(
+            language,
+            f"{service} {mode}",
+            marks=[
+                pytest.mark.slow,
+                pytest.mark.xdist_group(f"bugs-{language}-{service}-{mode}".replace(" ", "-")),
+                *([pytest.mark.interop] if language != "python" else []),
+                *marks,
+            ],
+        )
+        for language, service in rows
+        for mode in MODES
+    ]
+
+
+def with_bugs(*, are_default):
+    rows = [("python", service) for service, _, _ in BUGS.values()]
+    rows += [(language, bug) for language, bugs in OTHER_BUGS.items() for bug in bugs]
+    return [row for row in rows if (FOUND_BY[row[1].split()[-1]][0] in DEFAULT_KINDS) == are_default]
+
+
+def explored(*arguments):
+    try:
+        return explore(*arguments)
+    except toolchain.ToolchainMissingError as error:
+        toolchain.unavailable(str(error))
+
+
+def test_the_guide_lists_what_the_collection_finds_and_misses():
+    page = (ROOT / "docs/guides/testing-exploration.md").read_text()
+    section = page.partition("## What it finds")[2].partition("\n## ")[0]
+    rows = [
+        [cell.strip(" `") for cell in line.split("|")[1:-1]] for line in re.findall(r"(?m)^\| .*", section)
+    ]
+    names = {"spring": "Spring", "go": "Go", "node": "Node.js"}
+
+    def languages(service):
+        others = [names[name] for name, bugs in OTHER_BUGS.items() if service.split()[1] in bugs]
+        return ", ".join(["Python", *others])
+
+    assert rows[1:] == [
+        *([title, kind, cause, languages(service)] for title, (service, kind, cause) in BUGS.items()),
+        [
+            "Logs a failed record and goes on, as Spring's default error handler does",
+            *FOUND_BY["skips_failures"],
+            "Spring",
+        ],
+        *([title, "Not found", "", "Python"] for title in MISSED),
+    ]
+    by_default = sum(kind in DEFAULT_KINDS for _, kind, _ in BUGS.values())
+    claim = f"finds {by_default} of {len(BUGS)} classic bugs by default"
+    assert claim in " ".join((ROOT / "README.md").read_text().split())
+
+
+def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
+    found = explore(tmp_path, "python", "plain ignores_delivery once", "refuse_output", 1)
+    shown = re.search(r"(?s)```text\n(test_billing .*?)```", (ROOT / "README.md").read_text())[1]
+    for line in shown.splitlines()[1:]:
+        assert re.sub(r"^ +[\d.]+ s ", "", line).strip() in found.output, found.output
+    replay = shlex.split(re.search(r"Replay: pytest (.*)", found.output)[1])
+    replayed = pytest_on(tmp_path, "plain ignores_delivery once", *replay)
+    assert (replayed.code, "are stored nowhere. [lost]" in replayed.output) == (1, True), replayed.output
+
+
+def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
+    found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
+    assert (found.code, "failed without loss" in found.output) == (0, True), found.output
+
+
+@pytest.mark.parametrize(("language", "service"), cases(with_bugs(are_default=True)))
+def test_the_default_finds_a_bug_within_20_runs(tmp_path, language, service):
+    found = explored(
+        tmp_path, language, service, "default", 7 if "skips" in service or "worker" in service else 4
+    )
+    assert (found.code, FOUND_BY[service.split()[-2]] in found.findings) == (1, True), found.output
+    assert found.reruns < 20
+
+
+@pytest.mark.parametrize(
+    ("language", "service"),
+    cases(with_bugs(are_default=False))
+    + cases([row for row in with_bugs(are_default=True) if row[0] == "python"], pytest.mark.exhaustive),
+)
+def test_all_kinds_find_a_bug(tmp_path, language, service):
+    found = explored(tmp_path, language, service, "all", 11 if "worker" in service else 10)
+    assert (found.code, FOUND_BY[service.split()[-2]] in found.findings) == (1, True), found.output
+
+
+@pytest.mark.parametrize(
+    ("language", "service"), cases([*CORRECT, *(("python", one) for one in MISSED.values())])
+)
+def test_nothing_is_reported_about_a_correct_service_or_a_bug_that_is_missed(
+    request, tmp_path, language, service
+):
+    """The normal budget covers the faults that reach the application, and the first in requests."""
+    found = explored(
+        tmp_path, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 22
+    )
+    assert (found.code, found.findings) == (0, []), found.output
+    assert found.faults >= 15, found.output
