@@ -30,6 +30,7 @@ nav:
       - docs/guides/testing-node.md
       - docs/guides/distributing.md
       - docs/guides/testing-faults.md
+      - docs/guides/testing-exploration.md
       - docs/guides/testing-containers.md
   - Guides:
       - docs/guides/configuration.md

@@ -236,3 +236,13 @@ class History:
         """The sources of groups with output. Without output, the producer may be what the test is about."""
         writers = {group for groups in self.outputs.values() for group in groups}
         return set(self.sources).intersection(self.inputs(writers))
+
+    @cached_property
+    def verifiers(self) -> list[str]:
+        """The groups that commit only output and write none, as the consumer that checks a result does."""
+        writers = {group for groups in self.outputs.values() for group in groups}
+        return [
+            group
+            for group in self.committers
+            if group not in writers and self.outputs.keys() >= set(self.inputs([group]))
+        ]

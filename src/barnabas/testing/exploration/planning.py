@@ -17,8 +17,9 @@ from barnabas.testing.exploration.history import NO_GROUP, Event, History
 DEFAULT_KINDS: Final = (*APPLICATION_KINDS, "requests")
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
-_HOLDS_S: Final = ("2", "6")
-"""The second outlasts the default auto.commit.interval.ms."""
+_HOLD_S: Final = "2"
+_LONG_HOLD_S: Final = "6"
+"""It outlasts the default auto.commit.interval.ms."""
 
 _HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
 
@@ -59,6 +60,11 @@ class Scope:
     def left_out(self) -> list[str]:
         return [kind for kind in KINDS if kind not in self.kinds]
 
+    @property
+    def is_explicit(self) -> bool:
+        """Whether the user names where faults go, which overrides the guess of what is the test's own."""
+        return any(not one.startswith("!") for one in (*self.topics, *self.clients))
+
     def admits(self, events: Iterable[Event]) -> bool:
         return any(
             _admits(self.topics, one.topic.split()) and _admits(self.clients, [one.client]) for one in events
@@ -66,7 +72,7 @@ class Scope:
 
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request is the test's own seeding, and the user has not asked for faults in that."""
-        if tuple(self.kinds) == ("requests",) or any(one[:1] != "!" for one in (*self.topics, *self.clients)):
+        if tuple(self.kinds) == ("requests",) or self.is_explicit:
             return False
         if request.detail == "InitProducerId":
             own = [one for one in base.of("stored") if one.client == request.client]
@@ -94,10 +100,11 @@ def _output_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
         stored = [one for one in base.of("stored") if one.topic == topic]
         if groups.issubset(base.committers) and scope.admits(stored):
             fault = partial(Fault, base.fixture, None, topic=topic)
-            yield [fault("hold_output", (seconds,), 0) for seconds in _HOLDS_S]
             last = (
                 sum(one.detail == "Produce" and topic in one.topic.split() for one in base.of("request")) - 1
             )
+            hold = partial(fault, "hold_output")
+            yield [hold((_HOLD_S,), 0), hold((_LONG_HOLD_S,), 0), hold((_LONG_HOLD_S,), max(0, last))]
             refusal = partial(fault, "refuse_output", ())
             yield [refusal(0), refusal(0, is_lasting=True), refusal(max(0, last))]
 
@@ -111,7 +118,8 @@ def _group_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
             fault = partial(Fault, base.fixture, None, group=group)
             commits = sum(one.group == group and "OffsetCommit" in one.detail for one in base.of("request"))
             places = sorted({0, 1, commits - 1}.intersection(range(commits)))
-            yield [fault("take_partitions", (), after) for after in places]
+            if scope.is_explicit or group not in base.verifiers:
+                yield [fault("take_partitions", (), after) for after in places]
             yield [fault("rebalance_mid_batch", (str(base.end.received[topic] // 2),), 0, topic)]
 
 
@@ -171,6 +179,8 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
             rebalanced.update([one.group for one in base.of("request") if one.detail in _HEARTBEATS][:1])
         groups = {group for groups in base.readers.values() for group in groups} - rebalanced - {NO_GROUP}
         notes += [f"a rebalance of group {group}" for group in sorted(groups)]
+        if "take_partitions" in scope.kinds and not scope.is_explicit:
+            notes += [f"the commits of group {one}, which only reads output" for one in base.verifiers]
         if {"hold_output", "refuse_output"}.intersection(scope.kinds):
             notes += [
                 f"the output to {topic}, because a consumer that may cause it commits no offsets"

@@ -7,7 +7,8 @@ where a correct application could have left the same history.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import chain, islice
 from typing import Final
 
 from barnabas.testing.exploration.fault import INPUT_KINDS, Fault
@@ -92,6 +93,28 @@ def _early_commit(run: History, base: History, topic: str) -> Iterator[Verdict]:
                 link=(commit.topic, topic),
             )
             return
+
+
+def _stopped_ahead(run: History, base: History, topic: str) -> Iterator[Verdict]:
+    """It stopped with more input committed than output stored, and commits early without a fault too.
+
+    Without that, the committed records might be ones that a correct filter drops.
+    """
+    groups, starts, offsets = base.outputs[topic], dict[tuple[str, int], int](), {}
+    for event in run.of("delivered"):
+        starts.setdefault(event.place, event.offset)
+    for commit in run.end.commits:
+        if commit.group in groups and commit.place in starts:
+            offsets[commit.place] = commit.offset - starts[commit.place]
+    is_one_to_one = base.end.visible[topic] == base.input_count(groups)
+    if is_one_to_one and sum(offsets.values()) > run.end.visible[topic]:
+        for early in _early_commit(base, base, topic):
+            last = _last_commit(run.end.commits, groups)
+            assert last is not None
+            sentence = (
+                f"{_committed(last)} and stopped, with {run.end.visible[topic]} record(s) of {topic} stored."
+            )
+            yield replace(early, sentence=sentence, events=run.events)
 
 
 def _lost(run: History, base: History, topic: str) -> Iterator[Verdict]:
@@ -255,7 +278,8 @@ def _compare(fault: Fault, run: History, base: History, *, has_failed: bool) -> 
     if fault.kind in ("hold_output", "refuse_output"):
         if fault.topic not in base.outputs or _is_diverted(run, base, fault.topic):
             return []
-        found += list(_early_commit(run, base, fault.topic)) or _lost(run, base, fault.topic)
+        rules = (_early_commit, _lost, _stopped_ahead)
+        found += islice(chain.from_iterable(rule(run, base, fault.topic) for rule in rules), 1)
         groups |= base.outputs[fault.topic]
     else:
         groups |= {fault.group} if fault.group else set()

@@ -1,0 +1,180 @@
+"""Exploration of the ways in which tests are written: fixtures, clusters, other clients, shared brokers."""
+
+import re
+import shlex
+import shutil
+import sys
+
+import pytest
+
+from tests.bugs.programs import FOLDER, Exploration
+from tests.support.user_commands import run, run_pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+
+SERVICE = """
+import json, os, threading, uuid, pytest
+from contextlib import contextmanager
+from types import SimpleNamespace
+from confluent_kafka import Producer
+from billing import DESIGNS
+
+ORDERS = [json.dumps({"id": number, "amount": 1}) for number in (1, 2, 3, 4)]
+
+@contextmanager
+def running(config, bug):
+    stopping = threading.Event()
+    service = DESIGNS["plain"](config, bug, SimpleNamespace(charges={}), stopping)
+    thread = threading.Thread(target=service.run)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopping.set()
+        thread.join()
+"""
+
+IN_A_FIXTURE = """
+@pytest.fixture
+def service(%(fixture)s):
+    with running(%(fixture)s.confluent_config | %(settings)r, %(bug)r):
+        yield %(fixture)s
+
+@pytest.fixture(scope="session")
+def kafka_session_options():
+    return {"topics": ["orders", "invoices"], "reset_after_test": True}
+
+def test_seeded_later(service):
+    service.produce("orders", *ORDERS)
+    service.wait_for_records("invoices", 4, timeout=12)
+"""
+
+MARKED = "pytestmark = pytest.mark.barnabas(topics=%r)\n"
+
+
+def explore(directory, text, *options):
+    shutil.copy(FOLDER / "python/billing.py", directory)
+    (directory / "test_it.py").write_text(SERVICE + text)
+    done = run_pytest(directory, "--kafka-explore", *options)
+    return Exploration(done.returncode, done.stdout)
+
+
+@pytest.mark.parametrize("bug", ["correct", "ignores_delivery"])
+@pytest.mark.parametrize(
+    ("fixture", "settings"),
+    [("kafka_broker", {"group.protocol": "consumer"}), ("kafka_cluster", {}), ("kafka_session_broker", {})],
+    ids=["KIP-848", "cluster", "session"],
+)
+def test_a_service_in_a_fixture(tmp_path, fixture, settings, bug):
+    marker = "" if "session" in fixture else MARKED % ["orders", "invoices"]
+    text = marker + IN_A_FIXTURE % {"fixture": fixture, "settings": settings, "bug": bug}
+    found = explore(tmp_path, text, "--kafka-explore-budget=4")
+    assert (found.findings, found.faults) == ([("refuse_output", "lost")] * (bug != "correct"), 4), (
+        found.output
+    )
+
+
+def test_the_records_of_a_seed_get_unusual_input(tmp_path):
+    text = MARKED.replace("%r", "{'orders': {'records': ORDERS}, 'invoices': 1}") + IN_A_FIXTURE
+    text = text.replace('service.produce("orders", *ORDERS)', "")
+    text %= {"fixture": "kafka_broker", "settings": {}, "bug": "dies_on_null"}
+    found = explore(tmp_path, text, "--kafka-explore-kinds=tombstones")
+    assert found.findings == [("tombstones", "tombstones")], found.output
+
+
+WITH_KAFKA_PYTHON = """
+from kafka import KafkaConsumer, KafkaProducer
+
+def test_random_names(kafka_broker):
+    orders, invoices, group = (f"{name}-{uuid.uuid4()}" for name in ("orders", "invoices", "billing"))
+    config = kafka_broker.kafka_python_config
+    producer = KafkaProducer(**config)
+    for order in ORDERS:
+        producer.send(orders, order.encode()).get()
+    kafka_broker.create_topic(invoices)
+    consumer = KafkaConsumer(orders, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False,
+                             consumer_timeout_ms=10_000, **config)
+    try:
+        for order in consumer:
+            sent = producer.send(invoices, order.value)
+            producer.flush()
+            %s
+            consumer.commit()
+            if order.offset == 3:
+                break
+    finally:
+        consumer.close()
+        producer.close()
+    assert len({one.value for one in kafka_broker.records(invoices)}) == 4
+"""
+
+
+@pytest.mark.parametrize(("check", "findings"), [("sent.get()", []), ("pass", [("refuse_output", "lost")])])
+def test_kafka_python_with_random_names_and_one_producer_for_seeding_and_output(tmp_path, check, findings):
+    found = explore(tmp_path, WITH_KAFKA_PYTHON % check, "--kafka-explore-budget=4")
+    assert (found.findings, found.faults) == (findings, 4), found.output
+
+
+TWO_TESTS = """
+config = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+
+@pytest.fixture(scope="module")
+def service():
+    with running(config, "correct"):
+        yield
+
+def send(topic, *values):
+    producer = Producer(config)
+    for value in values:
+        producer.produce(topic, value)
+    producer.flush()
+
+def test_the_service(service):
+    send("orders", *ORDERS)
+    consume = "timeout 8 %s -m barnabas consume invoices --group verifier --from-beginning -n 4"
+    assert os.system(consume) == 0
+
+def test_something_else(service):
+    send("audit", "unrelated")
+"""
+
+
+def test_the_output_of_another_test_on_the_same_broker_is_no_finding(tmp_path):
+    shutil.copy(FOLDER / "python/billing.py", tmp_path)
+    (tmp_path / "test_it.py").write_text(SERVICE + TWO_TESTS % sys.executable)
+    options = "--topic orders --topic invoices --explore --explore-kinds hold_output --explore-topic audit"
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "test_it.py"]
+    done = run(
+        sys.executable,
+        "-m",
+        "barnabas",
+        "run",
+        *options.split(),
+        "--explore-budget=1",
+        *command,
+        cwd=tmp_path,
+    )
+    assert (done.returncode, "written without the input too" in done.stdout) == (0, True), done.stdout
+
+
+def test_barnabas_run_judges_and_replays_on_a_broker_that_the_command_starts(tmp_path):
+    text = MARKED % ["orders", "invoices"] + IN_A_FIXTURE
+    shutil.copy(FOLDER / "python/billing.py", tmp_path)
+    (tmp_path / "test_it.py").write_text(
+        SERVICE + text % {"fixture": "kafka_broker", "settings": {}, "bug": "commits_first"}
+    )
+    barnabas = [sys.executable, "-m", "barnabas", "run"]
+    command = ["--explore", "--explore-budget=1", sys.executable, "-m", "pytest", "-p", "no:cacheprovider"]
+    done = run(*barnabas, *command, cwd=tmp_path)
+    assert Exploration(done.returncode, done.stdout).findings == [("hold_output", "early_commit")], (
+        done.stdout
+    )
+    assert "kinds left out (--explore-kinds): aborted, tombstones, poison, gaps, partitions" in done.stdout
+    replay = shlex.split(re.search("Replay: barnabas run (.*)", done.stdout)[1])
+    done = run(*barnabas, *replay, cwd=tmp_path)
+    assert (done.returncode, "[early_commit]" in done.stdout, "The test passed." in done.stdout) == (
+        1,
+        True,
+        True,
+    )
+    assert run(*barnabas, "--explore-accept=early_commit", *command, cwd=tmp_path).returncode == 0

@@ -1,0 +1,187 @@
+"""The faults that reach an application or change its input, request by request and with real consumers."""
+
+import sys
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Consumer, KafkaException, Producer
+
+from barnabas.base.errors import ErrorCode as E
+from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.trial import Trial
+from harness.batches import build_batch
+from harness.waiting import wait_until
+from harness.wire import Wire, produce_request
+from tests.support.user_commands import run
+
+BATCH = build_batch([b"x"])
+PROTOCOLS = {"classic": {"heartbeat.interval.ms": 100}, "consumer": {"group.protocol": "consumer"}}
+
+
+def consumer_of(kafka, protocol, events):
+    config = {"group.id": "g", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer(kafka.confluent_config | config | {"fetch.wait.max.ms": 20} | PROTOCOLS[protocol])
+    consumer.subscribe(["a"], on_assign=lambda *_: events.append("assigned"))
+    return closing(consumer)
+
+
+def poll_until(consumer, events, is_done):
+    def step():
+        if (record := consumer.poll(0.05)) and not record.error():
+            events.append(record.offset())
+        return is_done()
+
+    wait_until(step, "the consumer's events")
+
+
+def test_held_output_is_stored_afterwards_and_in_order(broker):
+    rule = broker.faults.hold_output(600, topic="a")
+    with Wire(broker.brokers[0].port) as held, Wire(broker.brokers[0].port) as other:
+        held.send(produce_request("a", BATCH), 9)
+        assert (other.produce("b", BATCH).error_code, held.is_readable(0.2)) == (0, False)
+        assert (broker.records("a"), rule.hits) == ([], 1)
+        broker.faults.advance_clock(600)
+        assert held.receive().responses[0].partition_responses[0].base_offset == 0
+        assert (held.produce("a", BATCH).base_offset, rule.hits) == (1, 1)
+
+
+def test_held_output_without_acks_outlasts_its_producer(broker):
+    broker.faults.hold_output(0.2)
+    with Wire(broker.brokers[0].port) as wire:
+        wire.send(produce_request("a", BATCH, acks=0), 9, expect_response=False)
+    assert len(broker.wait_for_records("a")) == 1
+
+
+def test_a_refusal_reaches_the_delivery_report_and_a_star_matches_any_text(broker):
+    broker.faults.refuse_output(topic="*a", times=1)
+    producer, errors = Producer(broker.confluent_config), []
+    for topic in "baa":
+        producer.produce(topic, "x", on_delivery=lambda error, _: errors.append(error and error.code()))
+        producer.flush()
+    assert errors == [None, E.INVALID_RECORD, None]
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_a_member_whose_partitions_are_taken_reads_its_records_again(broker, protocol):
+    broker.produce("a", "x", "y")
+    rule, events = broker.faults.take_partitions(group="g"), []
+    with consumer_of(broker, protocol, events) as consumer:
+        poll_until(consumer, events, lambda: 1 in events)
+        with pytest.raises(KafkaException, match=r"ILLEGAL_GENERATION|UNKNOWN_MEMBER_ID"):
+            consumer.commit(asynchronous=False)
+        assert broker.committed_offsets("g") == {}
+        poll_until(consumer, events, lambda: events.count(1) == 2)
+        consumer.commit(asynchronous=False)
+    assert (events, rule.hits) == (["assigned", 0, 1] * 2, 1)
+    assert broker.committed_offsets("g") == {"a": {0: 2}}
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS)
+def test_a_group_is_rebalanced_in_the_middle_of_one_batch(broker, protocol):
+    broker.produce("a", "x", "y", "z")
+    rule, events = broker.faults.rebalance_mid_batch("a", 2), []
+    with consumer_of(broker, protocol, events) as consumer:
+        poll_until(consumer, events, lambda: 2 in events)
+    before = events[1 : events.index("assigned", 1)]  # the revocation may overtake what it has fetched
+    assert (before, events[-4:], rule.hits) == ([0, 1][: len(before)], ["assigned", 0, 1, 2], 1)
+
+
+@pytest.mark.parametrize("writer", ["helper", "client"])
+@pytest.mark.parametrize(
+    ("method", "committed", "everything"),
+    [
+        ("add_gaps", {3: b"x", 7: b"y"}, [b"x", b"y"]),
+        ("add_aborted", {2: b"x", 5: b"y"}, [b"x", b"x", b"y", b"y"]),
+        ("add_tombstones", {0: None, 1: b"x", 2: None, 3: b"y"}, None),
+        ("add_poison", {0: b"\xff\xfe\x00 poison", 1: b"x", 2: b"\xff\xfe\x00 poison", 3: b"y"}, None),
+    ],
+)
+def test_odd_input_goes_before_a_batch_and_into_its_middle(broker, writer, method, committed, everything):
+    rule = getattr(broker.faults, method)("a", times=1)
+    if writer == "helper":
+        broker.produce("a", "x", "y", key="k")
+        broker.produce("a", "z", key="k")
+    else:
+        settings = {"enable.idempotence": True, "compression.type": "gzip", "linger.ms": 60_000}
+        producer = Producer(broker.confluent_config | settings)
+        producer.list_topics("a")
+        for values in "xy", "z":
+            for value in values:
+                producer.produce("a", value, "k")
+            assert producer.flush(60) == 0
+    *records, last = broker.records("a")
+    assert ({one.offset: one.value for one in records}, last.value, rule.hits) == (committed, b"z", 1)
+    uncommitted = broker.records("a", read_committed=False)[:-1]
+    assert [(one.key, one.value) for one in uncommitted] == [
+        (b"k", one) for one in everything or committed.values()
+    ]
+
+
+def test_poison_for_a_value_with_a_schema_id_has_an_unknown_id(broker):
+    broker.faults.add_poison("a")
+    broker.produce("a", b"\0\0\0\0\1data")
+    assert broker.records("a")[0].value == b"\0\x7f\xff\xff\xffdata"
+
+
+def test_a_corrupt_batch_is_still_refused(broker):
+    broker.faults.add_tombstones("a")
+    with Wire(broker.brokers[0].port) as wire:
+        assert wire.produce("a", build_batch([b"x", b"y"])[:-2] + b"zz").error_code == E.CORRUPT_MESSAGE
+    assert broker.records("a") == []
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.slow)])
+def test_a_topic_gets_more_partitions_however_it_is_created(brokers):
+    with (KafkaBroker if brokers == 1 else lambda **given: KafkaCluster(2, **given))(
+        topics=["t-old"]
+    ) as kafka:
+        kafka.faults.add_partitions("t-*")
+        kafka.create_topic("t-new", 2)
+        for topic, count in {"t-old": 3, "t-new": 4, "t-automatic": 3, "other": 1}.items():
+            kafka.produce(topic, *"abcdef")
+            assert len({one.partition for one in kafka.records(topic)}) == count
+
+
+def test_an_invalid_rule_fails_at_once(broker):
+    for call, message in [
+        (lambda faults: faults.hold_output(-1), "seconds must be"),
+        (lambda faults: faults.hold_output(group="g"), "takes no group"),
+        (lambda faults: faults.take_partitions(topic="a"), "takes no topic"),
+        (lambda faults: faults.rebalance_mid_batch("a", -1), "records must be"),
+        (lambda faults: faults.add_gaps(""), "needs a topic"),
+        (lambda faults: faults.add_partitions("a", 0), "count must be"),
+        (lambda faults: faults.disk_full(count=1), "takes no count"),
+    ]:
+        with pytest.raises(ValueError, match=message):
+            call(broker.faults)
+
+
+def test_the_command_line_adds_the_rules(broker):
+    directory = ["--data-dir", str(broker.brokers[0].data_dir)]
+    for command in "hold-output --topic a", "rebalance-mid-batch a --records 3", "add-gaps b --times 1":
+        assert run(sys.executable, "-m", "barnabas", "faults", *command.split(), *directory).returncode == 0
+    for text in (
+        "hold_output seconds=2 topic=a:",
+        "rebalance_mid_batch topic=a count=3:",
+        "add_gaps topic=b times=1:",
+    ):
+        assert text in broker.report()
+
+
+def test_the_history_and_a_filtered_fault_continue_through_a_kill(broker, tmp_path):
+    trial, codes = Trial("", broker, Fault.parse("refuse_output,topic=a,after=1"), tmp_path / "history"), []
+    for topic in "baaa":
+        with Wire(broker.brokers[0].port) as wire:
+            codes.append(wire.produce(topic, BATCH).error_code)
+        broker.kill()
+        broker.restart()
+    assert (codes, trial.finish()) == ([0, 0, E.INVALID_RECORD, 0], True)
+    broker.produce("b", "after the end")
+    history = History.parse((tmp_path / "history").read_text())
+    assert (history.end.visible, len(history.of("refused")), history.of("seeded")) == (
+        {"a": 2, "b": 1},
+        1,
+        [],
+    )
