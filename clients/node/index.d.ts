@@ -217,7 +217,7 @@ export interface Faults {
   /** Fails produce requests with INVALID_RECORD, which no client retries. */
   refuseOutput(filter?: Omit<Filter, "group">): Promise<Rule>;
   /** Treats a member that commits as replaced until it rejoins, by default once. */
-  takePartitions(filter?: Omit<Filter, "topic">): Promise<Rule>;
+  takePartitions(filter?: Filter): Promise<Rule>;
   /** Delivers some records of a topic, by default 1, and withholds the rest until a group has rebalanced. */
   rebalanceMidBatch(topic: string, options?: { records?: number; group?: string }): Promise<Rule>;
   /** Leaves offsets unused before and within each batch of a topic. */

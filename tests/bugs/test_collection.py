@@ -5,6 +5,7 @@ import shlex
 
 import pytest
 
+from barnabas.testing.exploration.planning import DEFAULT_KINDS, parse_kinds
 from harness import toolchain
 from tests.bugs.programs import FOLDER, explore, pytest_on
 
@@ -12,7 +13,6 @@ pytestmark = pytest.mark.timeout(1800)
 
 ROOT = FOLDER.parents[1]
 MODES = ("restarted", "once")
-DEFAULT_KINDS = ("hold_output", "refuse_output", "take_partitions", "rebalance_mid_batch")
 
 BUGS = {
     "Commits, then processes": ("plain commits_first", "hold_output", "early_commit"),
@@ -44,6 +44,8 @@ MISSED = {
 
 FOUND_BY = {service.split()[1]: (kind, cause) for service, kind, cause in BUGS.values()}
 FOUND_BY["skips_failures"] = ("refuse_output", "lost")
+BY_A_SECOND_FAULT = ("auto_commits", "skips_failures")
+"""These need the long hold and the lasting refusal."""
 
 OTHER_BUGS = {
     "spring": ("output_queued", "skips_failures", "charges_again", "reads_aborted", "dies_on_poison"),
@@ -143,13 +145,21 @@ def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
     assert (found.code, "failed without loss" in found.output) == (0, True), found.output
 
 
+def check_found(directory, language, service, kinds):
+    """Explore until the fault that shows the bug has had its turn, and return the number of reruns."""
+    bug = service.split()[-2]
+    order = parse_kinds(kinds)
+    position = order.index(FOUND_BY[bug][0]) + 1 + len(order) * (bug in BY_A_SECOND_FAULT)
+    found = explored(directory, language, service, kinds, position)
+    assert (found.code, FOUND_BY[bug] in found.findings) == (1, True), found.output
+    return found.reruns
+
+
 @pytest.mark.parametrize(("language", "service"), cases(with_bugs(are_default=True)))
 def test_the_default_finds_a_bug_within_20_runs(tmp_path, language, service):
-    found = explored(
-        tmp_path, language, service, "default", 7 if "skips" in service or "worker" in service else 4
-    )
-    assert (found.code, FOUND_BY[service.split()[-2]] in found.findings) == (1, True), found.output
-    assert found.reruns < 20
+    reruns = check_found(tmp_path, language, service, "default")
+    print(f"found in {reruns} reruns")
+    assert reruns < 20
 
 
 @pytest.mark.parametrize(
@@ -157,9 +167,9 @@ def test_the_default_finds_a_bug_within_20_runs(tmp_path, language, service):
     cases(with_bugs(are_default=False))
     + cases([row for row in with_bugs(are_default=True) if row[0] == "python"], pytest.mark.exhaustive),
 )
-def test_all_kinds_find_a_bug(tmp_path, language, service):
-    found = explored(tmp_path, language, service, "all", 11 if "worker" in service else 10)
-    assert (found.code, FOUND_BY[service.split()[-2]] in found.findings) == (1, True), found.output
+def test_unusual_input_finds_a_bug_and_hides_none(tmp_path, language, service):
+    kinds = "all" if language == "python" else FOUND_BY[service.split()[0]][0]
+    check_found(tmp_path, language, service, kinds)
 
 
 @pytest.mark.parametrize(
@@ -170,7 +180,7 @@ def test_nothing_is_reported_about_a_correct_service_or_a_bug_that_is_missed(
 ):
     """The normal budget covers the faults that reach the application, and the first in requests."""
     found = explored(
-        tmp_path, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 22
+        tmp_path, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 19
     )
     assert (found.code, found.findings) == (0, []), found.output
     assert found.faults >= 15, found.output

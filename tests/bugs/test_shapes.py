@@ -86,7 +86,7 @@ WITH_KAFKA_PYTHON = """
 from kafka import KafkaConsumer, KafkaProducer
 
 def test_random_names(kafka_broker):
-    orders, invoices, group = (f"{name}-{uuid.uuid4()}" for name in ("orders", "invoices", "billing"))
+    orders, invoices, group = (%r.format(name, uuid.uuid4()) for name in ("orders", "invoices", "billing"))
     config = kafka_broker.kafka_python_config
     producer = KafkaProducer(**config)
     for order in ORDERS:
@@ -105,13 +105,19 @@ def test_random_names(kafka_broker):
     finally:
         consumer.close()
         producer.close()
-    assert len({one.value for one in kafka_broker.records(invoices)}) == 4
+    verifier = KafkaConsumer(invoices, group_id=str(uuid.uuid4()), auto_offset_reset="earliest", **config)
+    values = {next(verifier).value for _ in kafka_broker.records(invoices)}
+    verifier.close()
+    assert len(values) == 4
 """
 
 
 @pytest.mark.parametrize(("check", "findings"), [("sent.get()", []), ("pass", [("refuse_output", "lost")])])
-def test_kafka_python_with_random_names_and_one_producer_for_seeding_and_output(tmp_path, check, findings):
-    found = explore(tmp_path, WITH_KAFKA_PYTHON % check, "--kafka-explore-budget=4")
+@pytest.mark.parametrize("name", ["{0}-{1}", "{1}"])
+def test_kafka_python_with_random_names_and_one_producer_for_seeding_and_output(
+    tmp_path, name, check, findings
+):
+    found = explore(tmp_path, WITH_KAFKA_PYTHON % (name, check), "--kafka-explore-budget=4")
     assert (found.findings, found.faults) == (findings, 4), found.output
 
 

@@ -47,6 +47,14 @@ def test_held_output_is_stored_afterwards_and_in_order(broker):
         assert (held.produce("a", BATCH).base_offset, rule.hits) == (1, 1)
 
 
+def test_a_hold_ends_with_its_rule(broker):
+    with Wire(broker.brokers[0].port) as held, broker.faults.hold_output(600) as rule:
+        held.send(produce_request("a", BATCH), 9)
+        wait_until(lambda: rule.hits, "the hold")
+        rule.remove()
+        assert held.receive().responses[0].partition_responses[0].error_code == 0
+
+
 def test_held_output_without_acks_outlasts_its_producer(broker):
     broker.faults.hold_output(0.2)
     with Wire(broker.brokers[0].port) as wire:
@@ -148,7 +156,6 @@ def test_an_invalid_rule_fails_at_once(broker):
     for call, message in [
         (lambda faults: faults.hold_output(-1), "seconds must be"),
         (lambda faults: faults.hold_output(group="g"), "takes no group"),
-        (lambda faults: faults.take_partitions(topic="a"), "takes no topic"),
         (lambda faults: faults.rebalance_mid_batch("a", -1), "records must be"),
         (lambda faults: faults.add_gaps(""), "needs a topic"),
         (lambda faults: faults.add_partitions("a", 0), "count must be"),

@@ -44,7 +44,7 @@ _RULES: dict[str, tuple[click.Parameter, ...]] = {
     "rebalance": (click.Argument(["group"]), click.Option(["--times"], default=1, help="How many.")),
     "hold_output": (click.Argument(["seconds"], type=float, required=False), *_without("group")),
     "refuse_output": _without("group"),
-    "take_partitions": _without("topic"),
+    "take_partitions": _MATCH,
     "rebalance_mid_batch": (
         _TOPIC,
         click.Option(["--records", "count"], type=int, help="How many to deliver first.  [default: 1]"),

@@ -10,7 +10,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.testing.odd_input import part_of
 from barnabas.testing.rules import FaultRule
-from barnabas.testing.traffic import keep, topic_of
+from barnabas.testing.traffic import keep, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.metadata.image import MetadataImage
@@ -70,6 +70,7 @@ class BatchCut:
         self._left = rule.count or 0
         self._cut_ms: int | None = None
         self._is_coordinator = False
+        self._readers: dict[str, None] = {}
         self._rebalanced: str | None = None
         self._is_over = rule.hits > 0
 
@@ -77,7 +78,14 @@ class BatchCut:
         """Follow a request; return whether it is a fetch to cut, or the heartbeat to rebalance at."""
         if self._is_over or key == ApiKey.FETCH:
             return not self._is_over
-        if not self._rule.covers_group(request.group_id):
+        if key == ApiKey.OFFSET_FETCH:  # the only request in which every kind of group names its topics
+            for group in request.groups or [request]:
+                if any(map(self._rule.covers, topics_in(group, image))):
+                    keep(self._readers, group.group_id, None)
+            return False
+        if not self._rule.covers_group(request.group_id) or (
+            self._readers and request.group_id not in self._readers
+        ):
             return False
         self._is_coordinator = True
         if is_joining_or_leaving(key, request):

@@ -31,7 +31,7 @@ from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER
 from barnabas.testing.recording import Completion, Recorder
 from barnabas.testing.rules import INPUT_ACTIONS, FaultRule, check_number
-from barnabas.testing.traffic import RecentTraffic, groups_in, topics_in
+from barnabas.testing.traffic import RecentTraffic, groups_in, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
@@ -45,6 +45,7 @@ _INSPECTED_BYTES_MAX: Final = 256 * 1024
 _RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _CREATING_APIS: Final = (ApiKey.CREATE_TOPICS, ApiKey.METADATA)
 _DROPPED: Final = "dropped by a fault rule"
+_RECHECK_MS: Final = 50
 _WITHHELD_DELAY_MS: Final = 50
 """A consumer fetches again at once, so a response without its records must take some time."""
 
@@ -394,11 +395,9 @@ class FaultDispatcher(Dispatcher):
             self._note_batches("held", connection, header, request)
             if request.acks == 0:  # its producer has moved on, and may disconnect
                 connection.outlive_peer()
-            now_ms = self.services.clock.monotonic_ms()
-            end_ms = self._holds_end_ms.setdefault(id(rule), now_ms + round((rule.seconds or 0) * 1000))
-            self.reactor.call_later(
-                max(0, end_ms - now_ms), partial(self._release, connection, frame, completion)
-            )
+            end_ms = self.services.clock.monotonic_ms() + round((rule.seconds or 0) * 1000)
+            self._holds_end_ms.setdefault(id(rule), end_ms)
+            self._release(connection, frame, rule, completion)
         elif rule.action in INPUT_ACTIONS:
             odd_input.insert(self.services, rule, request, self._write)
             super().request_received(connection, _encoded(header, request))
@@ -417,9 +416,16 @@ class FaultDispatcher(Dispatcher):
             )
 
     def _release(
-        self, connection: ClientConnection, frame: memoryview, completion: Completion | None
+        self, connection: ClientConnection, frame: memoryview, rule: FaultRule, completion: Completion | None
     ) -> None:
-        """Serve a held Produce request. If its producer has gone, it is lost, as in a crash."""
+        """Serve a held Produce request once the hold or its rule ends. Without its producer it is lost."""
+        if (
+            wait_ms := self._holds_end_ms.get(id(rule), 0) - self.services.clock.monotonic_ms()
+        ) > 0 and connection.is_open:
+            self.reactor.call_later(
+                min(wait_ms, _RECHECK_MS), partial(self._release, connection, frame, rule, completion)
+            )
+            return
         try:
             if connection.is_open:
                 self._apply_to_next(None, None, completion)
@@ -435,6 +441,11 @@ class FaultDispatcher(Dispatcher):
         if self._recorder:
             for event in self._recorder.batches(self.services, header.client_id, request, connection):
                 self._recorder.write(replace(event, kind=kind))
+
+    def _note_writes(self, request: messages.ProduceRequest) -> None:
+        for rule in self._rules.values():
+            for topic in request.topic_data:
+                rule.note_write(topic_of(topic, self.services.image))
 
     def _decoded(self, header: frames.RequestHeader, frame: memoryview) -> Any:
         """Return a request, or None if the ordinary path has to refuse it."""
@@ -460,12 +471,13 @@ class FaultDispatcher(Dispatcher):
     def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
         """Record and change the input that the test's helper methods write, and return the new frame."""
         rules = [rule for rule in self._rules.values() if rule.action in INPUT_ACTIONS]
-        if not (rules or self._recorder):
+        if not (self._rules or self._recorder):
             return frame
         header = frames.decode_request_header(frame)
         if header.api_key != ApiKey.PRODUCE or (request := self._decoded(header, frame)) is None:
             return self._widened(header, frame)
         topics = topics_in(request, self.services.image)
+        self._note_writes(request)
         self._note_batches("seeded", connection, header, request)
         if rule := next((rule for rule in rules if rule.fires(header.client_id, topics, ())), None):
             self._write(
@@ -495,7 +507,9 @@ class FaultDispatcher(Dispatcher):
             return None, None
         if is_noted:
             self.recent.note_request(request, image)
-        if key == ApiKey.FETCH:
+        if key == ApiKey.PRODUCE:
+            self._note_writes(request)
+        elif key == ApiKey.FETCH:
             self.recent.note_fetch(header.client_id, request, image, connection)
         event = self._recorder and self._recorder.note_request(
             self.services, header, request, self._requests[key] - 1
@@ -568,13 +582,11 @@ class FaultDispatcher(Dispatcher):
             return
         if key == ApiKey.HEARTBEAT and rule.action in ("rebalance", "rebalance_mid_batch"):
             services.groups.write(request.group_id, partial(_rebalance, request.group_id), _ignore, _ignore)
-        rest = copy(request)
+        rest, is_whole = copy(request), rule.topic is None or rule.action == "take_partitions"
         if name := _topic_list(request):
             hit: dict[bool, list[Any]] = {True: [], False: []}
             for entry in getattr(request, name):
-                hit[rule.topic is None or any(map(rule.covers, topics_in(entry, services.image)))].append(
-                    entry
-                )
+                hit[is_whole or any(map(rule.covers, topics_in(entry, services.image)))].append(entry)
             setattr(request, name, hit[True])
             setattr(rest, name, hit[False])
         failed = served.route.error_response(request, error, version)

@@ -40,6 +40,10 @@ Completion = Callable[[Any], None]
 """Takes a request's response; None if it needs none, or the reason why it gets none."""
 
 
+def _topic_id(services: Services, name: str) -> int:
+    return zlib.crc32(topic.topic_id) if (topic := services.image.topics.get(name)) else 0
+
+
 class Recorder:
     """Turns requests and responses into events.
 
@@ -93,7 +97,8 @@ class Recorder:
                         kind="stored",
                         client=client,
                         connection=zlib.crc32(connection.id.encode()),
-                        topic=topic_of(topic, services.image),
+                        topic=(name := topic_of(topic, services.image)),
+                        topic_id=_topic_id(services, name),
                         partition=one.index,
                         offset=-1,
                         count=batch.records_count,
@@ -189,6 +194,7 @@ class Recorder:
                             kind="delivered",
                             client=client,
                             topic=name,
+                            topic_id=_topic_id(services, name),
                             partition=one.partition_index,
                             offset=ranges[0][0],
                             end=ranges[-1][1],

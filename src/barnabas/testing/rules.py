@@ -15,6 +15,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import schema
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.testing.exploration.history import pattern_of
 
 _REBALANCE_ERRORS: Final[dict[int, ErrorCode]] = {
     ApiKey.HEARTBEAT: ErrorCode.REBALANCE_IN_PROGRESS,
@@ -33,7 +34,7 @@ _IMPLIED_ERRORS: Final[dict[str, dict[int, ErrorCode]]] = {
     },
     "rebalance": _REBALANCE_ERRORS,
     "rebalance_mid_batch": _REBALANCE_ERRORS
-    | dict.fromkeys((ApiKey.FETCH, ApiKey.JOIN_GROUP), ErrorCode.NONE),
+    | dict.fromkeys((ApiKey.FETCH, ApiKey.JOIN_GROUP, ApiKey.OFFSET_FETCH), ErrorCode.NONE),
     "refuse_output": {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD},
     "take_partitions": dict.fromkeys(
         (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT), ErrorCode.ILLEGAL_GENERATION
@@ -47,7 +48,6 @@ _DEFAULTS: Final = {
     "add_partitions": ("count", 2),
 }
 _UNUSED_FILTERS: Final = {
-    "take_partitions": ("topic",),
     "rebalance_mid_batch": ("client_id", "times", "after"),
     "add_partitions": ("group", "client_id", "times", "after"),
     **dict.fromkeys(("hold_output", "refuse_output", *INPUT_ACTIONS[:-1]), ("group",)),
@@ -125,6 +125,7 @@ class FaultRule:
         self.hits = 0
         self.matched = 0
         self._random = Random(self.seed)
+        self._written: list[str] = []
 
     def _check_own_fields(self) -> None:
         name, default = _DEFAULTS.get(self.action, ("", 0))
@@ -143,7 +144,16 @@ class FaultRule:
             if getattr(self, name):
                 raise ValueError(f"{self.action} takes no {name}")
 
+    def note_write(self, topic: str) -> None:
+        """Number the topics that match a filter such as `orders-*#2`, up to the one that it means."""
+        pattern, _, number = (self.topic or "").partition("#")
+        is_due = number.isdecimal() and len(self._written) < int(number[:4])
+        if is_due and topic not in self._written and pattern_of(topic) == pattern:
+            self._written.append(topic)
+
     def covers(self, topic: str) -> bool:
+        if (number := (self.topic or "").partition("#")[2]).isdecimal():
+            return str(len(self._written)) == number and self._written[-1:] == [topic]
         return matches(self.topic, topic)
 
     def covers_group(self, group: str) -> bool:
@@ -171,9 +181,10 @@ class FaultRule:
         """Count a request of one of its APIs, and return whether the fault applies to it."""
         if self.hits == self.times or self.client_id not in (None, client_id):
             return False
-        for wanted, found in ((self.topic, topics), (self.group, groups)):
-            if wanted is not None and not any(matches(wanted, name) for name in found):
-                return False
+        if self.topic is not None and not any(map(self.covers, topics)):
+            return False
+        if self.group is not None and not any(map(self.covers_group, groups)):
+            return False
         self.matched += 1
         if self.matched <= self.after or self._random.random() >= self.probability:
             return False

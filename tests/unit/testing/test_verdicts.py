@@ -3,6 +3,7 @@
 import gzip
 import json
 import random
+from dataclasses import replace
 
 import pytest
 
@@ -121,6 +122,17 @@ def test_names_with_a_random_part_are_the_same_in_every_run():
     assert fault.is_covered_by(check_acceptance(fault.option))
 
 
+def test_a_group_that_cannot_be_recognised_again_has_not_finished():
+    run = [replace(one, group="other") for one in history("fault, read 0 2, refuse 1, left").events]
+    assert causes(REFUSE, History(run), history(TWO), has_failed=True) == []
+
+
+def test_a_topic_that_is_recreated_counts_again():
+    once = [replace(one, topic_id=1) for one in history(TWO).events]
+    end = History([*once, *(replace(one, topic_id=2) for one in once)]).end
+    assert (end.received, end.visible, end.open) == ({"orders": 4}, {"invoices": 4}, set())
+
+
 def test_a_run_is_compared_with_the_broker_of_the_same_test():
     other, run = (
         history("read 0 3, store 9, commit 3"),
@@ -204,7 +216,7 @@ def test_kinds_are_a_list_with_default_and_all():
         "hold_output:",
         "refuse_output:1",
         "add_gaps",
-        "take_partitions,topic=a",
+        "hold_output,group=a",
         "add_partitions:0,topic=a",
     ],
 )

@@ -33,6 +33,7 @@ class Event:
 
     Attributes:
         topic: of a request or fault, all its topics, separated by spaces.
+        topic_id: a hash, which changes when the topic is recreated.
         partition: of a request, the broker's position in its cluster.
         offset: of the first record, or -1 if unknown; a committed offset; a request's number within its API.
         end: the offset after the last delivered record.
@@ -46,6 +47,7 @@ class Event:
     connection: int = 0
     group: str = ""
     topic: str = ""
+    topic_id: int = 0
     partition: int = 0
     offset: int = 0
     end: int = 0
@@ -80,13 +82,17 @@ class Progress:
         self.written: Counter[str] = Counter()
         self.visible: Counter[str] = Counter()
         self.commits: list[Event] = []
-        self._batches: set[tuple[str, int, int]] = set()
+        self._topic_ids: dict[str, int] = {}
+        self._batches: set[tuple[str, int, int, int]] = set()
         self._in_transaction: defaultdict[str, list[Event]] = defaultdict(list)
 
     def has_open_input(self, groups: Collection[str]) -> bool:
         return any(group in groups for group, _, _ in self.open)
 
     def apply(self, event: Event) -> None:
+        if event.topic_id and self._topic_ids.setdefault(event.topic, event.topic_id) != event.topic_id:
+            self._topic_ids[event.topic] = event.topic_id  # its offsets start again
+            self.ends = {place: end for place, end in self.ends.items() if place[0] != event.topic}
         if event.kind == "delivered":
             end = self.ends.get(event.place, 0)
             self.received[event.topic] += max(0, min(event.count, event.end - end))
@@ -110,7 +116,7 @@ class Progress:
 
     def _is_new(self, stored: Event) -> bool:
         """The retry of an idempotent producer is acknowledged with the offset of its first attempt."""
-        key = (*stored.place, stored.offset)
+        key = (*stored.place, stored.topic_id, stored.offset)
         is_new = stored.offset < 0 or key not in self._batches
         self._batches.add(key)
         return is_new
@@ -124,23 +130,36 @@ class Progress:
                 self.open.discard((event.group, *event.place))
 
 
+def pattern_of(name: str) -> str:
+    """Return a topic's or group's name with `*` for each part that looks random."""
+    return _RANDOM_PART.sub("*", name)
+
+
 def _general_names(names: Iterable[str]) -> dict[str, str]:
-    """Map names to ones with `*` for a random part, which differs between runs, if they stay distinct."""
-    general = {name: _RANDOM_PART.sub("*", name) for name in names}
-    uses = Counter(general.values())
-    return {name: pattern if uses[pattern] == 1 else name for name, pattern in general.items()}
+    """Map each name to its pattern, and number equal patterns in order, as in `orders-*#2`."""
+    patterns = {name: pattern_of(name) for name in names}
+    uses, numbers = Counter(patterns.values()), Counter[str]()
+    for name, pattern in patterns.items():
+        numbers[pattern] += 1
+        patterns[name] = pattern if uses[pattern] == 1 else f"{pattern}#{numbers[pattern]}"
+    return patterns
 
 
 class History:
-    """The events of one broker or cluster in one run.
+    """The events of one broker or cluster in one run, with names that are the same in every run.
 
     Attributes:
         fixture: its pytest fixture, if any.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
-        topics = _general_names({name for one in events for name in one.topic.split()})
-        groups = _general_names({one.group for one in events})
+        # Topics are numbered as fault rules number them, by their first write. Groups follow their topics.
+        written = [one.topic for one in events if one.kind in ("seeded", "held", "stored", "refused")]
+        topics = _general_names([*written, *(name for one in events for name in one.topic.split())])
+        reading = sorted(
+            (one for one in events if one.kind == "assigned"), key=lambda one: topics.get(one.topic, "")
+        )
+        groups = _general_names(one.group for one in (*reading, *events))
         self.events = [
             replace(one, topic=" ".join(topics[name] for name in one.topic.split()), group=groups[one.group])
             for one in events
@@ -187,6 +206,16 @@ class History:
         return progress
 
     @cached_property
+    def redeliveries(self) -> set[Event]:
+        """The deliveries that begin before the end of the one before."""
+        found, ends = set(), dict[tuple[str, int, int], int]()
+        for event in self.of("delivered"):
+            if event.offset < ends.get((*event.place, event.topic_id), 0):
+                found.add(event)
+            ends[*event.place, event.topic_id] = event.end
+        return found
+
+    @cached_property
     def committers(self) -> list[str]:
         """The groups that committed offsets of a topic that they were sent."""
         return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.readers))
@@ -228,7 +257,9 @@ class History:
         return [
             topic
             for topic in self.readers
-            if topic in written and not topic.endswith(("-repartition", "-changelog")) and topic[0] != "_"
+            if topic in written
+            and not topic.endswith(("-repartition", "-changelog"))
+            and not topic.startswith("_")
         ]
 
     @cached_property

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -115,18 +116,22 @@ def _group_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
         if not scope.admits(one for one in base.of("delivered") if one.topic == topic):
             continue
         for group in sorted(groups.intersection(one.group for one in joins) - {NO_GROUP}):
-            fault = partial(Fault, base.fixture, None, group=group)
+            # Groups whose names differ only in a random part are told apart by their topic.
+            pattern, is_numbered = re.subn(r"#\d+$", "", group) if "*" in group else (group, 0)
+            fault = partial(Fault, base.fixture, None, group=pattern)
             commits = sum(one.group == group and "OffsetCommit" in one.detail for one in base.of("request"))
             places = sorted({0, 1, commits - 1}.intersection(range(commits)))
             if scope.is_explicit or group not in base.verifiers:
-                yield [fault("take_partitions", (), after) for after in places]
+                yield [fault("take_partitions", (), after, topic if is_numbered else "") for after in places]
             yield [fault("rebalance_mid_batch", (str(base.end.received[topic] // 2),), 0, topic)]
 
 
 def _input_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
     for topic in base.sources:
         if scope.admits(one for one in base.of("delivered") if one.topic == topic):
-            yield from ([Fault(base.fixture, None, f"add_{kind}", (), 0, topic)] for kind in INPUT_KINDS)
+            # A topic gets its number at its first write, which is too late for more partitions.
+            kinds = [kind for kind in INPUT_KINDS if kind != "partitions" or "#" not in topic]
+            yield from ([Fault(base.fixture, None, f"add_{kind}", (), 0, topic)] for kind in kinds)
 
 
 def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
@@ -173,12 +178,22 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
     notes = list(requests.notes)
     if len(complete) < len(bases):
         notes.append("faults that need a history, because the test's is too long")
-    rebalanced = {fault.group for fault in faults if fault.method == "rebalance_mid_batch"}
     for base in complete:
+        rebalanced = {
+            group
+            for fault in faults
+            if fault.method == "rebalance_mid_batch"
+            for group in base.readers.get(fault.topic, ())
+            if fault.group in (group, group.rpartition("#")[0])
+        }
         if any(fault.method == "rebalance" for fault in faults):
             rebalanced.update([one.group for one in base.of("request") if one.detail in _HEARTBEATS][:1])
         groups = {group for groups in base.readers.values() for group in groups} - rebalanced - {NO_GROUP}
         notes += [f"a rebalance of group {group}" for group in sorted(groups)]
+        if "partitions" in scope.kinds:
+            notes += [
+                f"more partitions for {one}, whose name is random" for one in base.sources if "#" in one
+            ]
         if "take_partitions" in scope.kinds and not scope.is_explicit:
             notes += [f"the commits of group {one}, which only reads output" for one in base.verifiers]
         if {"hold_output", "refuse_output"}.intersection(scope.kinds):

@@ -57,6 +57,7 @@ def _is_finished(run: History, base: History, groups: Collection[str]) -> bool:
     """Whether the groups were sent as much input as without the fault, and committed all of it."""
     return (
         bool(groups)
+        and all(group in run.committers for group in groups)
         and not run.end.has_open_input(groups)
         and all(run.end.received[topic] >= base.end.received[topic] for topic in base.inputs(groups))
     )
@@ -120,13 +121,12 @@ def _stopped_ahead(run: History, base: History, topic: str) -> Iterator[Verdict]
 def _lost(run: History, base: History, topic: str) -> Iterator[Verdict]:
     """Output was refused and stays missing, although its input is committed and was not read again."""
     groups, is_refused = base.outputs[topic], False
-    inputs, ends = base.inputs(groups), dict[tuple[str, int], int]()
+    inputs = base.inputs(groups)
     for event in run.events:
         if event.kind == "refused" and event.topic == topic:
             is_refused = True
         elif event.kind == "delivered" and event.topic in inputs:
-            is_refused &= event.offset >= ends.get(event.place, 0)
-            ends[event.place] = event.end
+            is_refused &= event not in run.redeliveries
     expected, commit = base.end.visible[topic], _last_commit(run.end.commits, groups)
     missing = expected - run.end.visible[topic]
     if is_refused and missing > 0 and commit and _is_finished(run, base, groups):
@@ -226,8 +226,9 @@ def _failure(fault: Fault, run: History, base: History) -> Verdict:
             is_old = any(one.detail == OLD_TIMESTAMPS and one.topic == topic for one in run.of("stored"))
             cause = "expired_producer" if is_old and fault.method == "restart" else "duplicates"
             return verdict(cause, topic, sentence)
-    if fault.kind != "requests" and (again := _read_again(run)):
-        group = fault.group or min(run.readers[again.topic])
+    again = next((one for one in run.events if one in run.redeliveries and one.topic in run.sources), None)
+    if again and fault.kind != "requests":
+        group = min(run.readers[again.topic])
         sentence = (
             f"{_group(group)} was sent {again.topic}-{again.partition} again from offset {again.offset}"
         )
@@ -238,15 +239,6 @@ def _failure(fault: Fault, run: History, base: History) -> Verdict:
     hit = run.of("fault")[0]
     sentence = f"The test failed after a fault in the {hit.detail} request of client {hit.client!r}."
     return verdict("failure", hit.detail, sentence)
-
-
-def _read_again(run: History) -> Event | None:
-    ends: dict[tuple[str, int], int] = {}
-    for event in run.of("delivered"):
-        if event.offset < ends.get(event.place, 0) and event.topic in run.sources:
-            return event
-        ends[event.place] = event.end
-    return None
 
 
 def _aborted_input(run: History, base: History, topic: str, *, has_failed: bool) -> Iterator[Verdict]:
@@ -282,7 +274,7 @@ def _compare(fault: Fault, run: History, base: History, *, has_failed: bool) -> 
         found += islice(chain.from_iterable(rule(run, base, fault.topic) for rule in rules), 1)
         groups |= base.outputs[fault.topic]
     else:
-        groups |= {fault.group} if fault.group else set()
+        groups |= {one.group for one in run.of("fault")}
     found += [*_broken_transactions(run, base), *_last_offset(run, base)]
     # A hold only makes the application slow, which a test with a short wait does not survive.
     if not found and has_failed and fault.kind != "hold_output" and _is_finished(run, base, groups):
