@@ -140,6 +140,14 @@ def test_a_corrupt_batch_is_still_refused(broker):
     assert broker.records("a") == []
 
 
+def test_a_producer_that_may_not_write_stores_nothing():
+    users = {"reader": {"password": "secret", "acls": [{"topic": "a", "operations": ["read"]}]}}
+    with KafkaBroker(topics=["a"], users=users) as kafka:
+        rule, producer = kafka.faults.add_tombstones("a"), Producer(kafka.login("reader").confluent_config)
+        producer.produce("a", "x")
+        assert (producer.flush(60), rule.hits, kafka.records("a")) == (0, 1, [])
+
+
 @pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_a_topic_gets_more_partitions_however_it_is_created(brokers):
     with (KafkaBroker if brokers == 1 else lambda **given: KafkaCluster(2, **given))(

@@ -20,7 +20,7 @@ from confluent_kafka import Producer
 
 from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, json_rpc
 from barnabas.testing.control import Control, error_type
-from barnabas.testing.exploration.fault import INPUT_KINDS
+from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS
 from barnabas.testing.schemas import Schemas
 
 COMMAND = [sys.executable, "-m", "barnabas", "test-server"]
@@ -114,10 +114,7 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
         call(f"faults.{name}", **params)
     call("faults.disk_full", topic="a")
     call("faults.rebalance", group="g")
-    assert call("report").count("hit(s)") == 8
-    for name in ("hold_output", "refuse_output", "take_partitions"):
-        call(f"faults.{name}")
-    for name in ("rebalance_mid_batch", *(f"add_{kind}" for kind in INPUT_KINDS)):
+    for name in (*APPLICATION_KINDS, *(f"add_{kind}" for kind in INPUT_KINDS)):
         call(f"faults.{name}", topic="unused")
     assert (call("report").count("hit(s)"), call("committed_offsets", group="none")) == (17, {})
     call("faults.clear")

@@ -343,7 +343,9 @@ def test_a_time_limit_ends_a_rerun_in_the_poll_of_an_older_confluent_kafka(tmp_p
 )
 def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
     shutil.copy(EXAMPLE, tmp_path)
-    done, broken = explore(tmp_path, "-k", selection, f"--kafka-explore-budget={budget}")
+    done, broken = explore(
+        tmp_path, "-k", selection, f"--kafka-explore-budget={budget}", "--kafka-explore-kinds=requests"
+    )
     expected = {
         "test_an_order_is_placed_once[bug]": 'kafka_broker.faults.drop_response("Produce", times=1)',
         "test_an_order_is_not_lost[bug]": 'kafka_broker.faults.drop_request("Produce", times=1)',

@@ -23,7 +23,7 @@ from barnabas.testing.exploration.findings import Outcome, check_acceptance, exp
 from barnabas.testing.exploration.findings import options as fault_options
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose, parse_kinds
-from barnabas.testing.exploration.request_plan import unplanned
+from barnabas.testing.exploration.request_plan import by_api, unplanned
 from barnabas.testing.exploration.search import search, verdicts_of
 from barnabas.testing.exploration.trial import Seen
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
@@ -440,7 +440,8 @@ def _explore(
     if scope.left_out:
         show(f"kinds left out (--explore-kinds): {', '.join(scope.left_out)}")
     if findings.is_repeatable and not findings.tried:
-        show(f"the command sent no request that a fault could hit; {_CACHE_HINT}")
+        hint = "choose other kinds or filters" if by_api(seen) and not plan.faults else _CACHE_HINT
+        show(f"the command sent no request that a fault could hit; {hint}")
     return 0 if findings.is_repeatable and findings.tried and not findings.broken else EXIT_FAILURE
 
 

@@ -399,7 +399,7 @@ class FaultDispatcher(Dispatcher):
             self._holds_end_ms.setdefault(id(rule), end_ms)
             self._release(connection, frame, rule, completion)
         elif rule.action in INPUT_ACTIONS:
-            odd_input.insert(self.services, rule, request, self._write)
+            odd_input.insert(self.services, connection, rule, request, self._write)
             super().request_received(connection, _encoded(header, request))
         elif rule.action == "take_partitions" or rule.errors[header.api_key]:
             self._fail(connection, header, request, rule, completion)
@@ -419,12 +419,10 @@ class FaultDispatcher(Dispatcher):
         self, connection: ClientConnection, frame: memoryview, rule: FaultRule, completion: Completion | None
     ) -> None:
         """Serve a held Produce request once the hold or its rule ends. Without its producer it is lost."""
-        if (
-            wait_ms := self._holds_end_ms.get(id(rule), 0) - self.services.clock.monotonic_ms()
-        ) > 0 and connection.is_open:
-            self.reactor.call_later(
-                min(wait_ms, _RECHECK_MS), partial(self._release, connection, frame, rule, completion)
-            )
+        wait_ms = self._holds_end_ms.get(id(rule), 0) - self.services.clock.monotonic_ms()
+        if wait_ms > 0 and connection.is_open:
+            again = partial(self._release, connection, frame, rule, completion)
+            self.reactor.call_later(min(wait_ms, _RECHECK_MS), again)
             return
         try:
             if connection.is_open:
@@ -483,7 +481,7 @@ class FaultDispatcher(Dispatcher):
             self._write(
                 Event(kind="fault", client=header.client_id, topic=" ".join(topics), detail="Produce")
             )
-            odd_input.insert(self.services, rule, request, self._write)
+            odd_input.insert(self.services, connection, rule, request, self._write)
             return _encoded(header, request)
         return frame
 

@@ -26,6 +26,7 @@ from barnabas.protocol.record_batch import (
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.protocol.records import Record
 from barnabas.replica.produce import AppendOutcome, AppendPartition
+from barnabas.security.resources import Operation, Resource
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.testing.exploration.history import Event
 from barnabas.testing.rules import FaultRule
@@ -33,6 +34,7 @@ from barnabas.testing.traffic import topic_of
 
 if TYPE_CHECKING:
     from barnabas.handlers.services import Services
+    from barnabas.net.contracts import ClientConnection
 
 _GAP_OFFSETS: Final = 3
 _UNDECODABLE: Final = b"\xff\xfe\x00 poison"
@@ -139,10 +141,18 @@ def _insert(services: Services, action: str, topic: str, data: Any, note: Callab
         data.records = part_of(header, records[half:])
 
 
-def insert(services: Services, rule: FaultRule, request: Any, note: Callable[[Event], None]) -> None:
+def insert(
+    services: Services,
+    connection: ClientConnection,
+    rule: FaultRule,
+    request: Any,
+    note: Callable[[Event], None],
+) -> None:
     """Append a rule's odd input and the first half of each batch, and leave the rest in a Produce request."""
+    access = services.authorizer and services.authorizer.access(connection.principal, connection.peer_host)
     for topic in request.topic_data if rule.action in _DESCRIPTIONS else ():
-        if rule.covers(name := topic_of(topic, services.image)):
+        name = topic_of(topic, services.image)
+        if rule.covers(name) and (not access or access.allows(Operation.WRITE, Resource.TOPIC, name)):
             for data in topic.partition_data:
                 _insert(services, rule.action, name, data, note)
 

@@ -39,7 +39,8 @@ def test_billing(kafka_broker):
     try:
         deadline_s = time.monotonic() + 15
         while service.is_alive() and time.monotonic() < deadline_s:
-            if len(database.charges) >= len(ORDERS) and invoiced(kafka_broker) == INVOICED:
+            is_consumed = kafka_broker.committed_offsets("billing") == {"orders": {0: len(ORDERS)}}
+            if len(database.charges) >= len(ORDERS) and (is_consumed or invoiced(kafka_broker) == INVOICED):
                 break
             time.sleep(0.05)
     finally:

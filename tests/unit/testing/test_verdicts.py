@@ -186,7 +186,7 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
     def options(**scope):
         return [one.option for one in planned("node correct once", **scope).faults]
 
-    spared = {"drop_response:Produce", "take_partitions,group=test-*"}
+    spared = {"drop_response:Produce", "take_partitions,topic=invoices,group=test-*"}
     assert (spared & set(options()), spared <= set(options(clients=["test"]))) == (set(), True)
     assert options()[4] == "drop_request:Produce,after=1"
     assert "rebalance_mid_batch:2,topic=invoices,group=test-*" in options()

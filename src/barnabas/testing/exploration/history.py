@@ -156,10 +156,15 @@ class History:
         # Topics are numbered as fault rules number them, by their first write. Groups follow their topics.
         written = [one.topic for one in events if one.kind in ("seeded", "held", "stored", "refused")]
         topics = _general_names([*written, *(name for one in events for name in one.topic.split())])
+        places = {name: place for place, name in enumerate(topics)}
         reading = sorted(
-            (one for one in events if one.kind == "assigned"), key=lambda one: topics.get(one.topic, "")
+            (one for one in events if one.kind == "assigned"), key=lambda one: places.get(one.topic, 0)
         )
-        groups = _general_names(one.group for one in (*reading, *events))
+        # The first keeps its plain pattern, because a run that fails may never start the second.
+        groups = {
+            name: general.removesuffix("#1") if general != name else name
+            for name, general in _general_names(one.group for one in (*reading, *events)).items()
+        }
         self.events = [
             replace(one, topic=" ".join(topics[name] for name in one.topic.split()), group=groups[one.group])
             for one in events

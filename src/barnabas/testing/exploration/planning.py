@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -117,12 +116,12 @@ def _group_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
             continue
         for group in sorted(groups.intersection(one.group for one in joins) - {NO_GROUP}):
             # Groups whose names differ only in a random part are told apart by their topic.
-            pattern, is_numbered = re.subn(r"#\d+$", "", group) if "*" in group else (group, 0)
+            pattern = group.partition("#")[0] if "*" in group else group
             fault = partial(Fault, base.fixture, None, group=pattern)
             commits = sum(one.group == group and "OffsetCommit" in one.detail for one in base.of("request"))
             places = sorted({0, 1, commits - 1}.intersection(range(commits)))
             if scope.is_explicit or group not in base.verifiers:
-                yield [fault("take_partitions", (), after, topic if is_numbered else "") for after in places]
+                yield [fault("take_partitions", (), after, topic if "*" in group else "") for after in places]
             yield [fault("rebalance_mid_batch", (str(base.end.received[topic] // 2),), 0, topic)]
 
 

@@ -340,7 +340,7 @@ class Explorer(Rerunner):
             f"not explored: broker {one}, which was not running when the test began" for one in left_out
         ]
         if not plan.faults:
-            notes.append("not explored: it sent no request that a fault could hit")
+            notes.append("not explored: it sent no request that a fault of these kinds could hit")
         vars(reports[1])["kafka_explore"] = {
             "tried": findings.tried,
             "runs": findings.runs,
