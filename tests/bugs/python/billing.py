@@ -164,7 +164,7 @@ class WithWorker(Billing):
         stores_itself = self.bug == "auto_commits"
 
         def work():
-            while record := waiting.get():
+            while (record := waiting.get()) is not None:  # a record with a null value is false
                 if order := self.decode(record):
                     self.process(producer, order)
                 with suppress(KafkaException):  # the partition was revoked
