@@ -9,6 +9,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
+import org.apache.kafka.common.serialization.Deserializer;
 import org.apache.kafka.common.serialization.IntegerDeserializer;
 import org.apache.kafka.common.serialization.IntegerSerializer;
 import org.apache.kafka.common.serialization.Serializer;
@@ -31,7 +32,7 @@ import org.springframework.util.backoff.FixedBackOff;
 /**
  * A billing service with Spring Kafka, and its ordinary test. The arguments are a bug, "correct" or
  * "stopping", and "restarted" or "once". The correct listener has a dead letter topic, and the
- * stopping one, which is correct too, stops at a failed send.
+ * stopping one, which is correct too, skips what it cannot decode and stops at a failed send.
  */
 @EnableKafka
 public class SpringBilling {
@@ -50,13 +51,16 @@ public class SpringBilling {
       config.put("isolation.level", "read_committed");
     }
     var factory = new ConcurrentKafkaListenerContainerFactory<Integer, Integer>();
-    factory.setConsumerFactory(
-        new DefaultKafkaConsumerFactory<>(
-            config,
-            new IntegerDeserializer(),
-            bug.equals("dies_on_poison")
-                ? new IntegerDeserializer()
-                : new ErrorHandlingDeserializer<>(new IntegerDeserializer())));
+    var strict = new IntegerDeserializer();
+    Deserializer<Integer> values =
+        switch (bug) {
+          case "dies_on_poison" -> strict;
+          case "stopping" ->
+              (topic, data) ->
+                  data == null || data.length != 4 ? null : strict.deserialize(topic, data);
+          default -> new ErrorHandlingDeserializer<>(strict);
+        };
+    factory.setConsumerFactory(new DefaultKafkaConsumerFactory<>(config, strict, values));
     factory.getContainerProperties().setPollTimeout(100);
     if (bug.equals("stopping") || bug.equals("dies_on_poison")) {
       factory.setCommonErrorHandler(new CommonContainerStoppingErrorHandler());
