@@ -19,6 +19,7 @@ AREAS = {
     "server": "console golden net registry security server tiered transcripts",
     "testing": "testing",
     "bugs": "bugs",
+    "twins": "bugs/test_no_false_alarms.py",
     "interop": "interop oracle",
     "librdkafka": "interop/test_librdkafka_suite.py",
     "streams": "interop/test_exactly_once_streams.py interop/test_stream_processing.py",

@@ -7,11 +7,20 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from harness import toolchain
 from tests.support.user_commands import run, run_pytest
 
 FOLDER = Path(__file__).parent
 TOPICS = [f"--topic={name}" for name in ("orders", "invoices", "latest", "dead-letters")]
+MODES = ("restarted", "once")
+
+MISSED = {
+    "Commits, then writes only to a database": "sink commits_first",
+    "Commits part of an aggregate that is only in memory": "aggregating total_in_memory",
+}
+"""A row of the guide's table -> the Python service with that bug, which exploration does not find."""
 
 
 @dataclass(frozen=True)
@@ -92,3 +101,28 @@ def explore(directory, language, service, kinds="default", budget=50):
         cwd=directory,
     )
     return Exploration(done.returncode, done.stdout)
+
+
+def explored(*arguments):
+    try:
+        return explore(*arguments)
+    except toolchain.ToolchainMissingError as error:
+        toolchain.unavailable(str(error))
+
+
+def cases(rows, *marks):
+    """Return slow cases of (language, service), in both modes. Any worker can take any of them."""
+    return [
+        pytest.param(
+            language,
+            f"{service} {mode}",
+            marks=[
+                pytest.mark.slow,
+                pytest.mark.xdist_group(f"bugs-{language}-{service}-{mode}".replace(" ", "-")),
+                *([pytest.mark.interop] if language != "python" else []),
+                *marks,
+            ],
+        )
+        for language, service in rows
+        for mode in MODES
+    ]

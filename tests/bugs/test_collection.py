@@ -1,4 +1,4 @@
-"""Exploration finds the classic bugs of the collection, and reports nothing about its correct services."""
+"""Exploration finds the classic bugs of the collection, as its guide and the README say."""
 
 import re
 import shlex
@@ -6,13 +6,11 @@ import shlex
 import pytest
 
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, parse_kinds
-from harness import toolchain
-from tests.bugs.programs import FOLDER, explore, pytest_on
+from tests.bugs.programs import FOLDER, MISSED, cases, explore, explored, pytest_on
 
 pytestmark = pytest.mark.timeout(1800)
 
 ROOT = FOLDER.parents[1]
-MODES = ("restarted", "once")
 
 BUGS = {
     "Commits, then processes": ("plain commits_first", "hold_output", "early_commit"),
@@ -37,11 +35,6 @@ BUGS = {
 }  # fmt: skip
 """A row of the guide's table -> the Python service with that bug, and the kind and cause that report it."""
 
-MISSED = {
-    "Commits, then writes only to a database": "sink commits_first",
-    "Commits part of an aggregate that is only in memory": "aggregating total_in_memory",
-}
-
 FOUND_BY = {service.split()[1]: (kind, cause) for service, kind, cause in BUGS.values()}
 FOUND_BY["skips_failures"] = ("refuse_output", "lost")
 BY_A_SECOND_FAULT = ("auto_commits", "skips_failures")
@@ -52,56 +45,12 @@ OTHER_BUGS = {
     "go": ("commits_first", "ignores_delivery", "charges_again", "reads_aborted", "dies_on_poison"),
     "node": ("output_queued", "ignores_delivery", "charges_again", "last_offset", "dies_on_null"),
 }
-DESIGNS = (
-    "plain",
-    "worker",
-    "transactional",
-    "deduplicating",
-    "filtering",
-    "aggregating",
-    "dead_lettering",
-    "sink",
-)
-CORRECT = [
-    *(("python", f"{design} correct") for design in DESIGNS),
-    ("spring", "correct"),
-    ("spring", "stopping"),
-    ("go", "correct"),
-    ("node", "correct"),
-    ("streams", "at_least_once"),
-    ("streams", "exactly_once_v2"),
-]
-
-
-def cases(rows, *marks):
-    """Return slow cases of (language, service), in both modes. Any worker can take any of them."""
-    return [
-        pytest.param(
-            language,
-            f"{service} {mode}",
-            marks=[
-                pytest.mark.slow,
-                pytest.mark.xdist_group(f"bugs-{language}-{service}-{mode}".replace(" ", "-")),
-                *([pytest.mark.interop] if language != "python" else []),
-                *marks,
-            ],
-        )
-        for language, service in rows
-        for mode in MODES
-    ]
 
 
 def with_bugs(*, are_default):
     rows = [("python", service) for service, _, _ in BUGS.values()]
     rows += [(language, bug) for language, bugs in OTHER_BUGS.items() for bug in bugs]
     return [row for row in rows if (FOUND_BY[row[1].split()[-1]][0] in DEFAULT_KINDS) == are_default]
-
-
-def explored(*arguments):
-    try:
-        return explore(*arguments)
-    except toolchain.ToolchainMissingError as error:
-        toolchain.unavailable(str(error))
 
 
 def test_the_guide_lists_what_the_collection_finds_and_misses():
@@ -170,17 +119,3 @@ def test_the_default_finds_a_bug_within_20_runs(tmp_path, language, service):
 def test_unusual_input_finds_a_bug_and_hides_none(tmp_path, language, service):
     kinds = "all" if language == "python" else FOUND_BY[service.split()[0]][0]
     check_found(tmp_path, language, service, kinds)
-
-
-@pytest.mark.parametrize(
-    ("language", "service"), cases([*CORRECT, *(("python", one) for one in MISSED.values())])
-)
-def test_nothing_is_reported_about_a_correct_service_or_a_bug_that_is_missed(
-    request, tmp_path, language, service
-):
-    """The normal budget covers the faults that reach the application, and the first in requests."""
-    found = explored(
-        tmp_path, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 19
-    )
-    assert (found.code, found.findings) == (0, []), found.output
-    assert found.faults >= 15, found.output
