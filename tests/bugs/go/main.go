@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -67,7 +69,9 @@ func serve(running context.Context) error {
 					return err
 				}
 			}
-			if err := client.CommitRecords(context.Background(), record); err != nil {
+			if err := client.CommitRecords(context.Background(), record); errors.Is(err, kerr.IllegalGeneration) {
+				return nil // its partitions are gone, so it joins again
+			} else if err != nil {
 				return err
 			}
 			if bug == "commits_first" {
@@ -96,12 +100,14 @@ func main() {
 	go func() {
 		defer close(stopped)
 		defer stop()
-		for err := serve(running); err != nil; err = serve(running) {
-			fmt.Println("the service died:", err)
-			if os.Args[2] != "restarted" {
-				return
+		for running.Err() == nil {
+			if err := serve(running); err != nil {
+				fmt.Println("the service died:", err)
+				if os.Args[2] != "restarted" {
+					return
+				}
+				time.Sleep(200 * time.Millisecond)
 			}
-			time.Sleep(200 * time.Millisecond)
 		}
 	}()
 	invoiced := map[string]bool{}
