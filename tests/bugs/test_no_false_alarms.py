@@ -27,8 +27,18 @@ CORRECT = [
 ]
 
 
+QUIET = cases([*CORRECT, *(("python", one) for one in MISSED.values())])
+FOUND_AFTER_A_RESTART = "aggregating total_in_memory restarted"
+
+
+@pytest.mark.slow
+def test_a_restart_shows_an_aggregate_that_was_only_in_memory(tmp_path):
+    found = explored(tmp_path, "python", FOUND_AFTER_A_RESTART, "refuse_output", 1)
+    assert found.findings == [("refuse_output", "redelivery")], found.output
+
+
 @pytest.mark.parametrize(
-    ("language", "service"), cases([*CORRECT, *(("python", one) for one in MISSED.values())])
+    ("language", "service"), [one for one in QUIET if one.values[1] != FOUND_AFTER_A_RESTART]
 )
 def test_nothing_is_reported_about_a_correct_service_or_a_bug_that_is_missed(
     request, tmp_path, language, service

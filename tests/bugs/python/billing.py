@@ -18,7 +18,7 @@ class Billing:
 
     def __init__(self, config, bug, database, stopping):
         self.config, self.bug, self.database, self.stopping = config, bug, database, stopping
-        self.errors, self.next_offsets = [], {}
+        self.errors, self.next_offsets = [], vars(database).setdefault("next_offsets", {})
 
     def consumer(self, settings=()):
         isolation = "read_uncommitted" if self.bug == "reads_aborted" else "read_committed"
@@ -79,10 +79,10 @@ class Billing:
     def run(self):
         producer = self.producer()
         with self.consumer() as consumer:
-            consumer.subscribe(["orders"], on_assign=lambda *_: self.next_offsets.clear())
+            consumer.subscribe(["orders"])
             for record in self.records(consumer):
                 expected = self.next_offsets.get(record.partition(), record.offset())
-                if self.bug == "fears_gaps" and record.offset() != expected:
+                if self.bug == "fears_gaps" and record.offset() > expected:
                     raise LookupError(f"offset {expected} is lost")
                 self.next_offsets[record.partition()] = record.offset() + 1
                 if self.bug == "commits_first":

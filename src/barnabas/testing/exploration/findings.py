@@ -24,6 +24,7 @@ CAUSES: Final = {
     "last_offset": "Commit the offset of the next record: the last one plus 1.",
     "duplicates": "Turn on enable.idempotence against retries. Against redelivery, make the effect "
     "idempotent or use transactions. If duplicates are allowed, let the test allow them.",
+    "redelivery": "Make each effect idempotent, and commit no input whose result is only in memory.",
     "expired_producer": "Give records current timestamps. These are over a day old, so the broker forgets "
     "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
     "missing": "Use acks=all, keep the client's retries, and check the result of each send.",

@@ -232,7 +232,7 @@ def _failure(fault: Fault, run: History, base: History) -> Verdict:
         sentence = (
             f"{_group(group)} was sent {again.topic}-{again.partition} again from offset {again.offset}"
         )
-        return verdict("duplicates", again.topic, f"{sentence}, committed all of it, and the test failed.")
+        return verdict("redelivery", again.topic, f"{sentence}, committed all of it, and the test failed.")
     for topic, expected in base.end.visible.items():
         if (count := run.end.visible[topic]) < expected:
             return verdict("missing", topic, f"Only {count} of {expected} records of {topic} were stored.")
