@@ -160,27 +160,33 @@ class WithWorker(Billing):
     """Hands records to a thread, and lets the consumer commit automatically."""
 
     def run(self):
-        producer, waiting = self.producer(), queue.SimpleQueue()
-        stores_itself = self.bug == "auto_commits"
+        producer, waiting, done = self.producer(), queue.SimpleQueue(), queue.SimpleQueue()
+        settings = {"enable.auto.commit": True, "enable.auto.offset.store": self.bug == "auto_commits"}
 
         def work():
             while (record := waiting.get()) is not None:  # a record with a null value is false
                 if order := self.decode(record):
                     self.process(producer, order)
-                with suppress(KafkaException):  # the partition was revoked
-                    stores_itself or consumer.store_offsets(record)
+                if self.bug != "auto_commits":
+                    done.put(record)
 
-        with self.consumer(
-            {"enable.auto.commit": True, "enable.auto.offset.store": stores_itself}
-        ) as consumer:
+        def follow_worker():
+            while not done.empty():
+                with suppress(KafkaException):  # the partition was revoked
+                    consumer.store_offsets(done.get())
+            if worker.done():
+                worker.result()
+
+        with self.consumer(settings) as consumer:
             consumer.subscribe(["orders"])
             with ThreadPoolExecutor(1) as pool:
                 worker = pool.submit(work)
                 try:
-                    for record in self.records(consumer, lambda: worker.done() and worker.result()):
+                    for record in self.records(consumer, follow_worker):
                         waiting.put(record)
                 finally:
                     waiting.put(None)
+            follow_worker()
 
 
 class Transactional(Billing):

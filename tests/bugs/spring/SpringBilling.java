@@ -85,6 +85,13 @@ public class SpringBilling {
     }
   }
 
+  static boolean isConsumed(KafkaConsumer<?, ?> consumer) {
+    var orders = new TopicPartition("orders", 0);
+    var committed = consumer.committed(Set.of(orders)).get(orders);
+    long end = consumer.endOffsets(Set.of(orders)).get(orders);
+    return end == (committed == null ? 0 : committed.offset());
+  }
+
   public static void main(String[] arguments) throws Exception {
     bug = arguments[0];
     Map<Class<?>, Serializer<?>> serializers =
@@ -101,6 +108,8 @@ public class SpringBilling {
     Set<Integer> invoiced = new TreeSet<>();
     Map<String, Object> reading = new HashMap<>(BROKERS);
     reading.put("fetch.max.wait.ms", 50);
+    reading.put("group.id", "billing"); // only to look up its offsets
+    reading.put("enable.auto.commit", false);
     try (var context = new AnnotationConfigApplicationContext(SpringBilling.class);
         var verifier =
             new KafkaConsumer<>(reading, new IntegerDeserializer(), new IntegerDeserializer())) {
@@ -109,7 +118,7 @@ public class SpringBilling {
       verifier.assign(List.of(new TopicPartition("invoices", 0)));
       verifier.seek(new TopicPartition("invoices", 0), 0);
       long deadline = System.nanoTime() + Duration.ofSeconds(15).toNanos();
-      while (invoiced.size() < 4 && System.nanoTime() < deadline) {
+      while ((invoiced.size() < 4 || !isConsumed(verifier)) && System.nanoTime() < deadline) {
         verifier.poll(Duration.ofMillis(200)).forEach(one -> invoiced.add(one.value()));
         if (!listener.isChildRunning()) {
           if (!arguments[1].equals("restarted")) {
