@@ -18,7 +18,9 @@ MODES = ("restarted", "once")
 
 MISSED = {
     "Commits, then writes only to a database": "sink commits_first",
-    "Commits part of an aggregate that is only in memory, and is not restarted": "aggregating total_in_memory",
+    "Commits part of an aggregate that is only in memory, and is not restarted": (
+        "aggregating total_in_memory"
+    ),
 }
 """A row of the guide's table -> the Python service with that bug, which exploration does not find."""
 
