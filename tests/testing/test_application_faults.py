@@ -11,6 +11,7 @@ from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.trial import Trial
+from barnabas.testing.rules import FaultRule
 from harness.batches import build_batch
 from harness.waiting import wait_until
 from harness.wire import Wire, produce_request
@@ -62,13 +63,34 @@ def test_held_output_without_acks_outlasts_its_producer(broker):
     assert len(broker.wait_for_records("a")) == 1
 
 
-def test_a_refusal_reaches_the_delivery_report_and_a_star_matches_any_text(broker):
-    broker.faults.refuse_output(topic="*a", times=1)
+def test_a_refusal_reaches_the_delivery_report(broker):
+    broker.faults.refuse_output(topic="a", times=1)
     producer, errors = Producer(broker.confluent_config), []
     for topic in "baa":
         producer.produce(topic, "x", on_delivery=lambda error, _: errors.append(error and error.code()))
         producer.flush()
     assert errors == [None, E.INVALID_RECORD, None]
+
+
+def test_a_star_is_a_random_part_and_no_other_text(broker):
+    name = "words-910acbc3-7139-4f61-a9df-7700b8080080"
+    broker.faults.add_tombstones("words-*")
+    for topic, values in {name: [None, b"x"], f"{name}-upper": [b"x"], "words-dead": [b"x"]}.items():
+        broker.produce(topic, "x")
+        assert [one.value for one in broker.records(topic)] == values
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"action": "rebalance"}, [True, False, False]),
+        ({"action": "drop_request", "api": "OffsetCommit"}, [True, False, False]),
+        ({"action": "take_partitions", "times": 9}, [True, True, False]),
+    ],
+)
+def test_a_star_in_a_group_is_a_pattern_only_for_the_faults_of_exploration(fields, expected):
+    rule = FaultRule(group="g-*", **fields)
+    assert [rule.fires("", (), [group]) for group in ("g-*", "g-12ab34cd", "g-other")] == expected
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
@@ -151,11 +173,11 @@ def test_a_producer_that_may_not_write_stores_nothing():
 @pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.slow)])
 def test_a_topic_gets_more_partitions_however_it_is_created(brokers):
     with (KafkaBroker if brokers == 1 else lambda **given: KafkaCluster(2, **given))(
-        topics=["t-old"]
+        topics=["t-000001"]
     ) as kafka:
         kafka.faults.add_partitions("t-*")
-        kafka.create_topic("t-new", 2)
-        for topic, count in {"t-old": 3, "t-new": 4, "t-automatic": 3, "other": 1}.items():
+        kafka.create_topic("t-000002", 2)
+        for topic, count in {"t-000001": 3, "t-000002": 4, "t-000003": 3, "other": 1}.items():
             kafka.produce(topic, *"abcdef")
             assert len({one.partition for one in kafka.records(topic)}) == count
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from fnmatch import fnmatchcase
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.testing import arguments
+from barnabas.testing.exploration.history import matches
 from barnabas.testing.node_settings import HOST
 from barnabas.testing.processes import wait_while
 
@@ -31,7 +31,7 @@ class Match(InputMatch, total=False):
     """Which requests a rule applies to. Counts are per broker.
 
     Attributes:
-        topic, client_id, group: match only requests with this value. In a topic or group, `*` is any text.
+        topic, client_id, group: match only requests with this value. In a topic, `*` is a random part.
         after: let this many matching requests pass first.
         times: stop after this many hits; unlimited by default.
         probability, seed: hit this share of the requests; the same seed makes the same choices.
@@ -165,7 +165,7 @@ class Faults:
             widened = {
                 one.name: len(one.partitions) + int(count)
                 for one in client.topics()
-                if not one.internal and fnmatchcase(one.name, topic)
+                if not one.internal and matches(topic, one.name)
             }
             for name, total in widened.items():
                 admin.create_partitions(client, name, total)

@@ -10,7 +10,6 @@ import warnings
 from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
-from fnmatch import fnmatchcase
 from functools import cached_property, partial
 from itertools import count as counter
 from pathlib import Path
@@ -28,6 +27,7 @@ from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
 from barnabas.testing.arguments import Data, Headers
 from barnabas.testing.exploration import shared_trial
+from barnabas.testing.exploration.history import matches
 from barnabas.testing.faults import Faults
 from barnabas.testing.node import Node, _reserve_port
 from barnabas.testing.node_settings import (
@@ -493,8 +493,7 @@ class _Kafka:
         state = self._running()[0]._admin_command("faults")
         now_ms = state["now_ms"]
         is_widened = any(
-            rule["action"] == "add_partitions" and fnmatchcase(topic, rule["topic"])
-            for rule in state["rules"]
+            rule["action"] == "add_partitions" and matches(rule["topic"], topic) for rule in state["rules"]
         )
         may_create = not self._is_set("auto.create.topics.enable", "false")
         with self._client() as client:

@@ -7,7 +7,6 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from difflib import get_close_matches
 from enum import IntEnum
-from fnmatch import fnmatchcase
 from random import Random
 from typing import Final
 
@@ -15,7 +14,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import schema
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.testing.exploration.history import pattern_of
+from barnabas.testing.exploration.history import matches, pattern_of
 
 _REBALANCE_ERRORS: Final[dict[int, ErrorCode]] = {
     ApiKey.HEARTBEAT: ErrorCode.REBALANCE_IN_PROGRESS,
@@ -74,11 +73,6 @@ def _look_up(what: str, given: object, known: Collection[IntEnum]) -> int:
         ]
         raise ValueError(f"unknown {what} {given!r}{''.join(hints)}")
     return by_name[name]
-
-
-def matches(pattern: str | None, name: str) -> bool:
-    """Whether a name passes a filter, in which `*` stands for any text. None passes every name."""
-    return pattern in (None, name) or fnmatchcase(name, re.sub(r"[?[]", r"[\g<0>]", pattern or ""))
 
 
 def _has_field(struct: schema.StructSpec, pattern: str) -> bool:
@@ -157,7 +151,10 @@ class FaultRule:
         return matches(self.topic, topic)
 
     def covers_group(self, group: str) -> bool:
-        return matches(self.group, group)
+        """A group's id may contain `*`, so only the faults that exploration aims at groups take a pattern."""
+        if self.action in ("take_partitions", "rebalance_mid_batch"):
+            return matches(self.group, group)
+        return self.group in (None, group)
 
     def _resolve(self) -> dict[int, ErrorCode]:
         key = _look_up("API", self.api, [ApiKey(key) for key in ROUTES])

@@ -135,6 +135,14 @@ def pattern_of(name: str) -> str:
     return _RANDOM_PART.sub("*", name)
 
 
+def matches(pattern: str | None, name: str) -> bool:
+    """Whether a name passes a filter, in which `*` stands for a random part. None passes every name.
+
+    If `*` were any text, a fault for `orders-*` would also hit the topic `orders-*-out`.
+    """
+    return pattern is None or pattern in (name, pattern_of(name))
+
+
 def _general_names(names: Iterable[str]) -> dict[str, str]:
     """Map each name to its pattern, and number equal patterns in order, as in `orders-*#2`."""
     patterns = {name: pattern_of(name) for name in names}
