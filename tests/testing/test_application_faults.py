@@ -207,6 +207,15 @@ def test_the_command_line_adds_the_rules(broker):
         assert text in broker.report()
 
 
+def test_the_command_line_adds_partitions_now_and_later(broker):
+    command = [sys.executable, "-m", "barnabas", "faults", "add-partitions", "-b", broker.bootstrap_servers]
+    done = [run(*command, *given.split()) for given in ("a", "later --count 1", "b --count 0")]
+    assert [one.returncode for one in done] == [0, 0, 1], done
+    for topic, count in {"a": 3, "later": 2, "b": 1}.items():
+        broker.produce(topic, *"abcdef")
+        assert len({one.partition for one in broker.records(topic)}) == count
+
+
 def test_the_history_and_a_filtered_fault_continue_through_a_kill(broker, tmp_path):
     trial, codes = Trial("", broker, Fault.parse("refuse_output,topic=a,after=1"), tmp_path / "history"), []
     for topic in "baaa":

@@ -12,7 +12,7 @@ from barnabas.cli.root import CommandFailed
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.testing.faults import Faults
+from barnabas.testing.faults import Faults, widen_existing
 from barnabas.testing.inspection import describe_rule
 
 _API = click.Argument(["api"])
@@ -122,6 +122,19 @@ def _add_rule_command(action: str, parameters: tuple[click.Parameter, ...]) -> N
 
 for _entry in _RULES.items():
     _add_rule_command(*_entry)
+
+
+@command.command("add-partitions", params=[_TOPIC])
+@click.option("--count", type=int, help="How many more.  [default: 2]")
+@bootstrap_option
+def add_partitions(topic: str, count: int | None, **connection: Any) -> None:
+    """Give a topic more partitions, now or when it is created."""
+    # The rule comes first, and goes to the same address: a broker that is not for tests refuses it.
+    fields = {"action": "add_partitions", "topic": topic, "count": count}
+    rule = _send({"add": fields}, data_dirs=(), **connection)[-1]
+    with connect(**connection) as cluster:
+        widen_existing(cluster, topic, rule["count"])
+    print_line(str(rule["id"]))
 
 
 @command.command("advance-clock", params=[_SECONDS], help=Faults.advance_clock.__doc__)

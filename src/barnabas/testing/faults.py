@@ -41,6 +41,18 @@ class Match(InputMatch, total=False):
     group: str
 
 
+def widen_existing(client: Cluster, topic: str, count: int) -> dict[str, int]:
+    """Add partitions to the topics that an `add_partitions` rule comes too late for; return their totals."""
+    totals = {
+        one.name: len(one.partitions) + count
+        for one in client.topics()
+        if not one.internal and matches(topic, one.name)
+    }
+    for name, total in totals.items():
+        admin.create_partitions(client, name, total)
+    return totals
+
+
 def _lacking_partitions(client: Cluster, totals: Mapping[str, int]) -> list[str]:
     return [
         f"{one.name!r} lacks partitions"
@@ -162,13 +174,7 @@ class Faults:
         rule = self._add("add_partitions", topic=topic, count=count)
         running = [node for node in self._nodes() if node.is_running]
         with Cluster([(HOST, node._internal_port) for node in running]) as client:
-            widened = {
-                one.name: len(one.partitions) + int(count)
-                for one in client.topics()
-                if not one.internal and matches(topic, one.name)
-            }
-            for name, total in widened.items():
-                admin.create_partitions(client, name, total)
+            widened = widen_existing(client, topic, int(count))
         for node in running:
             with Cluster([(HOST, node._internal_port)]) as client:
                 wait_while(partial(_lacking_partitions, client, widened))
