@@ -284,3 +284,17 @@ def test_the_report_of_the_broker_does_not_push_out_the_failure():
     output = "\n".join([*map(str, range(100)), "expected one order"])
     text = explain(verdict, Outcome(True, "exit code 1", output, report="Topics:\n" + "  a-0\n" * 100))
     assert ("expected one order" in text, "Topics:" in text) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("invoicer", "auditor", "expected"),
+    [(2, 1, {"invoices"}), (2, 2, {"invoices", "audit"}), (1, 1, {"invoices", "audit"})],
+    ids=["the test's producer", "the service's producer", "one producer for both"],
+)
+def test_what_the_seeding_producer_writes_between_inputs_is_not_output(invoicer, auditor, expected):
+    connections = {"orders": 1, "invoices": invoicer, "audit": auditor}
+    events = history("store 1 orders, read 0 1, store 1, commit 1, store 1 audit").events
+    assert (
+        History([replace(one, connection=connections[one.topic]) for one in events]).outputs.keys()
+        == expected
+    )

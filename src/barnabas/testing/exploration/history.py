@@ -241,11 +241,12 @@ class History:
         """Each topic that was first written while groups were reading others, with those groups.
 
         A topic that was first written while they had nothing to do may be the test's next input. It is taken
-        for that if a group commits it, and either has output of its own or the writer also seeded.
+        for that if a group commits it, and either has output of its own or the writer also seeded. It is
+        also the test's if its writer seeded, and the groups have output from a producer that did not.
         """
         outputs: dict[str, set[str]] = {}
         while_idle: list[Event] = []
-        known, seeders = {one.topic for one in self.of("seeded")}, set()
+        known, seeders, with_own_producer = {one.topic for one in self.of("seeded")}, set(), set()
         for _, event, progress in self.replay():
             if event.kind != "stored" or event.topic in known:
                 continue
@@ -255,11 +256,18 @@ class History:
                 seeders.add(event.connection)
                 continue
             outputs[event.topic] = groups
-            if not progress.has_open_input(groups) and not readers.isdisjoint(self.committers):
+            if event.connection not in seeders:
+                with_own_producer |= groups
+            if not progress.has_open_input(groups):
                 while_idle.append(event)
         for event in while_idle:
+            readers = self.readers.get(event.topic, set())
             writers = {group for groups in outputs.values() for group in groups}
-            if event.connection in seeders or not writers.isdisjoint(self.readers[event.topic]):
+            if readers.isdisjoint(self.committers):
+                is_input = event.connection in seeders and outputs[event.topic] <= with_own_producer
+            else:
+                is_input = event.connection in seeders or not writers.isdisjoint(readers)
+            if is_input:
                 del outputs[event.topic]
         return outputs
 
