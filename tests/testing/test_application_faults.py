@@ -1,5 +1,6 @@
 """The faults that reach an application or change its input, request by request and with real consumers."""
 
+import json
 import sys
 from contextlib import closing
 
@@ -9,8 +10,9 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from barnabas.base.errors import ErrorCode as E
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.history import Event, History
 from barnabas.testing.exploration.trial import Trial
+from barnabas.testing.recording import Recorder
 from barnabas.testing.rules import FaultRule
 from harness.batches import build_batch
 from harness.waiting import wait_until
@@ -61,6 +63,24 @@ def test_held_output_without_acks_outlasts_its_producer(broker):
     with Wire(broker.brokers[0].port) as wire:
         wire.send(produce_request("a", BATCH, acks=0), 9, expect_response=False)
     assert len(broker.wait_for_records("a")) == 1
+
+
+def test_requests_behind_a_held_one_do_not_overtake_it(broker):
+    broker.faults.hold_output(0.2, after=1, times=1)
+    with Wire(broker.brokers[0].port) as wire:
+        for value in b"wxyz":
+            wire.send(produce_request("a", build_batch([bytes([value])]), acks=0), 9, expect_response=False)
+    assert [one.value for one in broker.wait_for_records("a", 4)] == [b"w", b"x", b"y", b"z"]
+
+
+@pytest.mark.slow
+def test_a_held_request_is_not_acknowledged_when_its_broker_stops(broker):
+    rule = Trial("", broker, Fault.parse("hold_output:600"))._rule  # it outlasts a restart
+    with Wire(broker.brokers[0].port) as held:
+        held.send(produce_request("a", BATCH), 9)
+        wait_until(lambda: rule.hits, "the hold")
+        broker.restart()
+        assert (held.receive_or_none(), broker.records("a")) == (None, [])
 
 
 def test_a_refusal_reaches_the_delivery_report(broker):
@@ -231,3 +251,11 @@ def test_the_history_and_a_filtered_fault_continue_through_a_kill(broker, tmp_pa
         1,
         [],
     )
+
+
+def test_a_history_with_long_names_ends_at_its_size_limit(tmp_path):
+    with closing(Recorder(str(path := tmp_path / "history"), 0)) as recorder:
+        for _ in range(2000):
+            recorder.write(Event(kind="request", client="c" * 32_000))
+    last = json.loads(path.read_bytes().splitlines()[-1])
+    assert (path.stat().st_size // 2**20, last["kind"]) == (32, "truncated")

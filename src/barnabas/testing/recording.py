@@ -34,6 +34,9 @@ if TYPE_CHECKING:
 _EVENTS_MAX: Final = 100_000
 """For each broker process: about 15 MB, which takes a second or two to judge."""
 
+_BYTES_MAX: Final = 32 * 1024 * 1024
+"""Clients choose the length of the names in an event."""
+
 _PRODUCER_EXPIRATION_MS: Final = 86_400_000
 
 Completion = Callable[[Any], None]
@@ -53,19 +56,23 @@ class Recorder:
 
     def __init__(self, path: str, position: int) -> None:
         self._file, self._position = open_for_append(path), position
-        self._count = 0
+        self._count = self._size_bytes = 0
+        self._has_ended = False
         self._polled: set[tuple[str, str]] = set()
 
     def close(self) -> None:
-        self._count = _EVENTS_MAX + 1  # responses that are still due
+        self._has_ended = True  # responses that are still due
         os.close(self._file)
 
     def write(self, event: Event) -> None:
+        if self._has_ended:
+            return
         self._count += 1
-        if self._count <= _EVENTS_MAX:
-            fields = {name: value for name in Event.__slots__ if (value := getattr(event, name))}
-            fields = fields if self._count < _EVENTS_MAX else {"kind": "truncated"}
-            os.write(self._file, json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n")
+        self._has_ended = self._count >= _EVENTS_MAX or self._size_bytes >= _BYTES_MAX
+        fields = {name: value for name in Event.__slots__ if (value := getattr(event, name))}
+        fields = {"kind": "truncated"} if self._has_ended else fields
+        line = json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n"
+        self._size_bytes += os.write(self._file, line)
 
     def note_request(self, services: Services, header: RequestHeader, request: Any, number: int) -> Event:
         """Record a request with its number within its API, and return that event."""
@@ -80,7 +87,7 @@ class Recorder:
         )
         if event.detail not in POLLING or not number or (event.detail, event.group) not in self._polled:
             self.write(event)
-            if self._count < _EVENTS_MAX:
+            if not self._has_ended:
                 self._polled.add((event.detail, event.group))
         return event
 
