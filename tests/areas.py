@@ -20,6 +20,7 @@ AREAS = {
     "testing": "testing",
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",
+    "java_twins": "bugs/test_no_false_alarms_java.py",
     "interop": "interop oracle",
     "librdkafka": "interop/test_librdkafka_suite.py",
     "streams": "interop/test_exactly_once_streams.py interop/test_stream_processing.py",

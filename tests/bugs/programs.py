@@ -112,6 +112,15 @@ def explored(*arguments):
         toolchain.unavailable(str(error))
 
 
+def check_quiet(request, directory, language, service):
+    """The normal budget covers the faults that reach the application, and the first in requests."""
+    found = explored(
+        directory, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 19
+    )
+    assert (found.code, found.findings) == (0, []), found.output
+    assert found.faults >= 15, found.output
+
+
 def cases(rows, *marks):
     """Return slow cases of (language, service), in both modes. Any worker can take any of them."""
     return [

@@ -1,8 +1,8 @@
-"""Exploration reports nothing about the correct services of the collection."""
+"""Exploration reports nothing about the correct Python, Go and Node.js services of the collection."""
 
 import pytest
 
-from tests.bugs.programs import MISSED, cases, explored
+from tests.bugs.programs import MISSED, cases, check_quiet, explored
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -18,12 +18,8 @@ DESIGNS = (
 )
 CORRECT = [
     *(("python", f"{design} correct") for design in DESIGNS),
-    ("spring", "correct"),
-    ("spring", "stopping"),
     ("go", "correct"),
     ("node", "correct"),
-    ("streams", "at_least_once"),
-    ("streams", "exactly_once_v2"),
 ]
 
 
@@ -43,9 +39,4 @@ def test_a_restart_shows_an_aggregate_that_was_only_in_memory(tmp_path):
 def test_nothing_is_reported_about_a_correct_service_or_a_bug_that_is_missed(
     request, tmp_path, language, service
 ):
-    """The normal budget covers the faults that reach the application, and the first in requests."""
-    found = explored(
-        tmp_path, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 19
-    )
-    assert (found.code, found.findings) == (0, []), found.output
-    assert found.faults >= 15, found.output
+    check_quiet(request, tmp_path, language, service)
