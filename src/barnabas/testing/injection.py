@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from copy import copy
 from dataclasses import asdict, replace
 from functools import partial
@@ -23,9 +22,16 @@ from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import Broker
-from barnabas.system.region import FileSlice
 from barnabas.testing import odd_input
 from barnabas.testing.exploration.history import Event, Kind
+from barnabas.testing.fault_context import (
+    DROPPED,
+    INSPECTED_BYTES_MAX,
+    RECORD_APIS,
+    FaultContext,
+    MeteredFaultContext,
+    topic_list,
+)
 from barnabas.testing.group_faults import BatchCut, Replacements, is_joining_or_leaving
 from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER
@@ -35,19 +41,11 @@ from barnabas.testing.traffic import RecentTraffic, groups_in, topic_of, topics_
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.net.contracts import ClientConnection, Part
+    from barnabas.net.contracts import ClientConnection
     from barnabas.net.reactor import Reactor
 
-_COPIED_BYTES_MAX: Final = 16 * 1024
-_INSPECTED_BYTES_MAX: Final = 256 * 1024
-"""Except for fetches, a larger message has so many entries that inspecting it would stall the broker."""
-
-_RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
 _CREATING_APIS: Final = (ApiKey.CREATE_TOPICS, ApiKey.METADATA)
-_DROPPED: Final = "dropped by a fault rule"
 _RECHECK_MS: Final = 50
-_WITHHELD_DELAY_MS: Final = 50
-"""A consumer fetches again at once, so a response without its records must take some time."""
 
 
 class ShiftedClock(SystemClock):
@@ -114,128 +112,10 @@ def broker_with_faults(settings: Settings, clock_shift_ms: int = 0) -> Broker:
     return FaultBroker(settings, ShiftedClock(clock_shift_ms))
 
 
-def _joined(parts: Sequence[Part]) -> bytes:
-    return b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts)
-
-
-def _take_bytes(parts: Sequence[Part]) -> bytes:
-    try:
-        return _joined(parts)
-    finally:
-        for part in parts:
-            if isinstance(part, FileSlice):
-                part.release()
-
-
 def _encoded(header: frames.RequestHeader, request: Any) -> memoryview:
     return memoryview(
         bytearray(frames.encode_request_header(*header[:4]) + request.encode(header.api_version))
     )
-
-
-def _topic_list(message: messages.Message | None) -> str | None:
-    names = ("topic_data", "topics", "responses", "results")
-    return next((name for name in names if getattr(message, name, None)), None)
-
-
-class _FaultContext(RequestContext):
-    """A request context that applies a fault rule to the response.
-
-    Args:
-        failed: the response for the topic that an error rule took out of the request.
-        completion: records the response in the history.
-    """
-
-    def __init__(
-        self,
-        owner: FaultDispatcher,
-        rule: FaultRule | None,
-        failed: Any,
-        completion: Completion | None,
-        *arguments: Any,
-    ) -> None:
-        super().__init__(*arguments)
-        self._owner, self._failed, self._completion = owner, failed, completion
-        self._cut = owner.cuts.get(id(rule)) if self.spec.key == ApiKey.FETCH else None
-        self._action = rule.action if rule else None
-        self._duration_ms = round((rule.seconds or 0) * 1000) if rule else 0
-
-    def respond_parts(self, parts: Sequence[Part]) -> None:
-        size, response = sum(map(len, parts)), None
-        if self._action or size <= _COPIED_BYTES_MAX:
-            if (traffic := self.connection.traffic) is not None:
-                traffic.output.staged_bytes += sum(len(one) for one in parts if isinstance(one, FileSlice))
-            try:
-                frame, response = self._alter(_take_bytes(parts))
-            except OSError as error:
-                self.hang_up(f"the records could not be read: {error}")
-                return
-            parts = [frame]
-        elif size <= _INSPECTED_BYTES_MAX or self.spec.key in _RECORD_APIS:
-            with suppress(OSError, DecodeError):  # the send path handles the same failure
-                response = self._decode(_joined(parts))[1]
-        self._record(response)
-        self._finish(partial(self._note_and_respond, parts, response))
-
-    def _record(self, response: messages.Message | str | None) -> None:
-        completion, self._completion = self._completion, None
-        if completion:
-            completion(response)
-
-    def _note_and_respond(self, parts: Sequence[Part], response: messages.Message | None) -> None:
-        if response is None:
-            self._note("a response that was not checked for errors")
-        elif self.connection.is_open:
-            recent, image = self._owner.recent, self.services.image
-            recent.note_response(self.client_id, self.spec.name, response, image, self.connection)
-        super().respond_parts(parts)
-
-    def _note(self, what: str) -> None:
-        if self.connection.is_open:
-            self._owner.recent.note_error(self.client_id, self.spec.name, what)
-
-    def respond_nothing(self) -> None:
-        self._record(None)
-        self._finish(super().respond_nothing)
-
-    def hang_up(self, reason: str) -> None:
-        self._record(reason)
-        self._note(f"no response, {reason}")
-        super().hang_up(reason)
-
-    def _decode(self, frame: bytes) -> tuple[int, Any]:
-        body = frames.decode_response_header(memoryview(frame), self.spec.key, self.api_version)[1]
-        return body, self.spec.response.decode_from(frame, self.api_version, body)[0]
-
-    def _alter(self, frame: bytes) -> tuple[bytes, messages.Message]:
-        body, response = self._decode(frame)
-        if name := _topic_list(self._failed):
-            getattr(response, name).extend(getattr(self._failed, name))
-        if self._action == "throttle":
-            response.throttle_time_ms = self._duration_ms
-        elif self._cut and self._cut.cut(response, self.services.image, self.services.clock.monotonic_ms()):
-            self._action, self._duration_ms = "delay", _WITHHELD_DELAY_MS
-        elif not name:
-            return frame, response
-        return frame[:body] + bytes(response.encode(self.api_version)), response
-
-    def _finish(self, send: Callable[[], None]) -> None:
-        connection = self.connection
-        if self._action == "drop_response":
-            self.hang_up(_DROPPED)
-        elif self._action == "restart" and self._owner.restart is not None:
-            self.hang_up(_DROPPED)
-            self._owner.restart()
-        elif self._action == "delay":
-            self._owner.reactor.call_later(self._duration_ms, lambda: send() if connection.is_open else None)
-        else:
-            if self._action == "throttle" and connection.is_open:
-                self._owner.muted_until[connection] = self.services.clock.monotonic_ms() + self._duration_ms
-            send()
-
-
-class _MeteredFaultContext(MeteredContext, _FaultContext):
-    """A `_FaultContext` that also applies client quotas."""
 
 
 class FaultDispatcher(Dispatcher):
@@ -387,10 +267,10 @@ class FaultDispatcher(Dispatcher):
             super().request_received(connection, frame)
         elif rule.action == "drop_request":
             api = messages.BY_KEY[header.api_key].name
-            self.recent.note_error(header.client_id, api, f"not handled, {_DROPPED}")
+            self.recent.note_error(header.client_id, api, f"not handled, {DROPPED}")
             if completion:
-                completion(_DROPPED)
-            connection.close(_DROPPED)
+                completion(DROPPED)
+            connection.close(DROPPED)
         elif rule.action == "hold_output":
             self._note_batches("held", connection, header, request)
             if request.acks == 0:  # its producer has moved on, and may disconnect
@@ -409,11 +289,9 @@ class FaultDispatcher(Dispatcher):
     def _apply_to_next(
         self, rule: FaultRule | None, failed: messages.Message | None, completion: Completion | None
     ) -> None:
-        self._make_context = partial(_FaultContext, self, rule, failed, completion)
+        self._make_context = partial(FaultContext, self, rule, failed, completion)
         if self.services.metering is not None:
-            self.services.metering.make_context = partial(
-                _MeteredFaultContext, self, rule, failed, completion
-            )
+            self.services.metering.make_context = partial(MeteredFaultContext, self, rule, failed, completion)
 
     def _release(
         self, connection: ClientConnection, frame: memoryview, rule: FaultRule, completion: Completion | None
@@ -500,7 +378,7 @@ class FaultDispatcher(Dispatcher):
         self._served_version(key, header.api_version)  # an API that is not served has no name to count
         self._requests[key] += 1
         # Clients refresh the metadata of every topic that they ever used.
-        is_noted = key in _RECORD_APIS or (key != ApiKey.METADATA and len(frame) <= _INSPECTED_BYTES_MAX)
+        is_noted = key in RECORD_APIS or (key != ApiKey.METADATA and len(frame) <= INSPECTED_BYTES_MAX)
         if not (rules or is_noted) or (request := self._decoded(header, frame)) is None:
             return None, None
         if is_noted:
@@ -581,7 +459,7 @@ class FaultDispatcher(Dispatcher):
         if key == ApiKey.HEARTBEAT and rule.action in ("rebalance", "rebalance_mid_batch"):
             services.groups.write(request.group_id, partial(_rebalance, request.group_id), _ignore, _ignore)
         rest, is_whole = copy(request), rule.topic is None or rule.action == "take_partitions"
-        if name := _topic_list(request):
+        if name := topic_list(request):
             hit: dict[bool, list[Any]] = {True: [], False: []}
             for entry in getattr(request, name):
                 hit[is_whole or any(map(rule.covers, topics_in(entry, services.image)))].append(entry)
@@ -590,7 +468,7 @@ class FaultDispatcher(Dispatcher):
         failed = served.route.error_response(request, error, version)
         if failed is None:
             context.hang_up(str(error))
-        elif _topic_list(failed) and (_topic_list(rest) or (key == ApiKey.METADATA and version)):
+        elif topic_list(failed) and (topic_list(rest) or (key == ApiKey.METADATA and version)):
             # The other topics are served, and Metadata still lists the brokers.
             self._apply_to_next(rule, failed, completion)
             super().request_received(connection, _encoded(header, rest))

@@ -1,0 +1,148 @@
+"""The response side of a fault rule: records a response, and changes, delays or drops it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.base.errors import DecodeError
+from barnabas.handlers.metering import MeteredContext
+from barnabas.handlers.request import RequestContext
+from barnabas.protocol import frames, messages
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.system.region import FileSlice
+from barnabas.testing.recording import Completion
+from barnabas.testing.rules import FaultRule
+
+if TYPE_CHECKING:
+    from barnabas.net.contracts import Part
+    from barnabas.testing.injection import FaultDispatcher
+
+_COPIED_BYTES_MAX: Final = 16 * 1024
+INSPECTED_BYTES_MAX: Final = 256 * 1024
+"""Except for fetches, a larger message has so many entries that inspecting it would stall the broker."""
+
+RECORD_APIS: Final = (ApiKey.PRODUCE, ApiKey.FETCH, ApiKey.SHARE_FETCH)
+DROPPED: Final = "dropped by a fault rule"
+_WITHHELD_DELAY_MS: Final = 50
+"""A consumer fetches again at once, so a response without its records must take some time."""
+
+
+def _joined(parts: Sequence[Part]) -> bytes:
+    return b"".join(part.read() if isinstance(part, FileSlice) else part for part in parts)
+
+
+def _take_bytes(parts: Sequence[Part]) -> bytes:
+    try:
+        return _joined(parts)
+    finally:
+        for part in parts:
+            if isinstance(part, FileSlice):
+                part.release()
+
+
+def topic_list(message: messages.Message | None) -> str | None:
+    names = ("topic_data", "topics", "responses", "results")
+    return next((name for name in names if getattr(message, name, None)), None)
+
+
+class FaultContext(RequestContext):
+    """A request context that applies a fault rule to the response.
+
+    Args:
+        failed: the response for the topic that an error rule took out of the request.
+        completion: records the response in the history.
+    """
+
+    def __init__(
+        self,
+        owner: FaultDispatcher,
+        rule: FaultRule | None,
+        failed: Any,
+        completion: Completion | None,
+        *arguments: Any,
+    ) -> None:
+        super().__init__(*arguments)
+        self._owner, self._failed, self._completion = owner, failed, completion
+        self._cut = owner.cuts.get(id(rule)) if self.spec.key == ApiKey.FETCH else None
+        self._action = rule.action if rule else None
+        self._duration_ms = round((rule.seconds or 0) * 1000) if rule else 0
+
+    def respond_parts(self, parts: Sequence[Part]) -> None:
+        size, response = sum(map(len, parts)), None
+        if self._action or size <= _COPIED_BYTES_MAX:
+            if (traffic := self.connection.traffic) is not None:
+                traffic.output.staged_bytes += sum(len(one) for one in parts if isinstance(one, FileSlice))
+            try:
+                frame, response = self._alter(_take_bytes(parts))
+            except OSError as error:
+                self.hang_up(f"the records could not be read: {error}")
+                return
+            parts = [frame]
+        elif size <= INSPECTED_BYTES_MAX or self.spec.key in RECORD_APIS:
+            with suppress(OSError, DecodeError):  # the send path handles the same failure
+                response = self._decode(_joined(parts))[1]
+        self._record(response)
+        self._finish(partial(self._note_and_respond, parts, response))
+
+    def _record(self, response: messages.Message | str | None) -> None:
+        completion, self._completion = self._completion, None
+        if completion:
+            completion(response)
+
+    def _note_and_respond(self, parts: Sequence[Part], response: messages.Message | None) -> None:
+        if response is None:
+            self._note("a response that was not checked for errors")
+        elif self.connection.is_open:
+            recent, image = self._owner.recent, self.services.image
+            recent.note_response(self.client_id, self.spec.name, response, image, self.connection)
+        super().respond_parts(parts)
+
+    def _note(self, what: str) -> None:
+        if self.connection.is_open:
+            self._owner.recent.note_error(self.client_id, self.spec.name, what)
+
+    def respond_nothing(self) -> None:
+        self._record(None)
+        self._finish(super().respond_nothing)
+
+    def hang_up(self, reason: str) -> None:
+        self._record(reason)
+        self._note(f"no response, {reason}")
+        super().hang_up(reason)
+
+    def _decode(self, frame: bytes) -> tuple[int, Any]:
+        body = frames.decode_response_header(memoryview(frame), self.spec.key, self.api_version)[1]
+        return body, self.spec.response.decode_from(frame, self.api_version, body)[0]
+
+    def _alter(self, frame: bytes) -> tuple[bytes, messages.Message]:
+        body, response = self._decode(frame)
+        if name := topic_list(self._failed):
+            getattr(response, name).extend(getattr(self._failed, name))
+        if self._action == "throttle":
+            response.throttle_time_ms = self._duration_ms
+        elif self._cut and self._cut.cut(response, self.services.image, self.services.clock.monotonic_ms()):
+            self._action, self._duration_ms = "delay", _WITHHELD_DELAY_MS
+        elif not name:
+            return frame, response
+        return frame[:body] + bytes(response.encode(self.api_version)), response
+
+    def _finish(self, send: Callable[[], None]) -> None:
+        connection = self.connection
+        if self._action == "drop_response":
+            self.hang_up(DROPPED)
+        elif self._action == "restart" and self._owner.restart is not None:
+            self.hang_up(DROPPED)
+            self._owner.restart()
+        elif self._action == "delay":
+            self._owner.reactor.call_later(self._duration_ms, lambda: send() if connection.is_open else None)
+        else:
+            if self._action == "throttle" and connection.is_open:
+                self._owner.muted_until[connection] = self.services.clock.monotonic_ms() + self._duration_ms
+            send()
+
+
+class MeteredFaultContext(MeteredContext, FaultContext):
+    """A `FaultContext` that also applies client quotas."""
