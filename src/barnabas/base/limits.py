@@ -52,6 +52,15 @@ HEADER_TAGS_MAX = 1000
 STEP_US = 10_000
 """How long divisible work runs before other clients are served."""
 
+TURN_MS = 50
+"""How long a loop iteration serves requests in order of arrival, or runs timers or scheduled calls."""
+
+LONG_REQUESTS_MAX = 2
+"""Requests of one API that run at once beyond their first step: as many as there are worker threads."""
+
+STEP_BYTES_PER_US = 256
+"""What a request is assumed to allocate while it runs: a few small objects in a microsecond."""
+
 INLINE_ENTRIES_MAX = 16_384
 """A message with more array entries is decoded or encoded on a worker thread."""
 

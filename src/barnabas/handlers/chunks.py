@@ -7,7 +7,7 @@ its size limit, the remaining entries fail without being processed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -179,6 +179,20 @@ def serve_in_chunks(context: RequestContext, request: Message, chunking: Chunkin
         context.respond_encoded(*(yield from joined.finish()))
     else:
         context.respond_nothing()
+
+
+def respond_in_parts(context: RequestContext, parts: Iterable[Message], array: str) -> Steps[None]:
+    """Send one response with the entries in the `array` of all `parts`, which must be small and at least one.
+
+    For a list of the broker's state: only its bytes are kept, and they count as the connection's memory.
+    """
+    joined = _JoinedResponse((array,), context.api_version)
+    for part in parts:
+        before = joined.size_bytes
+        yield from joined.add(part, 0, False)
+        context.hold(joined.size_bytes - before)
+        yield None
+    context.respond_encoded(*(yield from joined.finish()))
 
 
 class _JoinedResponse:

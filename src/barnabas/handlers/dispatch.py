@@ -20,6 +20,7 @@ from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYT
 from barnabas.handlers.request_log import RequestLogEntry
 from barnabas.handlers.request_times import RequestTimesStatistics
 from barnabas.handlers.routes import ROUTES, Route
+from barnabas.handlers.seats import Seats
 from barnabas.handlers.served_version import ServedVersion
 from barnabas.handlers.services import Services
 from barnabas.protocol import frames, messages, schema
@@ -47,7 +48,15 @@ class Dispatcher:
             their ports.
     """
 
-    __slots__ = ("_complete_parked_fetches", "_make_context", "_routes", "_served", "_steps", "services")
+    __slots__ = (
+        "_complete_parked_fetches",
+        "_make_context",
+        "_routes",
+        "_seats",
+        "_served",
+        "_steps",
+        "services",
+    )
 
     services: Services
 
@@ -71,6 +80,7 @@ class Dispatcher:
         self._steps = steps
         self._complete_parked_fetches = complete_parked_fetches
         self._served: dict[tuple[int, int], ServedVersion] = {}
+        self._seats: dict[int, Seats] = {}
 
     def connection_opened(self, connection: "ClientConnection") -> None:  # noqa: ARG002
         """Turn the request log on or off if its logger's level has changed."""
@@ -136,7 +146,10 @@ class Dispatcher:
             api_version = -1  # one entry for all 65,536 possible versions
         served = self._served.get((api_key, api_version))
         if served is None:
-            served = self._served[api_key, api_version] = ServedVersion(route, api_version, self._steps)
+            seats = self._seats.setdefault(api_key, Seats(self.services.clock.monotonic_us))
+            served = self._served[api_key, api_version] = ServedVersion(
+                route, api_version, self._steps, seats
+            )
         return served
 
     def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:

@@ -178,7 +178,7 @@ class RequestContext:
         """
         steps = self._guarded(request, steps)
         if (memory := self.connection.memory) is not None:
-            steps = Abortable(steps, memory)
+            steps = Abortable(steps, memory, self.served.seats)
         self.served.steps.run(steps)
 
     def hold(self, size_bytes: int) -> None:

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers.request_times import RequestTimes
+from barnabas.handlers.seats import Seats
 from barnabas.protocol.frames import response_header_packer
 from barnabas.timing.steps import StepRunner
 
@@ -17,6 +18,7 @@ class ServedVersion:
 
     Args:
         api_version: -1 for all unsupported versions.
+        seats: shared by all versions of the API.
 
     Attributes:
         decode: see `Message.decoder`. None for an unsupported version, to which only ApiVersions sends a
@@ -33,11 +35,15 @@ class ServedVersion:
         "inline_entries_max",
         "pack_header",
         "route",
+        "seats",
         "steps",
         "times",
     )
 
-    def __init__(self, route: "Route", api_version: int, steps: StepRunner | None = None) -> None:
+    def __init__(
+        self, route: "Route", api_version: int, steps: StepRunner | None = None, seats: Seats | None = None
+    ) -> None:
+        self.seats = seats
         self.steps = steps or StepRunner()
         bound = route.bound
         self.bytes_max = bound.bytes_max
@@ -54,6 +60,6 @@ class ServedVersion:
     def for_followers(self) -> "ServedVersion":
         """Return a copy with separate counters for followers' fetches, created on first use."""
         if self.followers is None:
-            self.followers = ServedVersion(self.route, self.times.api_version, self.steps)
+            self.followers = ServedVersion(self.route, self.times.api_version, self.steps, self.seats)
             self.followers.followers = self.followers
         return self.followers

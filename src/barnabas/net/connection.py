@@ -12,6 +12,7 @@ A request is in flight from `_start_request` until `respond`, `complete_without_
     waiting in `_frames` -- _deliver_next --> in flight -- deliver --> with the handler
     received whole and alone --> in flight, staged in `loop.received` -- deliver --> with the handler
     with the handler -- pause --> waiting
+    staged, but the loop is overloaded -- put_back --> waiting, until `take_turn`
 
 `InputState` and `OutputState` together decide what the socket is polled for (`_interest_now`). Nothing is
 read while a whole request waits or output is queued. EPOLLRDHUP then still reports a peer that has left, and
@@ -81,6 +82,8 @@ class InputState(Enum):
     """The next loop iteration, which calls the handler's `request_received` or `request_waiting`."""
     BLOCKED = auto()
     """The response to the request in flight. A complete request is waiting after it."""
+    POSTPONED = auto()
+    """Its turn among the requests of an overloaded loop."""
     PAUSED = auto()
     """`resume`."""
 
@@ -115,6 +118,7 @@ class Connection:
         "_interest",
         "_is_announced",
         "_is_paused",
+        "_is_postponed",
         "_is_processing",
         "_is_scheduled",
         "_loop",
@@ -185,7 +189,7 @@ class Connection:
         self._frames: deque[memoryview] | None = None  # whole requests that wait; never empty
         self._interest = READ_INTEREST
         self._peer_events = EPOLLRDHUP  # 0 once the peer's FIN was seen, which epoll would report forever
-        self._is_paused = False
+        self._is_paused = self._is_postponed = False
         self._is_announced = False  # `request_waiting` was called for the first of `_frames`
         self._is_processing = False  # `_process` is on the stack
         self._is_scheduled = False  # the loop will call `advance`
@@ -213,8 +217,8 @@ class Connection:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a request is in flight or reading is paused. Neither counts as idle time."""
-        return self.requests_in_flight > 0 or self._is_paused
+        """Whether a request is in flight or postponed, or reading is paused. None counts as idle time."""
+        return self.requests_in_flight > 0 or self._is_paused or self._is_postponed
 
     @property
     def state(self) -> ConnectionState:
@@ -226,6 +230,8 @@ class Connection:
             return InputState.PAUSED
         if self._frames is None:
             return InputState.READING
+        if self._is_postponed:
+            return InputState.POSTPONED
         return InputState.BLOCKED if self.requests_in_flight and self._is_announced else InputState.READY
 
     def buffer_bytes(self) -> int:
@@ -324,9 +330,7 @@ class Connection:
 
     def pause(self, frame: memoryview | None = None) -> None:
         if frame is not None:
-            self._frames = deque((frame, *(self._frames or ())))
-            self.requests_received -= 1
-            self.requests_in_flight -= 1
+            self._undeliver(frame)
         self._is_paused = True
         self._settle()
 
@@ -412,6 +416,17 @@ class Connection:
             if self._output.is_closed:
                 self._settle()
 
+    def put_back(self, frame: memoryview) -> None:
+        """Keep a staged request, which the loop has postponed, until `take_turn`."""
+        self._undeliver(frame)
+        self._is_postponed = True
+        self._settle()
+
+    def take_turn(self) -> None:
+        """Deliver the request that was postponed."""
+        self._is_postponed = False
+        self._process(has_turn=True)
+
     def flush(self) -> None:
         output = self._output
         had_queue = output.queue is not None
@@ -430,7 +445,7 @@ class Connection:
         if mask & (EPOLLERR | EPOLLHUP):
             if is_abandoned or self._is_paused or self._output.queue is not None:
                 self.close("the peer disconnected")
-            elif self.input_state is InputState.BLOCKED:
+            elif self.input_state in (InputState.BLOCKED, InputState.POSTPONED):
                 self._watch(EPOLLONESHOT)  # with any other interest, even none, epoll keeps reporting a reset
             else:
                 self.receive()  # its last requests are still served
@@ -536,7 +551,7 @@ class Connection:
         assert state in TRANSITIONS[self._state], f"{self.id}: {self._state} -> {state}"
         self._state = state
         log.debug("%s connection %s: %s", "Draining" if self.is_open else "Closing", self.id, reason)
-        self.requests_in_flight, self._is_paused = 0, False
+        self.requests_in_flight, self._is_paused, self._is_postponed = 0, False, False
         self._frames = self.pipeline = None
         if self._reader is not None:
             self._reader.discard()
@@ -546,7 +561,7 @@ class Connection:
 
     # Scheduling
 
-    def _process(self) -> None:
+    def _process(self, *, has_turn: bool = False) -> None:
         """Send queued output, then deliver waiting requests up to this iteration's limit."""
         if self._is_processing:
             return
@@ -558,9 +573,12 @@ class Connection:
         while (frames := self._frames) is not None and output.queue is None and not self._is_paused:
             if self.requests_in_flight and not self._is_announced:
                 self._announce(frames[0])
-            elif self.requests_in_flight or not requests_left or loop.is_stopping:
+            elif self.requests_in_flight or not requests_left or loop.is_stopping or self._is_postponed:
                 break
+            elif not has_turn and loop.postpone(self, frames[0]):
+                self._is_postponed = True
             else:
+                has_turn = True
                 self._deliver_next(frames)
                 requests_left = requests_left - 1 if loop.monotonic_ms() <= until_ms else 0
         if output.buffer:
@@ -576,6 +594,11 @@ class Connection:
         if self._budget is not None:
             self._budget.release(self)
         self.deliver(frame)
+
+    def _undeliver(self, frame: memoryview) -> None:
+        self._frames = deque((frame, *(self._frames or ())))
+        self.requests_received -= 1
+        self.requests_in_flight -= 1
 
     def _start_request(self) -> None:
         self.requests_received += 1

@@ -294,6 +294,9 @@ class ConnectionLoop(Protocol):
     def send_gathered(self) -> None:
         """Send the small responses that connections held back while a batch of requests was served."""
 
+    def postpone(self, connection: "Connection", frame: memoryview) -> bool:
+        """Return False to serve a request now. If True, the loop calls the connection's `take_turn` later."""
+
     def watch(self, connection: "Connection", interest: int) -> None:
         """Change the events for which a connection is polled."""
 

@@ -5,6 +5,9 @@ connections and end-of-iteration calls. Events, scheduled calls and timers are c
 the next poll return at once, so neither a busy connection nor 10,000 wakeups stall the others. Polling is
 level-triggered, so a bounded read needs no record of what is left.
 
+Once an iteration has taken TURN_MS, further requests go to the backlog (`net/backlog.py`), and so do all that
+arrive until it is empty. The sockets are then polled between any two long pieces of work.
+
 Small requests are served in batches: up to 16 are read, then handled, then their responses are sent.
 Alternating between the kernel and the interpreter for each request costs a third more CPU (ADR 0013).
 """
@@ -12,11 +15,13 @@ Alternating between the kernel and the interpreter for each request costs a thir
 import logging
 from collections import deque
 from collections.abc import Callable
+from math import inf
 from threading import RLock
 
 from barnabas.base.clock import Clock, SystemClock
-from barnabas.base.limits import LOGIN_MEMORY_BYTES_MAX, READ_CHUNK_BYTES
+from barnabas.base.limits import LOGIN_MEMORY_BYTES_MAX, READ_CHUNK_BYTES, STEP_US, TURN_MS
 from barnabas.net.acceptor import Acceptor
+from barnabas.net.backlog import Backlog, lane_of
 from barnabas.net.bulk_send import send_spans
 from barnabas.net.connection import READ_INTEREST, Connection, ConnectionStatistics
 from barnabas.net.contracts import ConnectionHandler, Timer, Timers, Transport
@@ -121,6 +126,10 @@ class Reactor:
             opened=self._open,
         )
         self._advancing: list[Connection] = []
+        self._backlog: Backlog[Connection] = Backlog()
+        self._latest: tuple[Connection, memoryview, int] | None = None  # served at once, and when
+        self._was_long = False  # the last iteration
+        self._is_overdue = False  # it has also left its calls and timers to this one
         self._calls: deque[Callable[[], object]] = deque()
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
@@ -262,14 +271,24 @@ class Reactor:
             self.handle_received()
         if others is not None:
             self._handle_others(others)
-        self._run_due()
+        if self._backlog.waiting and (self._is_overdue or not self._is_long()):
+            self._serve_backlog(STEP_US if self._is_overdue else inf)
+        self._is_overdue = not self._is_overdue and self._is_long()
+        if self._is_overdue:
+            self._note_latest_cost()
+        else:
+            self._run_due()
+        self._was_long, self._latest = self._is_long(), None
 
     def handle_received(self) -> None:
         received = self.received
         self.is_gathering = True
         for connection, frame in received:
             try:
-                connection.deliver(frame)
+                if connection.requests_in_flight and self.postpone(connection, frame):
+                    connection.put_back(frame)
+                else:
+                    connection.deliver(frame)
             except Exception:
                 self._connection_failed(connection)
         received.clear()
@@ -305,6 +324,15 @@ class Reactor:
 
     # Called by connections
 
+    def postpone(self, connection: Connection, frame: memoryview) -> bool:
+        now_ms = self.monotonic_ms()
+        if not (self._backlog.waiting or self._was_long or now_ms > self.now_ms + TURN_MS):
+            self._latest = connection, frame, now_ms
+            return False
+        self._note_latest_cost()
+        self._backlog.add(connection, lane_of(connection.principal, frame))
+        return True
+
     def watch(self, connection: Connection, interest: int) -> None:
         self._poller.modify(connection.fd, interest)
 
@@ -315,6 +343,7 @@ class Reactor:
         """Unregister a closed connection, before its descriptor is closed."""
         del self._connections[connection.fd]
         self._poller.unregister(connection.fd)
+        self._backlog.discard(connection)
         if self._idle is not None:
             self._idle.discard(connection)
         connection.traffic.retire(connection)
@@ -330,6 +359,8 @@ class Reactor:
     def _wait_s(self) -> float:
         """Return the poll timeout; -1 for none."""
         if self._calls or self._advancing or self._turn_end_calls or self._calls_from_threads:
+            return 0
+        if self._backlog.waiting or self._is_overdue:
             return 0
         deadline_ms = self._timers.next_deadline_ms()
         if deadline_ms is None:
@@ -350,16 +381,52 @@ class Reactor:
             else:
                 self._acceptor.handle(fd, self._iterations)
 
+    def _is_long(self) -> bool:
+        return self.monotonic_ms() > self.now_ms + TURN_MS
+
+    def _note_latest_cost(self) -> None:
+        """Tell the backlog what the request took that made this iteration long: more like it may follow."""
+        if self._latest is not None:
+            (connection, frame, began_ms), self._latest = self._latest, None
+            took_us = 1000 * (self.monotonic_ms() - began_ms)
+            self._backlog.note_cost(lane_of(connection.principal, frame), took_us)
+
+    def _serve_backlog(self, cost_us_max: float) -> None:
+        now_us = self._clock.monotonic_us
+        began_us = now_us()
+        until_us = began_us + 1000 * TURN_MS
+        while began_us < until_us and (taken := self._backlog.take(cost_us_max)):
+            connection, lane = taken
+            try:
+                connection.take_turn()
+            except Exception:
+                self._connection_failed(connection)
+            ended_us = now_us()
+            self._backlog.served(lane, ended_us - began_us)
+            began_us = ended_us
+
+    def _run_calls(self) -> None:
+        until_ms = self.monotonic_ms() + TURN_MS
+        for _ in range(min(len(self._calls), CALLS_PER_TURN_MAX)):
+            self._run_call(self._calls.popleft())
+            if self.monotonic_ms() > until_ms:
+                return
+
+    def _run_timers(self) -> None:
+        until_ms = self.monotonic_ms() + TURN_MS
+        for _ in range(TIMERS_PER_TURN_MAX):
+            if not self._timers.advance(self.now_ms, 1) or self.monotonic_ms() > until_ms:
+                return
+
     def _run_due(self) -> None:
         if self._calls_from_threads:
             self._take_calls_from_threads()
         self.is_gathering = True
         if self._calls:
-            for _ in range(min(len(self._calls), CALLS_PER_TURN_MAX)):
-                self._run_call(self._calls.popleft())
+            self._run_calls()
         deadline_ms = self._timers.next_deadline_ms()
         if deadline_ms is not None and deadline_ms <= self.now_ms:
-            self._run_call(lambda: self._timers.advance(self.now_ms, TIMERS_PER_TURN_MAX))
+            self._run_call(self._run_timers)
         self.is_gathering = False
         if self.gathered:
             self.send_gathered()

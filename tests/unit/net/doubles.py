@@ -146,6 +146,9 @@ class ScriptedLoop:
         for connection in gathered:
             connection.flush()
 
+    def postpone(self, connection: Connection, frame: memoryview) -> bool:
+        return False
+
     def watch(self, connection: Connection, interest: int) -> None:
         assert interest != self.interest, "a system call for nothing"
         self.interest = interest

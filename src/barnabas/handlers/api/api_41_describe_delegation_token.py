@@ -13,40 +13,47 @@ Versions
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 from barnabas.base.errors import ApiError
 from barnabas.handlers.api.token_requests import check_login, secret_key
+from barnabas.handlers.chunks import respond_in_parts
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.security.delegation import token_hmac
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps
 
 _Token = messages.DescribeDelegationTokenResponseDescribedDelegationToken
 _Renewer = messages.DescribeDelegationTokenResponseDescribedDelegationTokenRenewer
 
+_TOKENS_PER_STEP = 32
+
 
 def handle(context: RequestContext, request: messages.DescribeDelegationTokenRequest) -> None:
     check_login(context)
-    context.run(request, _describe(context, request, secret_key(context)))
+    context.run(request, respond_in_parts(context, _parts(context, request, secret_key(context)), "tokens"))
 
 
-def _describe(
+def _parts(
     context: RequestContext, request: messages.DescribeDelegationTokenRequest, key: str
-) -> Steps[None]:
+) -> Iterator[messages.DescribeDelegationTokenResponse]:
     wanted = {f"{one.principal_type}:{one.principal_name}" for one in request.owners or ()}
-    response = messages.DescribeDelegationTokenResponse()
-    for token in list(context.services.image.security.delegation_tokens.values()):
+
+    def is_listed(token: Any) -> bool:
         parties = token.owner, token.requester, *token.renewers
-        if (request.owners is None or not wanted.isdisjoint(parties)) and (
+        return (request.owners is None or not wanted.isdisjoint(parties)) and (
             context.principal in parties
             or context.allows(Operation.DESCRIBE, Resource.DELEGATION_TOKEN, token.token_id, quiet=True)
             or context.allows(Operation.DESCRIBE_TOKENS, Resource.USER, token.owner, quiet=True)
-        ):
-            response.tokens.append(_described(token, key, context.api_version))
-        yield None
-    yield from context.respond_large(response, sum(1 + len(one.renewers) for one in response.tokens))
+        )
+
+    tokens = list(context.services.image.security.delegation_tokens.values())
+    for start in range(0, len(tokens) or 1, _TOKENS_PER_STEP):
+        listed = filter(is_listed, tokens[start : start + _TOKENS_PER_STEP])
+        yield messages.DescribeDelegationTokenResponse(
+            tokens=[_described(token, key, context.api_version) for token in listed]
+        )
 
 
 def _described(token: Any, key: str, version: int) -> _Token:
