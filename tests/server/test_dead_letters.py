@@ -10,8 +10,10 @@ from click.testing import CliRunner
 from confluent_kafka import AcknowledgeType, ShareConsumer
 from crc32c import crc32c
 
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.cli.root import root
 from barnabas.fetch.share.dead_letter_batch import Letter, build_letters
+from barnabas.fetch.share.dead_letters import DeadLetterQueues
 from barnabas.net.local_client import ask, socket_path
 from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
@@ -290,11 +292,98 @@ def test_batches_fit_the_queue_and_a_record_that_cannot_loses_only_its_copy(eith
         assert [one.value for one in letters(wire, "dlq.sizes", 4)] == [*values[:2], None, b"d"]
 
 
+def test_a_compacted_queue_gets_the_letters_after_one_without_a_key(either):
+    builder = BatchBuilder()
+    for key, value in (b"k0", b"job-0"), (None, b"no key"), (b"k2", b"job-2"), (b"k3", b"job-3"):
+        builder.append(timestamp=-1, key=key, value=value)
+    with connect(either) as wire:
+        wire.make_topic("dlq.keys", cleanup_policy="compact", **ENABLED)
+        topic_id = wire.make_topic("keys")
+        wait_until(lambda: wire.produce("keys", builder.build()).error_code == 0, "a leader")
+        member = join(wire, "keys", topic_id, "dlq.keys")
+        take(wire, member)
+        for offset in range(4):  # Kafka gives up the whole batch that has the letter without a key
+            settle(wire, member, (offset, offset, REJECT))
+            wait_until(lambda left=3 - offset: lag(wire, "keys") == left, "the archiving", 30)
+        found = {one.key: one.value for one in letters(wire, "dlq.keys", 3)}
+    ours = {b"keys:keys:0:1": b"no key"} if isinstance(either, BarnabasBroker) else {}
+    assert found == {b"k0": b"job-0", b"k2": b"job-2", b"k3": b"job-3"} | ours
+
+
+@pytest.mark.parametrize("copies", [False, True])
+def test_a_letter_without_its_copy_is_no_tombstone_in_a_compacted_queue_and_replaces_no_other(broker, copies):
+    name = f"large-{copies}"
+    with connect(broker) as wire:
+        wire.make_topic(f"dlq.{name}", cleanup_policy="compact", max_message_bytes="2000", **ENABLED)
+        member = jobs(wire, name, [b"a", b"b" * 5000, b"c"], copies=copies)
+        take(wire, member)
+        settle(wire, member, (0, 2, REJECT))
+        found = letters(wire, f"dlq.{name}", 3)
+    bare = [(f"{name}:{name}:0:{offset}".encode(), b"") for offset in range(3)]
+    assert offsets(found) == [0, 1, 2]
+    assert [(one.key, one.value) for one in found] == (
+        [(b"key", b"a"), bare[1], (b"key", b"c")] if copies else bare
+    )
+
+
+@pytest.mark.parametrize("which", ["broker", "strict"])
+def test_letters_that_the_queue_accepts_in_no_form_are_logged_counted_and_given_up(request, which):
+    broker = request.getfixturevalue(which)
+    configs = {"max_message_bytes": "100"} if which == "broker" else {"cleanup_policy": "compact"}
+    with connect(broker) as wire:
+        wire.make_topic("dlq.never", **configs, **ENABLED)
+        member = jobs(wire, "never", [b"v"] * 50, copies=which == "broker")
+        take(wire, member)
+        settle(wire, member, (0, 49, REJECT))
+        wait_until(lambda: lag(wire, "never") == 0, "no lag", 30)
+    found = metrics(broker, "never")
+    assert (found["s_dropped_total"], found["queuerecordcount_total"]) == (50, 0)
+    assert found["queuefailedproducerequests_total"] >= 50
+    assert "dlq.never refuses the letter" in broker.log_path.read_text()
+
+
+def test_letters_wait_a_minute_for_an_operator_or_a_readable_record_and_for_ever_after_a_passing_error(
+    tmp_path, monkeypatch
+):
+    def counts():
+        found = ask(secured.running.broker.local_socket_path, "statistics")["shares"]["dead_letters"]["slow"]
+        return [found.get(name, 0) for name in ("written", "waiting", "dropped")]
+
+    def fail(offset, method, code):
+        def failing(*_):
+            attempts.append(code)
+            raise ApiError(code)
+            yield
+
+        attempts = []
+        monkeypatch.undo()
+        monkeypatch.setattr(DeadLetterQueues, method, failing)
+        settle(wire, member, (offset, offset, REJECT))
+        wait_until(lambda: len(attempts) > 1, "a retry")
+        assert counts()[1] == 1
+        secured.skip(60_000)
+        return attempts
+
+    settings = CREATING | {"group.share.record.lock.duration.ms": "600000"}
+    settings |= {"group.share.max.record.lock.duration.ms": "600000"}
+    with Secured(tmp_path, settings) as secured, connect(secured.running) as wire:
+        member = jobs(wire, "slow", [b"v"] * 3)
+        take(wire, member)
+        fail(0, "_produce", ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+        wait_until(lambda: counts() == [0, 0, 1], "giving up", 30)
+        fail(1, "_read", ErrorCode.REQUEST_TIMED_OUT)
+        wait_until(lambda: counts() == [1, 0, 1], "a letter without its copy", 30)
+        attempts = fail(2, "_produce", ErrorCode.NOT_ENOUGH_REPLICAS)
+        attempts.clear()
+        wait_until(lambda: len(attempts) > 1, "retries after the minute")
+        monkeypatch.undo()
+        assert [one.value for one in letters(wire, "dlq.slow", 2)] == [None, b"v"]
+
+
 def test_an_unavailable_queue_blocks_nothing_and_gets_its_records_after_a_kill_without_members(tmp_path):
     with BarnabasBroker(tmp_path, overrides=SMALL) as broker:
         with connect(broker) as wire:
-            # A compacted topic refuses records without a key.
-            wire.make_topic("dlq.stuck", cleanup_policy="compact", **ENABLED)
+            wire.make_topic("dlq.stuck")  # not enabled yet
             wire.ask(configure_request("stuck", partition_max_record_locks=100), 1)
             member = jobs(wire, "stuck", [b"v"] * 100, copies=False)
             for first in (0, 100, 200):
@@ -302,7 +391,7 @@ def test_an_unavailable_queue_blocks_nothing_and_gets_its_records_after_a_kill_w
                 settle(wire, member, (first, first + 1, REJECT), (first + 2, first + 99, ACCEPT))
                 wire.append("stuck", batch([b"v"] * 100 * (first < 200) or [b"last"]))
             assert lag(wire, "stuck") == 7
-            wait_until(lambda: "repeated: INVALID_RECORD" in explain(broker, "stuck"), "the error")
+            wait_until(lambda: "repeated: INVALID_CONFIG" in explain(broker, "stuck"), "the error")
             assert "dead letter queue dlq.stuck (archiving): 6" in explain(broker, "stuck")
             ranges = json.loads(explain(broker, "stuck", "-o", "json"))["ranges"]
             assert [(one["first_offset"], one["state"]) for one in ranges] == [
@@ -310,14 +399,13 @@ def test_an_unavailable_queue_blocks_nothing_and_gets_its_records_after_a_kill_w
             ]
             found = metrics(broker, "stuck")
             assert (found["s_waiting"], found["queuerecordcount_total"]) == (6, 0)
-            assert found["queuefailedproducerequests_total"] > 0
             wire.delete_records("stuck", 150)
         broker.kill()
         broker.start()
         with connect(broker) as wire:
             wait_until(lambda: "(archiving): 6" in explain(broker, "stuck"), "the loaded state")
             wire.ask(dead_letter_request("stuck", "dlq.stuck", copies=True), 1)
-            wire.alter("dlq.stuck", cleanup_policy="delete")
+            wire.alter("dlq.stuck", **ENABLED)
             found = letters(wire, "dlq.stuck", 6)
             assert offsets(found) == [0, 1, 100, 101, 200, 201]
             assert [one.value for one in found] == [None] * 4 + [b"v"] * 2
@@ -329,11 +417,13 @@ def test_an_unavailable_queue_blocks_nothing_and_gets_its_records_after_a_kill_w
 
 def test_a_reset_takes_effect_while_records_wait(broker):
     with connect(broker) as wire:
-        wire.make_topic("dlq.reset", cleanup_policy="compact", **ENABLED)
+        wire.make_topic("dlq.reset")  # not enabled
         member = jobs(wire, "reset", [b"a", b"b"], copies=False)
         take(wire, member)
         settle(wire, member, (0, 1, REJECT, ACCEPT))
         wire.ask(member.acknowledge(epoch=-1), 2)
+        for epoch in 0, -1:  # as a real member does; the new group epoch lets the reset fence older writes
+            assert wire.ask(member.heartbeat(epoch, ["reset"]), 1).error_code == 0
         assert "(archiving): 1" in explain(broker, "reset")
         assert take(wire, join(wire, "reset", member.topic_id, "")) == [(0, 1, 1)]
 
@@ -462,12 +552,13 @@ def test_a_record_that_librdkafka_keeps_releasing_and_one_whose_locks_expire_arr
 def test_waiting_records_arrive_after_moving_the_directory_to_apache_kafka_and_back(tmp_path):
     options = {"data_dir": tmp_path / "data", "overrides": SMALL | {"log.retention.ms": "-1"}}
     with BarnabasBroker(tmp_path / "ours", **options) as ours, connect(ours) as wire:
-        wire.make_topic("dlq.moving", cleanup_policy="compact", **ENABLED)
+        wire.make_topic("dlq.moving")  # not enabled yet
         member = jobs(wire, "moving", [b"0", b"1", b"2"], copies=False)
         take(wire, member)
         settle(wire, member, (0, 2, ACCEPT, REJECT, ACCEPT))
         wire.append("moving", batch([b"3"]))
     with ApacheKafka(tmp_path / "kafka", **options) as theirs, connect(theirs) as wire:
+        wire.alter("dlq.moving", **ENABLED)
         wire.ask(dead_letter_request("moving", "dlq.moving", copies=True), 1)
         member.epoch = 0
         assert take(wire, member) == [(3, 3, 1)]

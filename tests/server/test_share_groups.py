@@ -347,3 +347,46 @@ def test_the_commands_consume_and_manage_a_share_group(broker):
     assert "crew" in cli(broker, "groups list --type share")
     cli(broker, "groups delete crew")
     assert "crew" not in cli(broker, "groups list")
+
+
+def test_a_member_loses_a_deleted_topic_with_its_next_heartbeat(either):
+    def beat(**fields):
+        response = wire.ask(member.heartbeat(epochs[-1], **fields), 1)
+        assert response.error_code in (0, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR)
+        epochs.append(response.member_epoch)
+        return response.assignment and {one.topic_id for one in response.assignment.topic_partitions}
+
+    with connect(either) as wire:
+        member, epochs = ShareRequests("shrinking", "A" * 22), [0]
+        kept, deleted = wire.make_topic("kept"), wire.make_topic("deleted")
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=["shrinking"]), 4)
+        wait_until(lambda: beat(topics=["kept", "deleted"]) == {kept, deleted}, "both topics")
+        assert (
+            wire.ask(configure_request("shrinking", assignment_interval_ms=15_000), 1).responses[0].error_code
+            == 0
+        )
+        wire.delete_topic("deleted")
+        assert wait_until(beat, "an assignment", 10) == {kept}
+        assert epochs[-1] == epochs[-2], "no new target assignment is needed"
+        assert beat() is None
+
+
+def test_share_state_that_exceeds_the_state_topics_batch_size_is_stored_and_survives_a_restart(tmp_path):
+    overrides = SMALL | {"share.coordinator.snapshot.update.records.per.snapshot": "2"}
+    with BarnabasBroker(tmp_path, overrides=overrides) as broker:
+        with connect(broker) as wire:
+            member = ShareRequests("many", "worker", wire.make_topic("many"))
+            wire.append("many", current_batch(400, 10))
+            wire.ask(m.FindCoordinatorRequest(coordinator_keys=["many"]), 4)
+            wire.ask(reset_request("many", {"many": {0: 0}}), 0)
+            wire.alter(STATE, max_message_bytes="1000")
+            assert acquired(wire.ask(member.fetch(max_wait_ms=30_000), 2)) == [(0, 399, 1)]
+            for first in range(1, 400, 100):  # one of these updates is too large, let alone a snapshot
+                accepted = [(offset, offset, ACCEPT) for offset in range(first, first + 100, 2)]
+                assert wire.ask(member.acknowledge(*accepted), 2).responses[0].partitions[0].error_code == 0
+        broker.restart()
+        with connect(broker) as wire:
+            member, found = ShareRequests("many", "next", member.topic_id), []
+            while len(found) < 200:
+                found += wait_until(lambda: acquired(wire.ask(member.fetch(max_wait_ms=500), 2)), "records")
+    assert sorted(one[:2] for one in found) == [(offset, offset) for offset in range(0, 400, 2)]

@@ -1,7 +1,9 @@
 """Streams groups on a real broker: internal topics, permissions, and the tools that show groups."""
 
+import gc
 import json
 import re
+import tracemalloc
 from types import SimpleNamespace
 
 import pytest
@@ -204,3 +206,41 @@ def test_the_test_kit_waits_for_reports_and_resets_a_streams_group(kind):
         assert member.beat(ask).error_code == ErrorCode.FENCED_MEMBER_EPOCH
         kafka.reset()
         assert groups.list_groups(client) == []
+
+
+def test_internal_topics_are_created_although_one_of_them_never_can_be(broker):
+    graph = topology(
+        subtopology("0", ["lines"], writes=["app-huge", "app-small"]),
+        subtopology("1", reads={"app-huge": 10_001}),
+        subtopology("2", reads={"app-small": 1}),
+    )
+    member = StreamsMember("app", "a", graph)
+    wait_until(lambda: "Creation failed: app-huge" in status(member, broker.admin.ask), "the refusal")
+    assert "app-small" in broker.running.topic_ids()
+
+
+@pytest.mark.parametrize(("subtopologies", "partitions"), [(1, 1), (60, 100)])
+def test_streams_groups_take_at_most_a_quarter_more_memory_than_the_coordinators_limit(
+    tmp_path, subtopologies, partitions
+):
+    def start(name, count):
+        member = StreamsMember(name, "a", topology(*(subtopology(str(n), ["in"]) for n in range(count))))
+        response = member.beat(secured.admin.ask)
+        while not (response.error_code or member.active):
+            response = member.beat(secured.admin.ask)
+        return response.error_code
+
+    limit_bytes = 1024 * 1024
+    with Secured(tmp_path, PROMPT | {"coordinator.max.state.bytes": str(limit_bytes)}) as secured:
+        secured.admin.make_topic("in", partitions)
+        secured.admin.ask(m.FindCoordinatorRequest(key="app"), 3)
+        assert start("imports", 1) == 0
+        tracemalloc.start()
+        try:
+            codes = (start(f"app{number}", subtopologies) for number in range(10_000))
+            assert next(filter(None, codes)) == ErrorCode.POLICY_VIOLATION
+            gc.collect()
+            used_bytes = tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+    assert used_bytes < 1.25 * limit_bytes

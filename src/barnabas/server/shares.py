@@ -11,6 +11,7 @@ from barnabas.config.share_group import ShareGroupConfig
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.runtime.config import RuntimeConfig
 from barnabas.coordinator.runtime.internal_topic import InternalTopic
+from barnabas.coordinator.runtime.outcome import Timers
 from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.runtime import CoordinatorRuntime
 from barnabas.coordinator.share.coordinator import ShareGroups
@@ -25,6 +26,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.structures import Message
 from barnabas.replica.produce import SHARE_STATE_TOPIC
+from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.system.cold_reads import ColdReads
 from barnabas.timing.timer_wheel import TimerWheel
 
@@ -51,16 +53,19 @@ def make_share_groups(
         else:
             services.peers.send(broker_id, request, done)
 
-    def prune(number: int, offset: int) -> None:
-        try:
-            partition = replicas.partitions.get(SHARE_STATE_TOPIC, number)
-            if offset > partition.log.log_start_offset:
-                partition.delete_records(offset)
-        except ApiError as error:
-            _log.warning("%s-%d cannot be pruned: %s", SHARE_STATE_TOPIC, number, error)
-
     def remind(key: ShareKey) -> None:
         call_soon(lambda: shares.remind(key))  # not from within an operation of the shard
+
+    def make_shard(number: int, timers: Timers) -> StateShard:
+        log = replicas.partitions.by_name[SHARE_STATE_TOPIC, number].log
+        return StateShard(
+            config,
+            image,
+            timers,
+            partial(_prune, replicas, number),
+            remind,
+            bytes_max=lambda: log.config.max_message_bytes,
+        )
 
     creation = _state_topic(setting)
     config = StateConfig(
@@ -82,7 +87,7 @@ def make_share_groups(
         clock=clock,
         wheel=wheel,
         call_soon=call_soon,
-        make_shard=lambda number, timers: StateShard(config, image, timers, partial(prune, number), remind),
+        make_shard=make_shard,
         cold_reads=cold_reads,
     )
     topic = InternalTopic(creation, services.controller)
@@ -107,6 +112,15 @@ def make_share_groups(
     )
     shares.partitions_changed()
     return shares
+
+
+def _prune(replicas: ReplicaManager, number: int, offset: int) -> None:
+    try:
+        partition = replicas.partitions.get(SHARE_STATE_TOPIC, number)
+        if offset > partition.log.log_start_offset:
+            partition.delete_records(offset)
+    except ApiError as error:
+        _log.warning("%s-%d cannot be pruned: %s", SHARE_STATE_TOPIC, number, error)
 
 
 def _config_of(services: Services, group_id: str) -> ShareGroupConfig:

@@ -6,6 +6,8 @@ number of the only manifest that may add it. Once that number is taken, a segmen
 will be, so anybody may delete it, however late the request arrives.
 """
 
+import logging
+
 from barnabas.protocol.checksum import crc32c
 from barnabas.system.disk import Buffer
 from barnabas.tiered.layout import (
@@ -25,8 +27,13 @@ from barnabas.tiered.store import (
     StoreError,
 )
 
+_log = logging.getLogger(__name__)
+
 _MANIFESTS_KEPT = 3
 """The newest manifests are kept, so that a reader can still get the one it has just listed."""
+
+_SWEEP_ERRORS_MAX = 8
+"""With more, the store is probably unavailable, and each attempt takes until its timeout."""
 
 
 class PartitionObjects:
@@ -94,19 +101,34 @@ class PartitionObjects:
         for name in names:
             found = MANIFEST_NAME.match(name)  # includes the temporary files of a directory store
             if found and int(found[1]) <= manifest.sequence - _MANIFESTS_KEPT:
-                self._store.delete(f"{self.prefix}manifests/{name}")
+                try:
+                    self._store.delete(f"{self.prefix}manifests/{name}")
+                except StoreError as error:  # the commit has succeeded, and the next one tries again
+                    _log.warning("an old manifest stays in tiered storage: %s", error)
+                    return
 
     def sweep(self, manifest: Manifest) -> int:
         """Delete expired segments and failed uploads, which `manifest` omits; return how many.
 
         Uploads for a later manifest stay.
+
+        Raises:
+            StoreError: the first failure. A few segments that cannot be deleted do not keep the others.
         """
         listed, deleted = {f"{segment.name}/" for segment in manifest.segments}, 0
+        errors: list[StoreError] = []
         for name in self._store.children(f"{self.prefix}segments/"):
             found = SEGMENT_NAME.fullmatch(name)
             if found and int(found[1]) <= manifest.sequence and name not in listed:
-                self._store.delete(f"{self.prefix}segments/{name}")
+                try:
+                    self._store.delete(f"{self.prefix}segments/{name}")
+                except StoreError as error:
+                    errors.append(error)
+                    if len(errors) == _SWEEP_ERRORS_MAX:
+                        break
                 deleted += 1
+        if errors:
+            raise errors[0]
         return deleted
 
     def _manifest_key(self, sequence: int) -> str:

@@ -2,7 +2,8 @@
 
 Every replica reads the newest manifest and applies local retention to the uploaded segments. The leader also
 claims the partition for its epoch, expires remote segments and uploads closed ones. A round stops at the
-first error; the next starts from what the store says, so a crash and a failed request are the same case.
+first error; the next starts from what the store says, so a crash and a failed request are the same case. Only
+a failed deletion does not stop it, because a store that refuses deletions may still accept uploads.
 """
 
 import logging
@@ -12,6 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from barnabas.base.errors import ApiError
+from barnabas.storage.batch_reader import CorruptBatchError
 from barnabas.storage.retention import RetentionRules
 from barnabas.tiered.context import Replica, TieredContext
 from barnabas.tiered.history import History, is_old
@@ -65,6 +67,7 @@ class PartitionTask:
         self._round: object = None
         self._expired: tuple[object, int] = None, 0
         self._must_claim = self._must_sweep = True
+        self._sweep_error: StoreError | None = None
         self._is_restarting = False
         self._verified: RemoteSegment | None = None
 
@@ -139,6 +142,9 @@ class PartitionTask:
             if self.is_online():
                 self._failed(error)
             return False
+        if self._sweep_error is not None:
+            self._failed(self._sweep_error)
+            return again
         if self.error is not None:
             _log.info("%s: tiered storage has recovered", self.log.name)
         self.error = None
@@ -268,9 +274,14 @@ class PartitionTask:
 
     def _sweep(self, history: History) -> Steps[None]:
         if self._must_sweep:
-            deleted = yield from self._call(partial(self.objects.sweep, history.manifest))
+            try:
+                deleted = yield from self._call(partial(self.objects.sweep, history.manifest))
+            except StoreError as error:
+                self._check()
+                self._sweep_error = error
+                return
             self.context.counters.deleted_segments += deleted
-            self._must_sweep = False
+            self._must_sweep, self._sweep_error = False, None
 
     def _copy(self, history: History) -> Steps[bool]:
         log, start = self.log, self.copied_end
@@ -285,17 +296,23 @@ class PartitionTask:
         # If this fails, the next commit takes the sequence number, and the upload is deleted.
         self._must_claim = self._must_sweep = True
         offsets, manifest = range(start, following.base_offset), history.manifest
-        segment = yield from upload(
-            self.context,
-            self.objects,
-            log,
-            offsets=offsets,
-            sequence=manifest.sequence + 1,
-            check=self._check,
-        )
+        try:
+            segment = yield from upload(
+                self.context,
+                self.objects,
+                log,
+                offsets=offsets,
+                sequence=manifest.sequence + 1,
+                check=self._check,
+            )
+        except CorruptBatchError as error:
+            # The remote tier has no gaps, so only a repair helps, or another replica as the leader.
+            self._check()
+            log.report_damage(f"a segment cannot be uploaded: {error.message}")
+            raise
         self._verified = segment
         yield from self._commit(history, manifest.log_start_offset, (*manifest.segments, segment))
-        self._must_claim = self._must_sweep = False
+        self._must_claim, self._must_sweep = False, self._sweep_error is not None
         self.context.counters.copied_segments += 1
         self.context.counters.copied_bytes += segment.size
         _log.debug("%s: copied offsets %d to %d to tiered storage", log.name, start, offsets[-1])

@@ -36,6 +36,7 @@ class TieredTopics:
         self._cluster_id = cluster_id
         self.store_is_checked = False
         self.error: str | None = None
+        self._last_tried = b""
         self._deletions_path = f"{directory}/{DELETIONS_FILE_NAME}"
         self.recorded = self._read(self._path)
         self.deleted = self._read(self._deletions_path)
@@ -68,7 +69,8 @@ class TieredTopics:
                 yield from in_thread(partial(check_store, self._store))
                 self.store_is_checked = True
             if deleted:
-                topic_id = min(deleted)
+                # In turn, so that objects which the store will not delete hold back no other topic's.
+                topic_id = self._last_tried = min(deleted, key=lambda one: (one <= self._last_tried, one))
                 yield from in_thread(partial(self._store.delete, topic_prefix(self._cluster_id, topic_id)))
                 yield from self._record(self.recorded - {topic_id})
                 self._store_deleted(self.deleted - {topic_id})

@@ -440,3 +440,17 @@ def test_statistics_count_appends_records_and_active_shards() -> None:
 
 def test_coordinator_records_compare_by_value() -> None:
     assert CoordinatorRecord(messages.GroupMetadataKey(group="a"), None) == entry("a", None)
+
+
+def test_a_timer_whose_records_can_never_be_appended_is_logged_and_retried_rarely(caplog):
+    def operation(_):
+        attempts.append(1)
+        return Outcome(records=[entry(f"k{number}", "v" * 30_000) for number in range(40)])
+
+    coordinator, attempts = ToyCoordinator(), []
+    coordinator.put("k", "v")
+    coordinator.shard("k").timers.schedule("too large", 1, operation)
+    for _ in range(100):
+        coordinator.broker.pass_ms(500)
+    assert len(attempts) == 9
+    assert "the timer 'too large' cannot do its work" in caplog.text

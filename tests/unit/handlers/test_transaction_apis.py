@@ -224,3 +224,15 @@ def test_a_marker_for_a_stopped_group_coordinator_gets_not_leader_or_follower(
 
 def test_an_empty_marker_list_gets_an_empty_response(peer: Peer) -> None:
     assert peer.send(m.WriteTxnMarkersRequest(markers=[]), 2).markers == []
+
+
+def test_a_transaction_ends_although_its_topic_accepts_no_batch_as_large_as_a_marker(
+    services, peer, producer
+):
+    assert producer.produce(12, 0) == [0]
+    config = m.AlterConfigsRequestAlterableConfig(name="max.message.bytes", value="0")
+    topic = m.AlterConfigsRequestAlterConfigsResource(resource_type=2, resource_name=T, configs=[config])
+    assert peer.send(m.AlterConfigsRequest(resources=[topic]), 2).responses[0].error_code == 0
+    assert producer.produce(12, 0, sequence=1) == [10]
+    assert producer.end(commit=True) == 0
+    assert stable_offset(services) == end_offset(services) == 2

@@ -12,6 +12,7 @@ from barnabas.base.errors import ApiError
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.partition import Partition
 from barnabas.sim.clock import ManualClock
+from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.retention import RetentionRules, delete_expired
@@ -19,10 +20,12 @@ from barnabas.system.page_cache import PageCache
 from barnabas.tiered import chunks
 from barnabas.tiered.cache import DownloadCache
 from barnabas.tiered.context import TieredContext
+from barnabas.tiered.layout import topic_prefix
 from barnabas.tiered.objects import PartitionObjects, check_store
 from barnabas.tiered.remote_log import RemoteLog
 from barnabas.tiered.store import MissingObjectError, ObjectExistsError, StoreError
 from barnabas.tiered.task import PartitionTask
+from barnabas.tiered.topics import TieredTopics
 from barnabas.timing.steps import StepRunner
 from barnabas.timing.token_bucket import Bucket
 from tests.support.efforts import seeds
@@ -545,3 +548,46 @@ def test_a_running_task_deletes_all_segments_only_with_delete_on_disable(world, 
     )
     node.settle()
     assert segment_objects() == (set() if delete_on_disable else uploaded)
+
+
+def test_a_store_that_refuses_deletions_still_gets_every_segment_and_is_swept_later(world, monkeypatch):
+    def refuse(_):
+        raise StoreError("access denied")
+
+    node = Node(world).become(0)
+    node.append(*numbered(20))
+    node.settle()
+    node.log.advance_log_start(10)
+    with monkeypatch.context() as patch:
+        patch.setattr(world, "delete", refuse)
+        node.append(*numbered(20, 200))
+        node.settle()
+        assert "access denied" in str(node.task.error)
+        assert node.task.copied_end == node.log.segments.active.base_offset
+    node.settle()
+    assert node.task.error is None
+    assert len(world.children("p/segments/")) == len(node.task.history.segments)
+    assert node.read() == stored(numbered(10, 200))
+
+
+def test_a_segment_that_is_too_corrupt_to_upload_is_reported_as_damage(world):
+    node = Node(world).become(0)
+    corrupt = bytearray(batch())
+    corrupt[-1] ^= 1
+    node.append(bytes(corrupt), *numbered(20))
+    node.settle()
+    assert "cannot be uploaded" in node.log.damage
+
+
+def test_a_deleted_topic_whose_objects_cannot_be_deleted_holds_back_no_other(world, monkeypatch):
+    def delete(prefix):
+        if prefix == topic_prefix("c", locked):
+            raise StoreError("access denied")
+
+    locked, other = b"a" * 16, b"b" * 16
+    monkeypatch.setattr(world, "delete", delete)
+    topics = TieredTopics(MemoryDisk(world.clock), "", world, "c")
+    topics.note_deleted({locked, other})
+    for _ in range(2):
+        StepRunner().run(topics.update(set(), topics.deleted))
+    assert topics.deleted == {locked}

@@ -15,6 +15,7 @@ import logging
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import is_passing
 from barnabas.coordinator.classic.group import (
     ClassicGroup,
     ClassicGroupState,
@@ -25,6 +26,7 @@ from barnabas.coordinator.classic.records import empty_group_record
 from barnabas.coordinator.classic.sessions import NOTHING, ClassicSessions
 from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome
+from barnabas.coordinator.runtime.shard_timers import PERMANENT_RETRY_DELAY_MS
 from barnabas.protocol import messages
 
 _log = logging.getLogger(__name__)
@@ -190,8 +192,9 @@ class ClassicRebalances:
             _log.info("group %r: generation %d is empty", group.group_id, group.generation_id)
             return
         _log.warning("group %r: cannot persist the empty group: %s", group.group_id, error)
+        delay_ms = _RETRY_MS if is_passing(error.code) else PERMANENT_RETRY_DELAY_MS
         self._context.timers.schedule(
-            _join_key(group), _RETRY_MS, lambda now_ms: self.complete_join(group, now_ms)
+            _join_key(group), delay_ms, lambda now_ms: self.complete_join(group, now_ms)
         )
 
     # Sync phase

@@ -62,7 +62,7 @@ class Appender:
     def append(self, hosted: AnyHosted, outcome: Outcome[Any], ended: Committed) -> None:
         """Append and replay an operation's records, then call `ended`: None once committed, or the error."""
         encoded = []
-        room = max(COORDINATOR_WRITE_BYTES_MAX, hosted.partition.log.config.max_message_bytes)
+        room = bytes_max = max(COORDINATOR_WRITE_BYTES_MAX, hosted.partition.log.config.max_message_bytes)
         try:
             for record in outcome.records:
                 key, value = pair = self._codec.encode(record)
@@ -82,7 +82,7 @@ class Appender:
             return
         is_transactional = outcome.producer is not None
         if not outcome.is_required and (
-            full := hosted.size.refusal(outcome.records, encoded, is_transactional)
+            full := hosted.size.refusal(outcome.records, encoded, is_transactional, bytes_max - room)
         ):
             self.failures += 1
             ended(full)
@@ -119,7 +119,7 @@ class Appender:
             hosted.size.end_transaction(marker.producer_id, committed=marker.committed)
             hosted.shard.replay_transaction_end(marker.producer_id, committed=marker.committed)
 
-        self._append(hosted, batch, replay, ended)
+        self._append(hosted, marker_request(hosted.partition, batch), replay, ended)
 
     def when_committed(self, hosted: AnyHosted, ended: Committed) -> None:
         """Call `ended` when all appends so far, even timed-out ones (R18), are committed, or on failure."""
@@ -145,12 +145,15 @@ class Appender:
         ended: Committed,
     ) -> None:
         batch = build_batch(encoded, self._clock.wall_ms(), self._config.codec, outcome.producer)
-        self._append(hosted, batch, lambda base: self._replay(hosted, records, encoded, outcome, base), ended)
+        request = append_request(hosted.partition, batch, self._config.codec)
+        self._append(
+            hosted, request, lambda base: self._replay(hosted, records, encoded, outcome, base), ended
+        )
 
     def _append(
         self,
         hosted: AnyHosted,
-        batch: bytes,
+        request: AppendPartition,
         replay: Callable[[int], ApiError | None],
         ended: Committed,
     ) -> None:
@@ -177,7 +180,7 @@ class Appender:
         self._replicas.append(
             acks=-1,
             timeout_ms=self._config.commit_timeout_ms,
-            partitions=[append_request(partition, batch, self._config.codec)],
+            partitions=[request],
             respond=respond,
             origin=AppendOrigin.COORDINATOR,
         )
@@ -235,6 +238,16 @@ def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE
         and not (codec or rules.codec)
     ):
         request.validated = HEADER.unpack_from(batch), (memoryview(batch),)
+    return request
+
+
+def marker_request(partition: Partition, batch: bytes) -> AppendPartition:
+    """Return the append request for a transaction marker, to which `max.message.bytes` does not apply."""
+    rules = partition.validation_rules()
+    if len(batch) <= rules.max_message_bytes:
+        return append_request(partition, batch)
+    request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
+    request.validated = HEADER.unpack_from(batch), (memoryview(batch),)
     return request
 
 

@@ -23,6 +23,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import is_passing
 from barnabas.base.uuids import NULL_UUID
 from barnabas.coordinator.runtime.appender import Appender, TransactionEnd
 from barnabas.coordinator.runtime.config import RuntimeConfig
@@ -107,7 +108,8 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._make_shard = make_shard
         self._cold_reads = cold_reads
         self._appender = Appender(config=config, codec=codec, replicas=replicas, clock=clock)
-        self.state_limit = StateLimit(config.topic, config.state_bytes_max, LogThrottle(clock.monotonic_ms))
+        self._throttle = LogThrottle(clock.monotonic_ms)
+        self.state_limit = StateLimit(config.topic, config.state_bytes_max, self._throttle)
         self._hosted: dict[int, HostedShard[ShardT]] = {}
         self._loading: deque[HostedShard[ShardT]] = deque()
         self._is_load_scheduled = False
@@ -301,12 +303,15 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     def _run_timer(self, number: int, key: Any, operation: Callable[[int], Outcome[None]]) -> None:
         hosted = self._hosted[number]
-        self._run(
-            hosted,
-            lambda _, now_ms: operation(now_ms),
-            _ignore,
-            lambda _: hosted.timers.retry(key, operation),
-        )
+
+        def failed(error: ApiError) -> None:
+            if is_permanent := not is_passing(error.code):
+                self._throttle.warning(
+                    _log, "%s: the timer %.200r cannot do its work: %s", hosted, key, error
+                )
+            hosted.timers.retry(key, operation, is_permanent=is_permanent)
+
+        self._run(hosted, lambda _, now_ms: operation(now_ms), _ignore, failed)
 
     # Loading and unloading
 

@@ -6,6 +6,7 @@ They are cancelled when the shard is unloaded, so none can touch stale state.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
+from dataclasses import dataclass
 from typing import Final
 
 from barnabas.base.clock import Clock
@@ -16,6 +17,20 @@ Operation = Callable[[int], Outcome[None]]
 
 RETRY_DELAY_MS: Final = 500
 """Backoff before retrying an operation whose append failed; the same as in Apache Kafka."""
+
+PERMANENT_RETRY_DELAY_MS: Final = 10_000
+"""What that grows to after permanent errors, such as too large records. An operator may end them."""
+
+
+@dataclass(frozen=True, slots=True)
+class _BackedOff:
+    """An operation that has failed permanently, and the delay of its retry."""
+
+    operation: Operation
+    delay_ms: int
+
+    def __call__(self, now_ms: int, /) -> Outcome[None]:
+        return self.operation(now_ms)
 
 
 class _ShardTimer(Timer):
@@ -79,7 +94,14 @@ class ShardTimers:
         del self._timers[timer.key]
         self._run(timer.key, timer.operation)
 
-    def retry(self, key: Hashable, operation: Operation) -> None:
+    def retry(self, key: Hashable, operation: Operation, *, is_permanent: bool = False) -> None:
         """Retry an operation whose append failed, unless its key has a newer timer."""
-        if key not in self._timers:
-            self.schedule(key, RETRY_DELAY_MS, operation)
+        if key in self._timers:
+            return
+        delay_ms = RETRY_DELAY_MS
+        if is_permanent:
+            if isinstance(operation, _BackedOff):
+                delay_ms = min(2 * operation.delay_ms, PERMANENT_RETRY_DELAY_MS)
+                operation = operation.operation
+            operation = _BackedOff(operation, delay_ms)
+        self.schedule(key, delay_ms, operation)

@@ -20,8 +20,30 @@ _log = logging.getLogger(__name__)
 
 _RECORD_BYTES: Final = 400
 _ENTRY_BYTES: Final = 120
+_GROUP_BYTES: Final = 2400
+_MEMBER_BYTES: Final = 1200
+_STREAMS_ENTRY_BYTES: Final = 240
+_WEIGHTS: Final[dict[str, tuple[int, int]]] = {
+    "ConsumerGroupMetadataKey": (_GROUP_BYTES, _ENTRY_BYTES),
+    "ConsumerGroupMemberMetadataKey": (_MEMBER_BYTES, _ENTRY_BYTES),
+    "ShareGroupMetadataKey": (_GROUP_BYTES, _ENTRY_BYTES),
+    "ShareGroupMemberMetadataKey": (_MEMBER_BYTES, _ENTRY_BYTES),
+    "StreamsGroupMetadataKey": (_GROUP_BYTES, _ENTRY_BYTES),
+    "StreamsGroupMemberMetadataKey": (_MEMBER_BYTES, _STREAMS_ENTRY_BYTES),
+    "StreamsGroupTopologyKey": (_MEMBER_BYTES, _STREAMS_ENTRY_BYTES),
+    "StreamsGroupTargetAssignmentMemberKey": (_RECORD_BYTES, _STREAMS_ENTRY_BYTES),
+    "StreamsGroupCurrentMemberAssignmentKey": (_RECORD_BYTES, _STREAMS_ENTRY_BYTES),
+}
+"""The bytes of a record and of each of its entries, where they stand for more than the record holds.
+
+A group has its indexes, a member its timers, and a task is a tuple in several sets.
+"""
+
 _FLAT_BYTES_MAX: Final = 64
 """Shorter values, such as most offsets, are not searched for arrays."""
+
+_GROWTH_FACTOR_MAX: Final = 512
+"""No record counts for more than this many times its encoded size."""
 
 Encoded = tuple[Buffer, Buffer | None]
 
@@ -35,12 +57,14 @@ class StateLimit:
         self.used_bytes = 0
         self._throttle = throttle
 
-    def refusal(self, *, is_new: bool) -> ApiError | None:
+    def refusal(self, *, is_new: bool, growth_bytes: int = 0) -> ApiError | None:
         """Return POLICY_VIOLATION if the memory limit is reached, else None.
 
-        The limit is 25% higher unless the request creates a group or id (`is_new`).
+        The limit is 25% higher unless the request creates a group or id (`is_new`). No request may grow the
+        state beyond that.
         """
-        if self.used_bytes < (self.bytes_max if is_new else self.bytes_max * 5 // 4):
+        is_full = is_new and self.used_bytes >= self.bytes_max
+        if not is_full and self.used_bytes + growth_bytes < self.bytes_max * 5 // 4:
             return None
         why = f"The memory for {self.name} is used up; raise coordinator.max.state.bytes."
         self._throttle.warning(_log, "Refusing a request: %s", why)
@@ -60,17 +84,27 @@ class StateSize:
         self._writers: dict[int, set[int]] = {}  # key -> producers with a pending write to it
 
     def refusal(
-        self, records: Iterable[CoordinatorRecord], encoded: Iterable[Encoded], is_transactional: bool
+        self,
+        records: Iterable[CoordinatorRecord],
+        encoded: Iterable[Encoded],
+        is_transactional: bool,
+        encoded_bytes: int = 0,
     ) -> ApiError | None:
-        """Return POLICY_VIOLATION at the memory limit if the records add state or are transactional."""
-        if self._limit.used_bytes < self._limit.bytes_max:
+        """Return POLICY_VIOLATION at the memory limit if the records add state or are transactional.
+
+        Args:
+            encoded_bytes: the size of `encoded`. Far from the limit, it spares the estimate.
+        """
+        if self._limit.used_bytes + _GROWTH_FACTOR_MAX * encoded_bytes < self._limit.bytes_max:
             return None
         growth, is_new = 0, True
         for record, (key, value) in zip(records, encoded, strict=True):
             before = self._by_key.get(hash(bytes(key)), 0)
             is_new = is_new and _owner(record) not in self._key_counts
             growth += -before if value is None else max(0, _size(record, key, value) - before)
-        return self._limit.refusal(is_new=is_new) if growth > 0 or is_transactional else None
+        if growth <= 0 and not is_transactional:
+            return None
+        return self._limit.refusal(is_new=is_new, growth_bytes=growth)
 
     def add_all(
         self,
@@ -158,7 +192,8 @@ def _is_group_level(record: CoordinatorRecord) -> bool:
 
 def _size(record: CoordinatorRecord, key: Buffer, value: Buffer) -> int:
     entries = _entries(record.value) if len(value) > _FLAT_BYTES_MAX else 0
-    return _RECORD_BYTES + len(key) + len(value) + _ENTRY_BYTES * entries
+    record_bytes, entry_bytes = _WEIGHTS.get(type(record.key).__name__, (_RECORD_BYTES, _ENTRY_BYTES))
+    return record_bytes + len(key) + len(value) + entry_bytes * entries
 
 
 def _entries(struct: Any) -> int:

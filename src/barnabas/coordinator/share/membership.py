@@ -110,7 +110,9 @@ class ShareMembership:
                 target_epoch, targets = epoch, computed
 
         assigned = member.assigned
-        if member.epoch != target_epoch or topics != before.topics:
+        # A deleted topic goes at once, even while the assignment interval holds back the next target.
+        has_deleted = not assigned.keys() <= self._context.image.topics_by_id.keys()
+        if member.epoch != target_epoch or topics != before.topics or has_deleted:
             topic_ids = self._topics.topic_ids(topics)
             assigned = {
                 key: numbers for key, numbers in targets.get(member_id, {}).items() if key in topic_ids

@@ -2,6 +2,7 @@
 
 A share partition is stored as a snapshot followed by updates. The topic is not compacted: its log start is
 advanced to the oldest snapshot still needed, and old snapshots are rewritten periodically to allow that.
+While a snapshot would exceed the topic's `max.message.bytes`, only updates are written, split if necessary.
 
 Each operation takes the partition entry of its request (keys 83-87) and returns that of its response.
 """
@@ -27,6 +28,9 @@ UNKNOWN_PARTITION: Final = "This server does not host this topic-partition."
 _RECORDS_PER_STEP: Final = 200
 _STEP_MS: Final = 10
 _REMIND_MS: Final = 3000
+_STATE_BATCH_BYTES: Final = 20
+_OVERHEAD_BYTES: Final = 200
+"""More than a batch with one record takes, besides the group id and the state batches."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -68,6 +72,7 @@ class StateShard:
         prune: trims the log's start.
         remind: asks a share partition's leader to write its dead letters. Without members, a new leader
             would not know of them.
+        bytes_max: returns the topic's `max.message.bytes`.
     """
 
     def __init__(
@@ -77,7 +82,10 @@ class StateShard:
         timers: Timers,
         prune: Callable[[int], None],
         remind: Callable[[ShareKey], None] = lambda _: None,
+        *,
+        bytes_max: Callable[[], int] = lambda: 2**31,
     ) -> None:
+        self._bytes_max = bytes_max
         self._remind = remind
         self._archiving: dict[ShareKey, None] = {}
         self._is_loaded = False
@@ -116,7 +124,13 @@ class StateShard:
         )
         if request.leader_epoch == state.leader_epoch:
             return Outcome(response=response)
-        record = _snapshot(key, replace(state, leader_epoch=request.leader_epoch), now_ms)
+        state = replace(state, leader_epoch=request.leader_epoch)
+        fits = len(state.batches) <= self._batches_max(key)
+        record = (
+            _snapshot(key, state, now_ms)
+            if fits
+            else _update(key, state, state.start_offset, state.complete_count, [])
+        )
         return Outcome(records=[record], response=response, is_required=True)
 
     def write(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
@@ -128,27 +142,25 @@ class StateShard:
             (state.start_offset, state.complete_count),
             (request.start_offset, request.delivery_complete_count),
         )
+        response = messages.WriteShareGroupStateResponsePartitionResult(partition=key[2])
+        most, changes = self._batches_max(key), request.state_batches
         if state.updates >= self._config.updates_per_snapshot:
-            batches = merge(list(state.batches), request.state_batches, start)
-            record = _snapshot(
-                key, replace(state, start_offset=start, complete_count=complete, batches=batches), now_ms
-            )
-        else:
-            record = CoordinatorRecord(
-                messages.ShareUpdateKey(group_id=key[0], topic_id=key[1], partition=key[2]),
-                messages.ShareUpdateValue(
-                    snapshot_epoch=state.snapshot_epoch,
-                    leader_epoch=state.leader_epoch,
-                    start_offset=start,
-                    delivery_complete_count=complete,
-                    state_batches=request.state_batches,  # both messages declare the same fields
-                ),
-            )
-        return Outcome(
-            records=[record],
-            response=messages.WriteShareGroupStateResponsePartitionResult(partition=key[2]),
-            is_required=True,
-        )
+            batches = merge(list(state.batches), changes, start)
+            if len(batches) <= most:
+                state = replace(state, start_offset=start, complete_count=complete, batches=batches)
+                return Outcome(records=[_snapshot(key, state, now_ms)], response=response, is_required=True)
+        # Only the last record moves the start offset, so that a crash between two of them loses nothing.
+        last = max(len(changes) - 1, 0) // most * most
+        records = [
+            _update(key, state, state.start_offset, state.complete_count, changes[first : first + most])
+            for first in range(0, last, most)
+        ]
+        records.append(_update(key, state, start, complete, changes[last:]))
+        return Outcome(records=records, response=response, is_atomic=not last, is_required=True)
+
+    def _batches_max(self, key: ShareKey) -> int:
+        """Return how many state batches fit in one record."""
+        return max(1, (self._bytes_max() - _OVERHEAD_BYTES - len(key[0].encode())) // _STATE_BATCH_BYTES)
 
     def delete(self, key: ShareKey, _request: Any, _now_ms: int) -> Outcome[Any]:
         self._check_exists(key)
@@ -269,7 +281,12 @@ class StateShard:
         interval_ms = self._config.cold_snapshot_interval_ms
         records = []
         if self._next_offset - self._oldest_needed() > len(self.states):
-            cold = (item for item in self.states.items() if abs(now_ms - item[1].written_ms) >= interval_ms)
+            cold = (
+                (key, state)
+                for key, state in self.states.items()
+                if abs(now_ms - state.written_ms) >= interval_ms
+                and len(state.batches) <= self._batches_max(key)
+            )
             records = [_snapshot(key, state, now_ms) for key, state in islice(cold, _RECORDS_PER_STEP)]
         self._timers.schedule(
             "snapshot", _STEP_MS if len(records) == _RECORDS_PER_STEP else interval_ms, self._snapshot_cold
@@ -302,6 +319,19 @@ def _check_state_epoch(state: ShareState, epoch: int) -> None:
 def _tombstone(key: ShareKey) -> CoordinatorRecord:
     return CoordinatorRecord(
         messages.ShareSnapshotKey(group_id=key[0], topic_id=key[1], partition=key[2]), None
+    )
+
+
+def _update(key: ShareKey, state: ShareState, start: int, complete: int, changes: Any) -> CoordinatorRecord:
+    value = messages.ShareUpdateValue(
+        snapshot_epoch=state.snapshot_epoch,
+        leader_epoch=state.leader_epoch,
+        start_offset=start,
+        delivery_complete_count=complete,
+        state_batches=changes,  # the request declares the same fields
+    )
+    return CoordinatorRecord(
+        messages.ShareUpdateKey(group_id=key[0], topic_id=key[1], partition=key[2]), value
     )
 
 

@@ -4,8 +4,9 @@ The replica manager appends markers to local data partitions. The group coordina
 `__consumer_offsets`, which commits or discards the transaction's offsets. Other leaders get a WriteTxnMarkers
 request.
 
-A deleted partition needs no marker, nor does one that has seen a newer producer epoch. All other failures are
-retriable: the caller gets the remaining partitions and tries again.
+A deleted partition needs no marker, nor does one that has seen a newer producer epoch. No other marker may be
+given up, because its partition's last stable offset would never move again: the caller gets the remaining
+partitions and tries again. A permanent error is logged, and no topic config can cause one here.
 """
 
 from __future__ import annotations
@@ -17,11 +18,13 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import is_passing
 from barnabas.base.uuids import NULL_UUID
-from barnabas.coordinator.runtime.appender import TransactionEnd, append_request
+from barnabas.coordinator.runtime.appender import TransactionEnd, marker_request
 from barnabas.coordinator.transactions.changes import FIRST_WITH_EPOCH_BUMPS
 from barnabas.coordinator.transactions.remote import Send, marker_codes, markers_request
 from barnabas.coordinator.transactions.state import PRODUCER_EPOCH_MAX, TopicPartition
+from barnabas.net.log_throttle import LogThrottle
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.replica.produce import OFFSETS_TOPIC, AppendOutcome, AppendPartition
 from barnabas.replica.replica_manager import ReplicaManager
@@ -56,7 +59,7 @@ class MarkerWriter:
         send: reaches other brokers; None on a standalone broker.
     """
 
-    __slots__ = ("_clock", "_exists", "_groups", "_replicas", "_send")
+    __slots__ = ("_clock", "_exists", "_groups", "_replicas", "_send", "_throttle")
 
     def __init__(
         self,
@@ -72,6 +75,7 @@ class MarkerWriter:
         self._groups = groups
         self._exists = exists
         self._clock = clock
+        self._throttle = LogThrottle(clock.monotonic_ms)
 
     def write(
         self,
@@ -170,6 +174,11 @@ class MarkerWriter:
                         )  # fmt: skip
                 elif self._exists(partition):
                     left.add(partition)
+                    if not is_passing(error_code):
+                        self._throttle.warning(
+                            _log, "%s-%d refuses the marker of producer %d, whose transaction stays open: %s",
+                            *partition, end.producer_id, error_code.name,
+                        )  # fmt: skip
             waiting -= 1
             if not waiting:
                 done(frozenset(left))
@@ -205,7 +214,7 @@ class MarkerWriter:
             acks=-1,
             timeout_ms=MARKER_TIMEOUT_MS,
             partitions=[
-                append_request(hosted[topic, number], batch)
+                marker_request(hosted[topic, number], batch)
                 if (topic, number) in hosted
                 else AppendPartition(topic, NULL_UUID, number, batch)
                 for topic, number in partitions

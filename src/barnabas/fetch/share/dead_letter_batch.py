@@ -37,7 +37,13 @@ class Letter(NamedTuple):
 
 
 def build_letters(
-    origin: tuple[str, int, str], letters: Sequence[Letter], source: bytes, *, bytes_max: int, now_ms: int
+    origin: tuple[str, int, str],
+    letters: Sequence[Letter],
+    source: bytes,
+    *,
+    bytes_max: int,
+    now_ms: int,
+    needs_keys: bool = False,
 ) -> tuple[bytes, int]:
     """Return a batch for the first of `letters`, and how many it holds: at least one.
 
@@ -48,6 +54,8 @@ def build_letters(
         letters: in ascending order.
         source: batches from the first letter's offset on, to copy from; empty to copy nothing.
         bytes_max: the queue's `max.message.bytes`.
+        needs_keys: the queue is compacted. A letter without a key then gets its origin as key, so that it
+            replaces no other, and an empty value in place of null, which would be a tombstone.
     """
     topic, partition, group_id = origin
     builder = BatchBuilder()
@@ -62,8 +70,13 @@ def build_letters(
             _REASONS[letter.is_rejected],
         )
         headers = [(name, str(field).encode()) for name, field in zip(names, fields, strict=True)]
+        bare: tuple[bytes | None, bytes | None] = None, None
+        if needs_keys:
+            bare = f"{group_id}:{topic}:{partition}:{letter.offset}".encode(), b""
+            if key is None:
+                key, value = bare[0], value or b""
         if HEADER_BYTES + len(encode_record(0, 0, key, value, headers)) > bytes_max:
-            key = value = None
+            key, value = bare
         size = builder.size_bytes + len(encode_record(0, len(builder), key, value, headers))
         if len(builder) and size > min(bytes_max, BATCH_BYTES):
             break

@@ -1,9 +1,13 @@
 """Writes rejected and exhausted records to their group's dead letter queue (KIP-1191).
 
 A record is first stored as ARCHIVING, then produced with acks=all, and only then stored as ARCHIVED. After a
-crash in between it is produced again. Each share partition with such records has one task, which retries for
-as long as the queue is unavailable. A queue that fails Kafka's topic checks gets nothing, and if that lasts,
-its records are archived.
+crash in between it is produced again. Each share partition with such records has one task. What it does after
+a failure depends on what could change the result:
+
+    the queue is unavailable                    retry for as long as it takes
+    the queue refuses the batch                 send fewer letters, then one without its copy, then none
+    only an operator can help, as with an ACL   retry for a minute, then give up each letter that fails
+    the record cannot be read                   retry for a minute, then send letters without their copies
 """
 
 import logging
@@ -15,6 +19,7 @@ from itertools import islice
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import is_passing
 from barnabas.config.definitions import TOPIC
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
@@ -39,13 +44,19 @@ _WRITES_PER_QUEUE_MAX: Final = 4
 """Limits memory, and leaves connections to the queue's leader free for other queues."""
 
 _GRACE_MS: Final = 60_000
-"""How long records wait for a queue that fails the checks: it may be on its way, or being made anew."""
+"""How long records wait for an operator: a queue or its ACL may be on its way, or being recreated."""
 
 _TIMEOUT_MS: Final = 15_000
 _POLL_MS: Final = 50
 _BACKOFF_MS_MAX: Final = 2000
 _LOG_INTERVAL_MS: Final = 60_000
-_TOO_LARGE: Final = (ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
+_BATCH_REFUSED: Final = (
+    ErrorCode.MESSAGE_TOO_LARGE,
+    ErrorCode.RECORD_LIST_TOO_LARGE,
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.INVALID_TIMESTAMP,
+    ErrorCode.CORRUPT_MESSAGE,
+)
 
 
 @dataclass(slots=True)
@@ -58,10 +69,17 @@ class _Turns:
 
 @dataclass(slots=True)
 class _Fit:
-    """What a task has learned from a queue's leader, whose size limit may be lower than this broker's."""
+    """What a task has learned from its failures. The queue's leader may have other defaults than this broker.
+
+    Attributes:
+        bare_offset: the record whose copy the queue has refused.
+        unreadable_ms: since when reading the source has failed.
+    """
 
     records_max: int = _RECORDS_MAX
-    too_large_offset: int = -1
+    bare_offset: int = -1
+    needs_keys: bool = False
+    unreadable_ms: int | None = None
 
 
 class DeadLetterQueues:
@@ -77,6 +95,7 @@ class DeadLetterQueues:
         self._turns: defaultdict[str, _Turns] = defaultdict(_Turns)
         self._logged_ms: dict[tuple[str, bool], int] = {}
         self._refused: dict[str, tuple[str, int]] = {}  # group -> its queue, and since when that is refused
+        self._failing: dict[str, tuple[str, int]] = {}  # the same for writes that fail permanently
         self._counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.configs_changed()
 
@@ -107,6 +126,9 @@ class DeadLetterQueues:
         for group_id in list(self._counts):
             if not self._image.config(ConfigResourceType.GROUP, group_id):
                 del self._counts[group_id]
+        for group_id, (topic, _) in list(self._failing.items()):
+            if self._image.config(ConfigResourceType.GROUP, group_id).get(_NAME, "").strip() != topic:
+                del self._failing[group_id]
 
     def _drain(self, share: SharePartition) -> Steps[None]:
         backoff_ms, fit = _POLL_MS, _Fit()
@@ -120,11 +142,9 @@ class DeadLetterQueues:
                 yield from self._advance(share, topic, fit)
                 share.queue_error, backoff_ms = None, _POLL_MS
             except ApiError as error:
-                share.queue_error = error.code.name + (f": {error.message}" if error.message else "")
-            except OSError as error:
-                share.queue_error = f"cannot read the record: {error}"
+                share.queue_error = str(error)
             except Exception:
-                _log.exception("internal error while writing to a dead letter queue")
+                _log.exception("internal error while archiving dead letters")
                 share.queue_error = "internal error"
             turns.count -= 1
             if turns.waiting:
@@ -147,17 +167,38 @@ class DeadLetterQueues:
         if not letters or topic != config.dead_letter_topic:
             return
         if refusal := self._refusal(topic):
-            if topic and not config.is_strict:
-                now_ms = share.context.clock.monotonic_ms()
-                if now_ms < self._refused.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS:
-                    raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
-            self._report(share, f"{refusal}, so records are archived without a dead letter", is_loss=True)
-            self._counts[share.group_id]["dropped"] += len(letters)
-            share.archive([letter.offset for letter in letters])
-        else:
-            is_bare = letters[0].offset == fit.too_large_offset
-            copies = config.dead_letter_copies and not is_bare
-            yield from self._write(share, topic, letters[:1] if is_bare else letters, fit, copies)
+            if topic and not config.is_strict and _is_recent(self._refused, share, topic):
+                raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
+            self._give_up(share, letters, refusal)
+            return
+        is_bare = letters[0].offset == fit.bare_offset
+        letters = letters[:1] if is_bare else letters
+        source = b""
+        if deleted := [one for one in letters if one.offset < share.partition.log.log_start_offset]:
+            letters = deleted
+        elif config.dead_letter_copies and not is_bare:
+            source = yield from self._read_or_skip(share, letters[0].offset, fit)
+        try:
+            yield from self._write(share, topic, letters, source, fit)
+        except Exception as raised:
+            if isinstance(raised, ApiError):
+                error = raised
+            else:
+                _log.exception("internal error while writing to a dead letter queue")
+                error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
+            if is_passing(error.code) or (not config.is_strict and _is_recent(self._failing, share, topic)):
+                raise error from None
+            self._give_up(share, letters, f"{topic} cannot be written ({error})")
+
+    def _give_up(self, share: SharePartition, letters: list[Letter], why: str) -> None:
+        if share.check():
+            return
+        where = f"offset {letters[0].offset} of {share.partition.topic}-{share.partition.partition}"
+        self._report(
+            share, f"{why}, so records are archived without a dead letter, from {where}", is_loss=True
+        )
+        self._counts[share.group_id]["dropped"] += len(letters)
+        share.archive([letter.offset for letter in letters])
 
     def _refusal(self, topic: str) -> str | None:
         """Return why a topic may not be a dead letter queue, or None if it may."""
@@ -176,34 +217,41 @@ class DeadLetterQueues:
             return f"{topic!r} is not a valid topic name"
         return None
 
-    def _bytes_max(self, topic: str) -> int:
-        own = self._image.config(ConfigResourceType.TOPIC, topic).get("max.message.bytes")
-        return int(own or str(self._controller.broker_configs().value("message.max.bytes")[0]))
+    def _config(self, topic: str, name: str, broker_name: str) -> str:
+        own = self._image.config(ConfigResourceType.TOPIC, topic).get(name)
+        return own or str(self._controller.broker_configs().value(broker_name)[0])
 
     def _write(
-        self, share: SharePartition, topic: str, letters: list[Letter], fit: _Fit, copies: bool
+        self, share: SharePartition, topic: str, letters: list[Letter], source: bytes, fit: _Fit
     ) -> Steps[None]:
-        """Produce one batch with the first of `letters` and archive them, or raise ApiError or OSError."""
+        """Produce one batch with the first of `letters` and archive them, or adapt `fit` to a refusal.
+
+        Raises:
+            ApiError: the failure is not caused by the batch.
+        """
         if topic not in self._image.topics:
             configs = {_ENABLE: "true", "message.timestamp.type": "CreateTime"}
             (created,) = self._controller.create_topics([TopicCreation(name=topic, configs=configs)])
-            if created.error:
-                raise ApiError(created.error, created.message)
+            if created.error:  # a remote controller's refusal looks like a creation that is under way
+                why = created.message or "it is still being created"
+                raise ApiError(ErrorCode.INVALID_CONFIG, f"{topic} does not exist: {why}")
         queue, partition = self._image.topics[topic], share.partition
         number = partition.partition % len(queue.partitions)
         leader = queue.partitions[number].leader
         if leader < 0:
             raise ApiError(ErrorCode.LEADER_NOT_AVAILABLE)
-        deleted = [letter for letter in letters if letter.offset < partition.log.log_start_offset]
-        source = (yield from self._read(share, letters[0].offset)) if copies and not deleted else b""
+        is_compacted = "compact" in self._config(topic, "cleanup.policy", "log.cleanup.policy")
+        may_add_keys = not share.context.config_of(share.group_id).is_strict
+        needs_keys = may_add_keys and (is_compacted or fit.needs_keys)
         batch, count = yield from in_thread(
             partial(
                 build_letters,
                 (partition.topic, partition.partition, share.group_id),
-                deleted or letters,
+                letters,
                 source,
-                bytes_max=self._bytes_max(topic),
+                bytes_max=int(self._config(topic, "max.message.bytes", "message.max.bytes")),
                 now_ms=share.context.clock.wall_ms(),
+                needs_keys=needs_keys,
             )
         )
         if share.check():
@@ -214,13 +262,37 @@ class DeadLetterQueues:
             yield from self._produce(share, leader, AppendPartition(topic, queue.topic_id, number, batch))
         except ApiError as error:
             counts["failures"] += 1
-            if error.code in _TOO_LARGE and count > 1:
+            if error.code not in _BATCH_REFUSED:
+                raise
+            if error.code is ErrorCode.INVALID_RECORD and may_add_keys and not needs_keys:
+                fit.needs_keys = True
+            elif count > 1:
                 fit.records_max = count // 2
-            elif error.code in _TOO_LARGE:
-                fit.too_large_offset = letters[0].offset
-            raise
+            elif source:
+                fit.bare_offset = letters[0].offset
+            else:
+                self._give_up(share, letters[:1], f"{topic} refuses the letter ({error})")
+            return
         counts["written"] += count
+        self._failing.pop(share.group_id, None)
         share.archive([letter.offset for letter in letters[:count]])
+
+    def _read_or_skip(self, share: SharePartition, offset: int, fit: _Fit) -> Steps[bytes]:
+        """As `_read`, but return nothing once reading has failed for a minute."""
+        try:
+            source = yield from self._read(share, offset)
+        except (ApiError, OSError) as error:
+            now_ms = share.context.clock.monotonic_ms()
+            if fit.unreadable_ms is None:
+                fit.unreadable_ms = now_ms
+            if now_ms >= fit.unreadable_ms + _GRACE_MS:
+                self._report(share, f"letters go without their copies: {error}", is_loss=True)
+                return b""
+            if isinstance(error, ApiError):
+                raise
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"cannot read the record: {error}") from error
+        fit.unreadable_ms = None
+        return source
 
     def _read(self, share: SharePartition, offset: int) -> Steps[bytes]:
         """Return the source's batches from `offset` on, from either tier; empty if there are none."""
@@ -288,6 +360,12 @@ def _next_letters(share: SharePartition, count: int) -> list[Letter]:
         for offset in range(one.first, one.last + 1)
     )
     return list(islice(letters, count))
+
+
+def _is_recent(failures: dict[str, tuple[str, int]], share: SharePartition, topic: str) -> bool:
+    """Note a failure of a group's queue; return whether its first was less than a minute ago."""
+    now_ms = share.context.clock.monotonic_ms()
+    return now_ms < failures.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS
 
 
 def _sleep(share: SharePartition, delay_ms: int) -> Steps[None]:

@@ -110,6 +110,7 @@ MODULES: Final = (
     "barnabas.storage.retention",
     "barnabas.system.descriptors",
     "barnabas.system.locks",
+    "barnabas.tiered.objects",
     "barnabas.tiered.task",
     "barnabas.tiered.topics",
     "barnabas.web.metrics_process",

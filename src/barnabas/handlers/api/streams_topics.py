@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import TOPIC_ATTEMPTS_MAX, TOPIC_CREATIONS_RUNNING_MAX
-from barnabas.controller.topic_changes import TopicCreation
+from barnabas.controller.topic_changes import PARTITIONS_PER_REQUEST_MAX, TopicCreation
 from barnabas.coordinator.streams.topology import InternalTopic
 from barnabas.handlers.mutation_quota import affordable
 from barnabas.handlers.request import RequestContext
@@ -60,10 +60,13 @@ def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]
     attempts = groups.streams_topic_attempts
     create = _create_here if context.services.peers is None else _create_at_controller
     groups.streams_creations_running += 1
+    results: list[tuple[str, int, str | None]] = []
     try:
-        results = yield from create(context, topics)
-    except ApiError as error:
-        results = [(topic.name, error.code, error.message) for topic in topics]
+        for some in _requests(topics):
+            try:
+                results += yield from create(context, some)
+            except ApiError as error:
+                results += [(topic.name, error.code, error.message) for topic in some]
     except Exception:
         _log.exception("internal error while creating the internal topics of a streams group")
         return
@@ -77,6 +80,19 @@ def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]
             if why != attempts[name][1]:
                 _log.warning("%s, an internal topic of a streams group, cannot be created: %s", name, why)
             attempts[name] = attempts[name][0], why
+
+
+def _requests(topics: list[InternalTopic]) -> list[list[InternalTopic]]:
+    """Split topics by the controller's limit on partitions, above which it would refuse them all."""
+    requests: list[list[InternalTopic]] = []
+    room = 0
+    for topic in topics:
+        if not requests or topic.partitions > room:
+            requests.append([])
+            room = PARTITIONS_PER_REQUEST_MAX
+        requests[-1].append(topic)
+        room -= topic.partitions
+    return requests
 
 
 def _create_here(

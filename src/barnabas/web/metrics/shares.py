@@ -20,7 +20,7 @@ _QUEUE_ROWS: Final = (
     MetricInfo(
         "barnabas_share_dead_letters_dropped",
         "counter",
-        "Records archived without a dead letter, because the queue failed the topic checks.",
+        "Records archived without a dead letter, because the queue failed the topic checks or refused it.",
     ),
 )
 _QUEUE_COUNTS: Final = ("written", "requests", "failures", "waiting", "dropped")
