@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
 from barnabas.cluster import metadata_observer
 from barnabas.config.definitions import BROKER
@@ -140,3 +141,13 @@ def test_a_move_between_disks_that_a_crash_left_half_renamed_keeps_the_records(s
     stage.start(4, log_dirs="/one,/two")
     stage.run_for(500)
     assert (stage.values(4), stage.state.directories) == ([b"a"], (stage.brokers[4].directory_ids["/two"],))
+
+
+def test_a_controller_whose_metadata_version_is_too_old_is_named_as_such(stage, monkeypatch):
+    def refuse(*_):
+        raise ApiError(E.UNSUPPORTED_VERSION)
+
+    monkeypatch.setattr(stage.controller.dispatcher._routes[ApiKey.DESCRIBE_CLUSTER], "handle", refuse)
+    with pytest.raises(StartError, match=r"metadata\.version is too old.* 3\.7 or later") as raised:
+        stage.start(4, initial_broker_registration_timeout_ms=3000)
+    assert "CLUSTER_ID" not in str(raised.value)

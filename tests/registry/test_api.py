@@ -258,3 +258,7 @@ def test_a_record_cannot_reassign_an_id_to_another_schema(api):
     key, value = api.log[0]
     with pytest.raises(ValueError, match="id 2 belongs"):
         api.state.apply(records.decode(key, value.replace(b'"id":1', b'"id":2')))
+
+
+def test_schema_types_are_listed_in_the_order_of_other_registries(api):
+    assert api("GET", "/schemas/types") == ["JSON", "PROTOBUF", "AVRO"]

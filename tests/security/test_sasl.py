@@ -13,6 +13,8 @@ from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.client import Credentials
 from barnabas.server.broker import Broker, StartError
+from harness.batches import build_batch
+from harness.kafka import ApacheKafka, free_ports
 from harness.security import (
     MODULES,
     PASSWORD,
@@ -24,7 +26,7 @@ from harness.security import (
     user_request,
 )
 from harness.waiting import wait_until
-from harness.wire import Wire, decode_response, frame_of
+from harness.wire import Wire, decode_response, frame_of, produce_request
 from tests.security.secured import Secured
 
 ALL_TOPICS = m.MetadataRequest(topics=None)
@@ -276,3 +278,48 @@ def test_settings_that_cannot_be_enforced_stop_the_startup(tmp_path, lines, mess
     with pytest.raises(StartError, match=message) as raised:
         Broker(settings).start()
     assert PASSWORD not in str(raised.value)
+
+
+@pytest.fixture(params=["barnabas", pytest.param("kafka", marks=[pytest.mark.slow, pytest.mark.java])])
+def sasl_port(request, tmp_path):
+    if request.param == "barnabas":
+        yield request.getfixturevalue("logins").port
+        return
+    plain, controller, port = free_ports(3)
+    protocols = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"
+    clients = f"PLAINTEXT://127.0.0.1:{plain},SASL_PLAINTEXT://127.0.0.1:{port}"
+    overrides = sasl_listener("SASL_PLAINTEXT") | {
+        "listeners": f"{clients},CONTROLLER://127.0.0.1:{controller}",
+        "advertised.listeners": clients,
+        "listener.security.protocol.map": protocols,
+    }
+    kafka = ApacheKafka(tmp_path, overrides=overrides)
+    kafka.port, kafka.controller_port = plain, controller
+    with kafka:
+        yield port
+
+
+def test_after_a_handshake_any_request_but_sasl_authenticate_gets_illegal_sasl_state_and_a_close(sasl_port):
+    topic = m.MetadataRequestMetadataRequestTopic(name="t")
+    for request, version, result in [
+        (m.ApiVersionsRequest(), 0, lambda response: response),
+        (m.SaslHandshakeRequest(mechanism="PLAIN"), 1, lambda response: response),
+        (m.MetadataRequest(topics=[topic]), 12, lambda response: response.topics[0]),
+        (m.HeartbeatRequest(group_id="g"), 4, lambda response: response),
+        (
+            produce_request("t", build_batch([b"v"])),
+            9,
+            lambda response: response.responses[0].partition_responses[0],
+        ),
+    ]:
+        with Wire(sasl_port) as wire:
+            assert wire.ask(m.SaslHandshakeRequest(mechanism="PLAIN"), 1).error_code == 0
+            assert result(wire.ask(request, version)).error_code == ErrorCode.ILLEGAL_SASL_STATE
+            assert wire.hung_up()
+
+
+def test_after_a_handshake_a_request_with_many_entries_only_closes_the_connection(logins):
+    with Wire(logins.port) as wire:
+        wire.ask(m.SaslHandshakeRequest(mechanism="PLAIN"), 1)
+        wire.send(m.DescribeGroupsRequest(groups=["g"] * 2000), 5)
+        assert wire.receive_or_none() is None

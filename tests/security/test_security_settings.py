@@ -1,5 +1,6 @@
 """Security options are applied, warned about or refused, and no secret is printed."""
 
+import re
 import threading
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -9,8 +10,10 @@ import pytest
 from click.testing import CliRunner
 
 from barnabas.cli.root import root
+from barnabas.config.definitions import BROKER
+from barnabas.config.policy import is_meant_as_key
 from barnabas.config.settings import load_settings
-from barnabas.config.sources import SettingsError
+from barnabas.config.sources import SettingsError, from_file, read_text_file
 from barnabas.net.tls_config import TlsConfigError
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
@@ -180,3 +183,24 @@ def test_a_command_warns_about_unused_client_properties(tmp_path, secured):
         "not used: client.rack, line 4, serviceName in sasl.jaas.config"
         in CliRunner().invoke(root, line).stderr
     )
+
+
+def test_every_secret_gets_the_warning_that_java_would_misread_it(tmp_path, caplog):
+    names = [name for name in BROKER.names() if BROKER.definition(name).type == "PASSWORD"]
+    assert "delegation.token.secret.key" in names
+    names += ["listener.name.inside.ssl.keystore.key", "super.users", "sasl.oauthbearer.sub.claim.name"]
+    (path := tmp_path / "server.properties").write_text(
+        "".join(f"{name}=clé-des-jetons\n" for name in names), "utf-8"
+    )
+    from_file(str(path), read_text_file, is_meant_as_key)
+    assert re.findall(r"misread the non-ASCII text of (\S+);", caplog.text) == names
+    assert "jetons" not in caplog.text
+
+
+def test_a_secret_from_a_providers_file_gets_that_warning_too(tmp_path, caplog):
+    (path := tmp_path / "secrets.properties").write_text("token=clé\nunused=clé\n", "utf-8")
+    provider = "config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider"
+    load_settings(
+        overrides=["config.providers=file", provider, f"delegation.token.secret.key=${{file:{path}:token}}"]
+    )
+    assert re.findall(r"misread the non-ASCII text of (\S+);", caplog.text) == ["token"]

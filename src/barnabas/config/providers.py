@@ -59,7 +59,7 @@ def resolve(text: str, texts: Mapping[str, str], environ: Mapping[str, str], rea
             return _variable(f"{path}:{key}" if path else key, limit, environ)
         if kind == "DirectoryConfigProvider":
             return read_file(_allowed(f"{path}/{key}", limit), read_text)
-        found = from_file(_allowed(path, limit), read_text)
+        found = from_file(_allowed(path, limit), read_text, used=(key,))
         if key not in found:
             raise SettingsError(f"{path} does not set {key}")
         return as_latin_1(found[key][0])

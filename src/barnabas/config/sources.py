@@ -3,9 +3,10 @@
 import codecs
 import logging
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final, NamedTuple
 
+from barnabas.config.definitions import broker_definition
 from barnabas.config.java_properties import numbered_properties
 
 _log = logging.getLogger(__name__)
@@ -13,7 +14,7 @@ _log = logging.getLogger(__name__)
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 _DOTTED_KEY: Final = r"[a-z][a-z0-9_-]*(\.[A-Za-z0-9_-]+)+"
-_LOGIN_KEY: Final = r"(jaas\.config|password|super\.users|mapping\.rules|expected\.(issuer|audience))$"
+_SECURITY_PREFIXES: Final = ("sasl.", "ssl.", "super.")
 _SECRET_KEY: Final = r"password|passphrase|secret|secret\.key|jaas\.config|keystore\.key"
 
 
@@ -66,12 +67,15 @@ def read_file(path: str, read_text: ReadText) -> str:
         raise SettingsError(f"cannot read {path}: {error}") from None
 
 
-def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | None = None) -> Values:
+def from_file(
+    path: str, read_text: ReadText, is_key: Callable[[str], bool] | None = None, used: Collection[str] = ()
+) -> Values:
     """Return what a properties file sets, or raise SettingsError.
 
     Args:
         is_key: recognizes config keys. With it, a key that may be part of a secret is renamed to
             "line N of PATH", so that all names are safe to print.
+        used: other keys than Kafka's whose values become settings.
     """
     content = read_file(path, read_text)
     if "\0" in content or content.startswith(("{", "<?xml")):
@@ -102,15 +106,21 @@ def from_file(path: str, read_text: ReadText, is_key: Callable[[str], bool] | No
                 name = f"line {line} of {path}"
             elif not follows_secret and is_key(name) and re.search(rf"\.({_SECRET_KEY})\s*=", text):
                 raise SettingsError(f"{path}: line {line}: the value of {name} runs into the next setting")
-            elif is_key(name) and re.search(_LOGIN_KEY, name) and as_latin_1(text) != java_text:
-                _log.warning(
-                    "%s: line %d: Apache Kafka would misread the non-ASCII text of %s; use \\uXXXX escapes",
-                    path,
-                    line,
-                    name,
-                )
+        if as_latin_1(text) != java_text and (name in used or _affects_logins(name)):
+            _log.warning(
+                "%s: line %d: Apache Kafka would misread the non-ASCII text of %s; use \\uXXXX escapes",
+                path,
+                line,
+                name,
+            )
         values[name] = (text, SettingSource(path))
     return values
+
+
+def _affects_logins(name: str) -> bool:
+    """Return whether a key has the type of a password, or is another security setting."""
+    definition = broker_definition(name)
+    return definition is not None and (definition.sensitive or definition.name.startswith(_SECURITY_PREFIXES))
 
 
 def from_overrides(overrides: Iterable[str]) -> Values:

@@ -11,10 +11,11 @@ from typing import Final
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import LOGIN_REQUESTS_MAX
+from barnabas.handlers.routes import ROUTES
 from barnabas.net.connection import Connection
 from barnabas.net.contracts import ConnectionHandler, Timer
 from barnabas.net.log_throttle import LogThrottle
-from barnabas.protocol import messages
+from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.principal_rules import PrincipalRules
@@ -24,6 +25,10 @@ _log = logging.getLogger(__name__)
 
 _LIFETIME_MS_MAX: Final = 2**40
 """Java clients convert the session lifetime to nanoseconds, which must not overflow."""
+
+_UNEXPECTED: Final = "unexpected request before SASL authentication; check the client's security.protocol"
+_REFUSED_ENTRIES_MAX: Final = 1000
+"""An unexpected request with more entries gets no response: its sender has not logged in."""
 
 Reply = Callable[[messages.SaslAuthenticateResponse], None]
 
@@ -170,7 +175,7 @@ class SaslSession:
         return max(0, self._expires_ms - self._gate.clock.monotonic_ms())
 
     def admit(self, frame: memoryview) -> bool:
-        """Return True to dispatch a frame; handle a raw SASL token (handshake v0) here and return False.
+        """Return True to dispatch a frame; False if it was handled here, such as a raw SASL token.
 
         Raises:
             ProtocolError: the session has expired, or the frame is not allowed before login.
@@ -193,14 +198,26 @@ class SaslSession:
         if self._exchange is not None and self._is_raw:
             self.authenticate(bytes(frame), self._reply_raw)
             return False
-        expected = (
-            (ApiKey.SASL_AUTHENTICATE,) if self._exchange else (ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE)
-        )
-        if key not in expected:
-            raise ProtocolError(
-                "unexpected request before SASL authentication; check the client's security.protocol"
-            )
+        if self._exchange is not None and key != ApiKey.SASL_AUTHENTICATE:
+            self._refuse(frame)
+            return False
+        if self._exchange is None and key not in (ApiKey.API_VERSIONS, ApiKey.SASL_HANDSHAKE):
+            raise ProtocolError(_UNEXPECTED)
         return True
+
+    def _refuse(self, frame: memoryview) -> None:
+        """Fail a request that came instead of SaslAuthenticate, and the login with it."""
+        key, version, correlation_id, _, body_offset = frames.decode_request_header(frame)
+        route = ROUTES.get(key)
+        if route is None or version not in route.versions:
+            raise ProtocolError(_UNEXPECTED)
+        request, _ = route.request.decode_from(frame, version, body_offset, objects_max=_REFUSED_ENTRIES_MAX)
+        response = route.error_response(request, ApiError(ErrorCode.ILLEGAL_SASL_STATE), version)
+        if response is None:
+            raise ProtocolError(_UNEXPECTED)
+        parts = response.encode_parts(version, frames.response_header_packer(key, version)(correlation_id))
+        self._log_failure(f"the client sent {route.spec.name} instead of SaslAuthenticate")
+        self._close_after(lambda: self._connection.respond(parts))
 
     def _reply_raw(self, response: messages.SaslAuthenticateResponse) -> None:
         if not response.error_code:  # the only way to report a failure is to close the connection

@@ -9,7 +9,7 @@ from barnabas.registry import changes, json_text
 from barnabas.registry.changes import Candidate, Context, Decision, Effort
 from barnabas.registry.errors import Code, InvalidSchemaError, RegistryError
 from barnabas.registry.limits import ID_MAX, RESPONSE_BYTES_MAX, SCHEMA_BYTES_MAX, SUBJECT_CHARS_MAX
-from barnabas.registry.model import AVRO, LATEST, LEVELS, MODES, PROTOBUF, TYPES, Schema, Version, member
+from barnabas.registry.model import AVRO, JSON, LATEST, LEVELS, MODES, PROTOBUF, Schema, Version, member
 from barnabas.registry.records import SETTINGS, SetMode
 
 _UNSUPPORTED_PARAMETERS: Final = {
@@ -330,7 +330,7 @@ _READS: Final[dict[str, Handler]] = {
     "GET ": lambda _context, _request: {},
     "GET contexts": lambda _, request: request.page(["."]),
     "GET schemas": _schemas,
-    "GET schemas/types": lambda _context, _request: list(TYPES),
+    "GET schemas/types": lambda _context, _request: [JSON, PROTOBUF, AVRO],  # in other registries' order
     "GET schemas/guids/{guid}": _schema_by_guid,
     "GET schemas/ids/{id}": _schema_by_id,
     "GET schemas/ids/{id}/schema": lambda context, request: _schema_by_id(context, request)["schema"],

@@ -9,6 +9,7 @@ Behaviour
   UNKNOWN_TOPIC_OR_PARTITION first, and the client retries. Internal topics are never created this way.
 - A standalone broker reports no leader for a partition that it has yet to open; see new_partitions.
 - Broker addresses are those of the listener that received the request.
+- A leader without that listener is not named. Version 0 also leaves out such replicas, and stopped ones.
 - Topics are joined from cached bytes; see metadata_bytes.
 Versions
 - 1 racks, controller, internal topics; 2 cluster id; 5 offline replicas; 7 leader epochs (KIP-320);
@@ -20,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import partial
 from itertools import compress
+from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import INLINE_ENTRIES_MAX
@@ -43,11 +45,20 @@ from barnabas.security.resources import Operation, Resource
 from barnabas.timing.steps import Steps, in_thread, map_in_steps
 
 _FIRST_WITH_NULL_FOR_ALL = 1
+_FIRST_WITH_STOPPED_REPLICAS = 1
+_FIRST_WITH_LISTENER_NOT_FOUND = 6
 _FIRST_WITH_LOOKUP_BY_ID = 12
 _CHECKS_PER_STEP = 1000
 _CREATIONS_PER_STEP = 32
 _OPENING_MS_MAX = 5000  # the request has no timeout of its own
 _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+
+
+class _Reachable(NamedTuple):
+    """The brokers that have the client's listener, and those among them that are not fenced."""
+
+    registered: frozenset[int]
+    running: frozenset[int]
 
 
 def handle(context: RequestContext, request: messages.MetadataRequest) -> None:
@@ -83,14 +94,16 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
         names = list(distinct)
         errors = yield from _create_missing(context, request, names)
         found = yield from map_in_steps(partial(_by_name, context, request, errors), names)
-    topics = yield from _encoded(context, request, found)
+    brokers = list(known_brokers(context))
+    running = [broker for broker in brokers if not broker.is_fenced]
+    reachable = _Reachable(*(frozenset([one.node_id for one in some]) for some in (brokers, running)))
+    topics = yield from _encoded(context, request, found, reachable)
     response = messages.MetadataResponse(
         brokers=[
             messages.MetadataResponseMetadataResponseBroker(
                 node_id=broker.node_id, host=broker.host, port=broker.port, rack=broker.rack
             )
-            for broker in known_brokers(context)
-            if not broker.is_fenced
+            for broker in running
         ],
         cluster_id=services.cluster_id,
         controller_id=services.node_id,
@@ -205,23 +218,26 @@ def _missing_topic_error(name: str) -> ErrorCode:
 
 
 def _encoded(
-    context: RequestContext, request: messages.MetadataRequest, found: list[TopicImage | bytes]
+    context: RequestContext,
+    request: messages.MetadataRequest,
+    found: list[TopicImage | bytes],
+    reachable: _Reachable,
 ) -> Steps[list[bytes]]:
     image = context.services.image
-    key = (ApiKey.METADATA, context.api_version, OPERATIONS_NOT_ASKED)
+    key = (ApiKey.METADATA, context.api_version, OPERATIONS_NOT_ASKED, reachable)
     topics = []
     for topic in found:
         if isinstance(topic, bytes):
             topics.append(topic)
             continue
         if request.include_topic_authorized_operations:  # the only part that differs between principals
-            key = (ApiKey.METADATA, context.api_version, topic_operations(context, topic.name))
+            key = (ApiKey.METADATA, context.api_version, topic_operations(context, topic.name), reachable)
             yield None
         brokers_version = image.brokers_version
         made = topic.encoded.get(key) if topic.encoded_for == brokers_version else None
         if made is None:
             leaderless = frozenset(unopened(context, topic.topic_id))
-            made = yield from _encode(context, topic, key[2], leaderless)
+            made = yield from _encode(context, topic, key[2], leaderless, reachable)
             if image.brokers_version == brokers_version and not leaderless:
                 image.encoded_topic(topic, key, lambda _, made=made: made)  # type: ignore[misc]
             yield None
@@ -230,10 +246,14 @@ def _encoded(
 
 
 def _encode(
-    context: RequestContext, topic: TopicImage, operations: int, leaderless: Collection[int]
+    context: RequestContext,
+    topic: TopicImage,
+    operations: int,
+    leaderless: Collection[int],
+    reachable: _Reachable,
 ) -> Steps[bytes]:
     partitions = yield from map_in_steps(
-        partial(_describe_partition, context, leaderless), list(topic.partitions.values())
+        partial(_describe_partition, context, leaderless, reachable), list(topic.partitions.values())
     )
     described = messages.MetadataResponseMetadataResponseTopic(
         name=topic.name,
@@ -255,15 +275,24 @@ def _topic_operations(context: RequestContext, request: messages.MetadataRequest
 
 
 def _describe_partition(
-    context: RequestContext, leaderless: Collection[int], partition: PartitionImage
+    context: RequestContext, leaderless: Collection[int], reachable: _Reachable, partition: PartitionImage
 ) -> messages.MetadataResponseMetadataResponsePartition:
     leader = NO_LEADER if partition.partition in leaderless else partition.leader
+    replicas, isr, error = list(partition.replicas), list(partition.isr), ErrorCode.NONE
+    if context.api_version < _FIRST_WITH_STOPPED_REPLICAS and not reachable.running.issuperset(replicas):
+        replicas, isr = ([one for one in some if one in reachable.running] for some in (replicas, isr))
+        error = ErrorCode.REPLICA_NOT_AVAILABLE
+    if leader not in reachable.registered:
+        error = ErrorCode.LEADER_NOT_AVAILABLE
+        if leader in context.services.image.brokers and context.api_version >= _FIRST_WITH_LISTENER_NOT_FOUND:
+            error = ErrorCode.LISTENER_NOT_FOUND
+        leader = NO_LEADER
     return messages.MetadataResponseMetadataResponsePartition(
-        error_code=ErrorCode.LEADER_NOT_AVAILABLE if leader == NO_LEADER else ErrorCode.NONE,
+        error_code=error,
         partition_index=partition.partition,
         leader_id=leader,
         leader_epoch=partition.leader_epoch,
-        replica_nodes=list(partition.replicas),
-        isr_nodes=list(partition.isr),
+        replica_nodes=replicas,
+        isr_nodes=isr,
         offline_replicas=context.services.replicas.offline_replicas(partition),
     )

@@ -17,6 +17,7 @@ from collections.abc import Collection
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.api.new_partitions import unopened
+from barnabas.handlers.brokers import known_brokers
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import (
     OPERATIONS_NOT_ASKED,
@@ -114,7 +115,9 @@ def _describe(
         return unknown, None
     numbers = [number for number in sorted(topic.partitions) if number >= first_partition]
     listed = numbers[:count_max]
-    leaderless = unopened(context, topic.topic_id)
+    reachable = {broker.node_id for broker in known_brokers(context)}
+    leaderless = {number for number in listed if topic.partitions[number].leader not in reachable}
+    leaderless.update(unopened(context, topic.topic_id))
     described = _Topic(
         name=name,
         topic_id=topic.topic_id,
