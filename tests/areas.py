@@ -17,6 +17,7 @@ AREAS = {
     """,
     "durability": "crash damage power_loss",
     "server": "console golden net registry security server tiered transcripts",
+    "limits": "server/test_route_loads.py",
     "testing": "testing",
     "interop": "interop oracle",
     "librdkafka": "interop/test_librdkafka_suite.py",
