@@ -63,7 +63,7 @@ class Size(NamedTuple):
     wait_s: float
 
 
-QUICK = Size(0.02, 0.3, range(4, 64), 16 * MIB, 0.25)
+QUICK = Size(0.02, 0.3, range(16, 64), 16 * MIB, 0.25)
 FULL = Size(1, 3, range(4, 200), 256 * MIB, 0.5)
 
 
