@@ -9,6 +9,7 @@ import pytest
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.reactor import Reactor
 from barnabas.sim.clock import ManualClock
+from barnabas.system.poller import EPOLLIN
 from barnabas.timing.timer_wheel import TimerWheel
 
 COSTLY_MS = 100
@@ -86,6 +87,21 @@ def test_postponed_requests_are_served_in_order_although_their_peer_has_left(is_
         leaving.close()
         loop.run_until(lambda: loop.open == 5)
     assert [one for one in loop.served if len(one) == 3] == [b"!!1", b"..2", b"!!3"]
+
+
+def test_postponed_requests_are_served_although_another_socket_makes_every_iteration_long():
+    with Loop() as loop:
+        *peers, other = loop.connect(4)
+        for peer in peers:
+            send(peer, b"!!")
+        loop.run_until(lambda: len(loop.served) == 1)
+        busy, feeder = map(loop.enter_context, socket.socketpair())
+        feeder.send(b"never read")  # like the responses to a follower that is catching up
+        loop.reactor.watch_socket(busy.fileno(), EPOLLIN, lambda: loop.clock.advance_ms(COSTLY_MS))
+        send(other, b"..")
+        for _ in range(12):
+            loop.reactor.run_turn()
+    assert sorted(loop.served) == [b"!!"] * 3 + [b".."]
 
 
 @pytest.mark.parametrize("kind", ["timers", "calls"])

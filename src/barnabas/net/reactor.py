@@ -130,6 +130,7 @@ class Reactor:
         self._latest: tuple[Connection, memoryview, int] | None = None  # served at once, and when
         self._was_long = False  # the last iteration
         self._is_overdue = False  # it has also left its calls and timers to this one
+        self._was_skipped = False  # the backlog, when it was last due
         self._calls: deque[Callable[[], object]] = deque()
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
@@ -271,8 +272,8 @@ class Reactor:
             self.handle_received()
         if others is not None:
             self._handle_others(others)
-        if self._backlog.waiting and (self._is_overdue or not self._is_long()):
-            self._serve_backlog(STEP_US if self._is_overdue else inf)
+        if self._backlog.waiting:
+            self._offer_turns()
         self._is_overdue = not self._is_overdue and self._is_long()
         if self._is_overdue:
             self._note_latest_cost()
@@ -390,6 +391,16 @@ class Reactor:
             (connection, frame, began_ms), self._latest = self._latest, None
             took_us = 1000 * (self.monotonic_ms() - began_ms)
             self._backlog.note_cost(lane_of(connection.principal, frame), took_us)
+
+    def _offer_turns(self) -> None:
+        """Serve the backlog. A long iteration skips it, but not twice in a row: all of them may be long."""
+        if self._is_overdue:
+            self._serve_backlog(STEP_US)
+        elif self._is_long() and not self._was_skipped:
+            self._was_skipped = True
+        else:
+            self._was_skipped = False
+            self._serve_backlog(inf)
 
     def _serve_backlog(self, cost_us_max: float) -> None:
         now_us = self._clock.monotonic_us
