@@ -404,7 +404,7 @@ CASES = {
         )
     ),
     K.DELETE_TOPICS: prepared(_delete_topics),
-    K.DELETE_RECORDS: Case(lambda w: build(K.DELETE_RECORDS, 1, w.partitions, text=_wide, offset=0)),
+    K.DELETE_RECORDS: every_partition(K.DELETE_RECORDS, offset=0),
     K.INIT_PRODUCER_ID: prepared(
         lambda w, name: m.InitProducerIdRequest(
             transactional_id=w.transaction(name)["transactional_id"], transaction_timeout_ms=1000

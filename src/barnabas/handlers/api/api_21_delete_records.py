@@ -28,6 +28,8 @@ def handle(context: RequestContext, request: messages.DeleteRecordsRequest) -> N
         lambda results: context.respond(_response(request, results)),
         context.connection,
     )
+    if not context.is_whole:  # so that chunks share a checkpoint, which lists every log, and their timeout
+        context.allow_pipelining()
 
 
 def error_response(
