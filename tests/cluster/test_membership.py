@@ -151,3 +151,4 @@ def test_a_controller_whose_metadata_version_is_too_old_is_named_as_such(stage, 
     with pytest.raises(StartError, match=r"metadata\.version is too old.* 3\.7 or later") as raised:
         stage.start(4, initial_broker_registration_timeout_ms=3000)
     assert "CLUSTER_ID" not in str(raised.value)
+    assert "unreachable" not in str(raised.value)

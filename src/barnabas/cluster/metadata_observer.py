@@ -32,7 +32,7 @@ _log = logging.getLogger(__name__)
 
 _WAIT_MS: Final = 500
 _BACKOFF_MS_MAX: Final = 500
-_TOO_OLD: Final = (
+TOO_OLD: Final = (
     "its metadata.version is too old to report the cluster id; "
     "raise it to 3.7 or later with kafka-features upgrade"
 )
@@ -149,7 +149,7 @@ class MetadataObserver:
         if response.error_code and self.cluster_id is None:
             why = f"{error_name(response.error_code)} instead of its cluster id (CLUSTER_ID can supply it)"
             if response.error_code == ErrorCode.UNSUPPORTED_VERSION:  # also while it loads its metadata
-                why = _TOO_OLD
+                why = TOO_OLD
             self._try_another(why, partial(self.start, None))
             return
         if not response.error_code and self.cluster_id not in (None, response.cluster_id):

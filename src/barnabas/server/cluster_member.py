@@ -18,6 +18,7 @@ from barnabas.base.uuids import random_uuid
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
 from barnabas.cluster.last_run import LastRunWriter
+from barnabas.cluster.metadata_observer import TOO_OLD
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.remote_controller import RemoteController
@@ -262,11 +263,11 @@ class ClusterMember:
             raise MetadataError(self.failure or "stopped before joining the cluster")
 
     def _timed_out(self) -> None:
-        failures = ", ".join(f"{at}: {why}" for at, why in self.controller.observer.failures.items())
+        failures = self.controller.observer.failures
+        what = "cannot be joined" if TOO_OLD in failures.values() else "is unreachable"
+        reasons = ", ".join(f"{at}: {why}" for at, why in failures.items())
         self._fail(
-            f"the controller quorum is unreachable ({failures})"
-            if failures
-            else self.controller.membership.obstacle
+            f"the controller quorum {what} ({reasons})" if failures else self.controller.membership.obstacle
         )
 
     def _fail(self, why: str) -> None:
