@@ -367,13 +367,16 @@ def test_letters_wait_a_minute_for_an_operator_or_a_readable_record_and_for_ever
     settings = CREATING | {"group.share.record.lock.duration.ms": "600000"}
     settings |= {"group.share.max.record.lock.duration.ms": "600000"}
     with Secured(tmp_path, settings) as secured, connect(secured.running) as wire:
-        member = jobs(wire, "slow", [b"v"] * 3)
+        member = jobs(wire, "slow", [b"v"] * 4)
         take(wire, member)
         fail(0, "_produce", ErrorCode.TOPIC_AUTHORIZATION_FAILED)
         wait_until(lambda: counts() == [0, 0, 1], "giving up", 30)
-        fail(1, "_read", ErrorCode.REQUEST_TIMED_OUT)
-        wait_until(lambda: counts() == [1, 0, 1], "a letter without its copy", 30)
-        attempts = fail(2, "_produce", ErrorCode.NOT_ENOUGH_REPLICAS)
+        secured.skip(120_000)
+        fail(1, "_produce", ErrorCode.TOPIC_AUTHORIZATION_FAILED)  # a later fault gets its own minute
+        wait_until(lambda: counts() == [0, 0, 2], "giving up again", 30)
+        fail(2, "_read", ErrorCode.REQUEST_TIMED_OUT)
+        wait_until(lambda: counts() == [1, 0, 2], "a letter without its copy", 30)
+        attempts = fail(3, "_produce", ErrorCode.NOT_ENOUGH_REPLICAS)
         attempts.clear()
         wait_until(lambda: len(attempts) > 1, "retries after the minute")
         monkeypatch.undo()
@@ -422,10 +425,22 @@ def test_a_reset_takes_effect_while_records_wait(broker):
         take(wire, member)
         settle(wire, member, (0, 1, REJECT, ACCEPT))
         wire.ask(member.acknowledge(epoch=-1), 2)
-        for epoch in 0, -1:  # as a real member does; the new group epoch lets the reset fence older writes
-            assert wire.ask(member.heartbeat(epoch, ["reset"]), 1).error_code == 0
         assert "(archiving): 1" in explain(broker, "reset")
         assert take(wire, join(wire, "reset", member.topic_id, "")) == [(0, 1, 1)]
+
+
+def test_a_letter_that_is_written_after_a_reset_does_not_undo_it(broker):
+    with connect(broker) as wire:
+        wire.make_topic("dlq.late")  # not enabled yet
+        member = jobs(wire, "late", [b"a", b"b"])
+        take(wire, member)
+        settle(wire, member, (0, 1, REJECT, ACCEPT))
+        wire.ask(member.acknowledge(epoch=-1), 2)
+        member = join(wire, "late", member.topic_id, "dlq.late")
+        wire.alter("dlq.late", **ENABLED)
+        wait_until(lambda: not metrics(broker, "late").get("s_waiting"), "the end of the wait")
+        assert lag(wire, "late") == 2
+        assert take(wire, member) == [(0, 1, 1)]
 
 
 @pytest.mark.slow

@@ -68,6 +68,10 @@ class StateLifecycle:
         def choose(shard: GroupShard) -> ShareGroup:
             group = shard.shares.group(group_id, create=True)
             group.check_delete()
+            # A leader may still write the old state, as for a dead letter. Only a newer epoch fences that.
+            has_state = not _keys(group.initialized).isdisjoint(offsets)
+            if has_state and not self._groups.config_of(group_id).share.is_strict:
+                return replace(group, epoch=group.epoch + 1)
             return group
 
         return self._initialize(group_id, choose, offsets)
@@ -140,7 +144,11 @@ class StateLifecycle:
     def _record(self, group_id: str, change: Callable[[GroupShard], ShareGroup]) -> Steps[ShareGroup]:
         def operation(shard: GroupShard, _now_ms: int) -> Outcome[ShareGroup]:
             group = change(shard)
-            return Outcome(records=[records.state_record(group, self._image)], response=group)
+            made = [records.state_record(group, self._image)]
+            if group.epoch > shard.shares.group(group_id, create=True).epoch:  # it has no members
+                made.append(records.epoch_record(group_id, group.epoch, group.metadata_hash))
+                made.append(records.target_epoch_record(group_id, group.epoch, 0))
+            return Outcome(records=made, response=group)
 
         result: ShareGroup | ApiError = yield from wait_for(
             lambda done: self._groups.write(group_id, operation, done, done)

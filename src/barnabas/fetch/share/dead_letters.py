@@ -95,7 +95,7 @@ class DeadLetterQueues:
         self._turns: defaultdict[str, _Turns] = defaultdict(_Turns)
         self._logged_ms: dict[tuple[str, bool], int] = {}
         self._refused: dict[str, tuple[str, int]] = {}  # group -> its queue, and since when that is refused
-        self._failing: dict[str, tuple[str, int]] = {}  # the same for writes that fail permanently
+        self._failing: dict[str, tuple[str, int, int]] = {}  # the same for writes, and their last failure
         self._counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.configs_changed()
 
@@ -126,7 +126,7 @@ class DeadLetterQueues:
         for group_id in list(self._counts):
             if not self._image.config(ConfigResourceType.GROUP, group_id):
                 del self._counts[group_id]
-        for group_id, (topic, _) in list(self._failing.items()):
+        for group_id, (topic, *_) in list(self._failing.items()):
             if self._image.config(ConfigResourceType.GROUP, group_id).get(_NAME, "").strip() != topic:
                 del self._failing[group_id]
 
@@ -167,8 +167,10 @@ class DeadLetterQueues:
         if not letters or topic != config.dead_letter_topic:
             return
         if refusal := self._refusal(topic):
-            if topic and not config.is_strict and _is_recent(self._refused, share, topic):
-                raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
+            if topic and not config.is_strict:
+                now_ms = share.context.clock.monotonic_ms()
+                if now_ms < self._refused.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS:
+                    raise ApiError(ErrorCode.INVALID_CONFIG, refusal)
             self._give_up(share, letters, refusal)
             return
         is_bare = letters[0].offset == fit.bare_offset
@@ -186,9 +188,21 @@ class DeadLetterQueues:
             else:
                 _log.exception("internal error while writing to a dead letter queue")
                 error = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
-            if is_passing(error.code) or (not config.is_strict and _is_recent(self._failing, share, topic)):
+            if is_passing(error.code) or (not config.is_strict and self._may_wait(share, topic)):
                 raise error from None
             self._give_up(share, letters, f"{topic} cannot be written ({error})")
+
+    def _may_wait(self, share: SharePartition, topic: str) -> bool:
+        """Note a permanent failure of a group's write; return whether these began less than a minute ago.
+
+        After two minutes without one, the fault may be another, such as a queue that is now being created.
+        """
+        now_ms = share.context.clock.monotonic_ms()
+        _, first_ms, last_ms = self._failing.get(share.group_id, (topic, now_ms, now_ms))
+        if now_ms >= last_ms + 2 * _GRACE_MS:
+            first_ms = now_ms
+        self._failing[share.group_id] = topic, first_ms, now_ms
+        return now_ms < first_ms + _GRACE_MS
 
     def _give_up(self, share: SharePartition, letters: list[Letter], why: str) -> None:
         if share.check():
@@ -360,12 +374,6 @@ def _next_letters(share: SharePartition, count: int) -> list[Letter]:
         for offset in range(one.first, one.last + 1)
     )
     return list(islice(letters, count))
-
-
-def _is_recent(failures: dict[str, tuple[str, int]], share: SharePartition, topic: str) -> bool:
-    """Note a failure of a group's queue; return whether its first was less than a minute ago."""
-    now_ms = share.context.clock.monotonic_ms()
-    return now_ms < failures.setdefault(share.group_id, (topic, now_ms))[1] + _GRACE_MS
 
 
 def _sleep(share: SharePartition, delay_ms: int) -> Steps[None]:
