@@ -75,6 +75,21 @@ def test_a_cheap_request_overtakes_the_costly_ones_of_other_connections(pipeline
     assert loop.served.index(b"..") == 1
 
 
+def test_requests_that_are_known_to_be_cheap_are_still_served_in_batches(monkeypatch):
+    with Loop() as loop:
+        other, *peers = loop.connect(11)
+        for peer in peers:
+            send(peer, b"!!")
+        loop.run_until(lambda: len(loop.served) == 1)
+        send(other, b"..")
+        loop.run_until(lambda: b".." in loop.served)
+        gathered = {}
+        monkeypatch.setattr(loop, "work", lambda name: gathered.update({name: loop.reactor.is_gathering}))
+        send(other, b"..")
+        loop.run_until(lambda: b".." in gathered)
+    assert gathered[b".."]
+
+
 @pytest.mark.parametrize("is_reset", [False, True])
 def test_postponed_requests_are_served_in_order_although_their_peer_has_left(is_reset):
     with Loop() as loop:

@@ -21,6 +21,8 @@ _FIRST_COST_US: Final = 50
 _BYTES_PER_US: Final = 4
 """The first request of a lane is estimated by how long decoding it may take."""
 
+_CHEAP_US: Final = 500
+
 
 def lane_of(principal: str, frame: memoryview) -> Lane:
     """Return a request's lane. Sizes within one class differ at most eightfold."""
@@ -77,6 +79,10 @@ class Backlog(Generic[Sender]):
             self._schedule(lane)
         else:
             del self._lanes[lane]
+
+    def is_cheap(self, lane: Lane) -> bool:
+        """Return whether the lane's last request was so short that postponing would multiply its cost."""
+        return self._costs_us.get(lane, _CHEAP_US) < _CHEAP_US
 
     def note_cost(self, lane: Lane, took_us: int) -> None:
         if len(self._costs_us) >= _COSTS_MAX:

@@ -6,7 +6,8 @@ the next poll return at once, so neither a busy connection nor 10,000 wakeups st
 level-triggered, so a bounded read needs no record of what is left.
 
 Once an iteration has taken TURN_MS, further requests go to the backlog (`net/backlog.py`), and so do all that
-arrive until it is empty. The sockets are then polled between any two long pieces of work.
+arrive until it is empty, unless they are known to be cheap. The sockets are then polled between any two long
+pieces of work.
 
 Small requests are served in batches: up to 16 are read, then handled, then their responses are sent.
 Alternating between the kernel and the interpreter for each request costs a third more CPU (ADR 0013).
@@ -327,7 +328,10 @@ class Reactor:
 
     def postpone(self, connection: Connection, frame: memoryview) -> bool:
         now_ms = self.monotonic_ms()
-        if not (self._backlog.waiting or self._was_long or now_ms > self.now_ms + TURN_MS):
+        is_overloaded = self._backlog.waiting or self._was_long
+        if now_ms <= self.now_ms + TURN_MS and (
+            not is_overloaded or self._backlog.is_cheap(lane_of(connection.principal, frame))
+        ):
             self._latest = connection, frame, now_ms
             return False
         self._note_latest_cost()
