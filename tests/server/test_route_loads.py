@@ -191,6 +191,7 @@ def test_a_user_without_acls_lists_many_tokens_on_many_connections(tmp_path):
         assert len(stack.enter_context(target.connect("nobody")).ask(listing, 3).tokens) == 500
 
 
+@pytest.mark.slow
 def test_the_heartbeats_of_streams_applications_that_start_together_do_not_add_up(tmp_path):
     with running(tmp_path, FULL._replace(wait_s=10)) as target, ExitStack() as stack:
         world = World(target.connect, 0.001)
