@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import Partitions
@@ -19,11 +19,13 @@ from barnabas.coordinator.share import records
 from barnabas.coordinator.share.group import ShareGroup
 from barnabas.coordinator.share.persister import Done, Persister
 from barnabas.fetch.share.service import PartitionKey
-from barnabas.metadata.image import MetadataImage
+from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, gather, wait_for
 
 _log = logging.getLogger(__name__)
+
+_QUEUE_NAME: Final = "errors.deadletterqueue.topic.name"
 
 
 class StateLifecycle:
@@ -68,9 +70,11 @@ class StateLifecycle:
         def choose(shard: GroupShard) -> ShareGroup:
             group = shard.shares.group(group_id, create=True)
             group.check_delete()
-            # A leader may still write the old state, as for a dead letter. Only a newer epoch fences that.
+            # Without members, a leader still writes the old state for dead letters, even just after the
+            # queue's name was cleared. Only a newer epoch fences that.
+            has_queue = _QUEUE_NAME in self._image.config(ConfigResourceType.GROUP, group_id)
             has_state = not _keys(group.initialized).isdisjoint(offsets)
-            if has_state and not self._groups.config_of(group_id).share.is_strict:
+            if has_queue and has_state and not self._groups.config_of(group_id).share.is_strict:
                 return replace(group, epoch=group.epoch + 1)
             return group
 
