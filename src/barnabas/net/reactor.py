@@ -129,9 +129,8 @@ class Reactor:
         self._advancing: list[Connection] = []
         self._backlog: Backlog[Connection] = Backlog()
         self._latest: tuple[Connection, memoryview, int] | None = None  # served at once, and when
-        self._was_long = False  # the last iteration
+        self._was_long = self._was_skipped = False  # the last iteration; the backlog, when last due
         self._is_overdue = False  # it has also left its calls and timers to this one
-        self._was_skipped = False  # the backlog, when it was last due
         self._calls: deque[Callable[[], object]] = deque()
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
