@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import Partitions
@@ -19,11 +19,13 @@ from barnabas.coordinator.share import records
 from barnabas.coordinator.share.group import ShareGroup
 from barnabas.coordinator.share.persister import Done, Persister
 from barnabas.fetch.share.service import PartitionKey
-from barnabas.metadata.image import MetadataImage
+from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.timing.steps import StepRunner, Steps, gather, wait_for
 
 _log = logging.getLogger(__name__)
+
+_QUEUE_NAME: Final = "errors.deadletterqueue.topic.name"
 
 
 class StateLifecycle:
@@ -68,6 +70,12 @@ class StateLifecycle:
         def choose(shard: GroupShard) -> ShareGroup:
             group = shard.shares.group(group_id, create=True)
             group.check_delete()
+            # Without members, a leader still writes the old state for dead letters, even just after the
+            # queue's name was cleared. Only a newer epoch fences that.
+            has_queue = _QUEUE_NAME in self._image.config(ConfigResourceType.GROUP, group_id)
+            has_state = not _keys(group.initialized).isdisjoint(offsets)
+            if has_queue and has_state and not self._groups.config_of(group_id).share.is_strict:
+                return replace(group, epoch=group.epoch + 1)
             return group
 
         return self._initialize(group_id, choose, offsets)
@@ -140,7 +148,11 @@ class StateLifecycle:
     def _record(self, group_id: str, change: Callable[[GroupShard], ShareGroup]) -> Steps[ShareGroup]:
         def operation(shard: GroupShard, _now_ms: int) -> Outcome[ShareGroup]:
             group = change(shard)
-            return Outcome(records=[records.state_record(group, self._image)], response=group)
+            made = [records.state_record(group, self._image)]
+            if group.epoch > shard.shares.group(group_id, create=True).epoch:  # it has no members
+                made.append(records.epoch_record(group_id, group.epoch, group.metadata_hash))
+                made.append(records.target_epoch_record(group_id, group.epoch, 0))
+            return Outcome(records=made, response=group)
 
         result: ShareGroup | ApiError = yield from wait_for(
             lambda done: self._groups.write(group_id, operation, done, done)
