@@ -270,7 +270,9 @@ class Controller:
     def _snapshot_if_due(self) -> None:
         if self._log.snapshot_due() and not self.image.in_transaction and not self._is_snapshotting:
             records = sum(len(topic.partitions) for topic in self.image.topics.values())
-            records += len(self.image.security.delegation_tokens)
+            security = self.image.security
+            records += len(security.acls) + len(security.scram_credentials) + len(security.quotas)
+            records += len(security.delegation_tokens)
             if records + sum(map(len, self.image.configs.values())) <= _INLINE_SNAPSHOT_RECORDS_MAX:
                 self._log.write_snapshot(self.image)
             else:

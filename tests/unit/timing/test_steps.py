@@ -72,6 +72,16 @@ def test_topic_changes_made_while_a_snapshot_is_encoded_are_correct_after_a_rest
     assert {name: list(topic.partitions) for name, topic in topics.items()} == {"new": list(range(300))}
 
 
+@pytest.mark.parametrize("table", ["acls", "scram_credentials", "delegation_tokens", "quotas"])
+def test_a_snapshot_with_many_security_records_is_left_to_a_worker(table, monkeypatch):
+    controller, worker = Node().start(), Worker()
+    getattr(controller.image.security, table).update(dict.fromkeys(range(2000)))
+    monkeypatch.setattr(controller, "_steps", StepRunner(run_blocking=worker))
+    monkeypatch.setattr(type(controller.log), "snapshot_due", lambda _: True)
+    controller.tick()
+    assert len(worker.queued) == 1
+
+
 def test_an_assignment_from_a_worker_is_discarded_if_the_members_changed_meanwhile(monkeypatch):
     monkeypatch.setattr("barnabas.coordinator.consumer.assigning.INLINE_ASSIGNMENT_SIZE_MAX", 0)
     members, worker = Members(), Worker()
