@@ -12,7 +12,7 @@ from barnabas.cli.root import CommandFailed
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.testing.faults import Faults
+from barnabas.testing.faults import Faults, widen_existing
 from barnabas.testing.inspection import describe_rule
 
 _API = click.Argument(["api"])
@@ -26,6 +26,13 @@ _MATCH = (
     click.Option(["--probability"], type=float, help="Hit this share of the requests, from 0 to 1."),
     click.Option(["--seed"], type=int, help="Seed for --probability.  [default: 0]"),
 )
+_TOPIC = click.Argument(["topic"])
+
+
+def _without(*names: str) -> tuple[click.Parameter, ...]:
+    return tuple(one for one in _MATCH if one.name not in names)
+
+
 _RULES: dict[str, tuple[click.Parameter, ...]] = {
     "delay": (_API, _SECONDS, *_MATCH),
     "drop_request": (_API, *_MATCH),
@@ -35,6 +42,18 @@ _RULES: dict[str, tuple[click.Parameter, ...]] = {
     "throttle": (_API, _SECONDS, *_MATCH),
     "disk_full": _MATCH,
     "rebalance": (click.Argument(["group"]), click.Option(["--times"], default=1, help="How many.")),
+    "hold_output": (click.Argument(["seconds"], type=float, required=False), *_without("group")),
+    "refuse_output": _without("group"),
+    "take_partitions": _MATCH,
+    "rebalance_mid_batch": (
+        _TOPIC,
+        click.Option(["--records", "count"], type=int, help="How many to deliver first.  [default: 1]"),
+        click.Option(["--group"], help="The group to rebalance.  [default: any]"),
+    ),
+    **{
+        action: (_TOPIC, *_without("topic", "group"))
+        for action in ("add_gaps", "add_aborted", "add_tombstones", "add_poison")
+    },
 }
 
 
@@ -103,6 +122,19 @@ def _add_rule_command(action: str, parameters: tuple[click.Parameter, ...]) -> N
 
 for _entry in _RULES.items():
     _add_rule_command(*_entry)
+
+
+@command.command("add-partitions", params=[_TOPIC])
+@click.option("--count", type=int, help="How many more.  [default: 2]")
+@bootstrap_option
+def add_partitions(topic: str, count: int | None, **connection: Any) -> None:
+    """Give a topic more partitions, now or when it is created."""
+    # The rule comes first, and goes to the same address: a broker that is not for tests refuses it.
+    fields = {"action": "add_partitions", "topic": topic, "count": count}
+    rule = _send({"add": fields}, data_dirs=(), **connection)[-1]
+    with connect(**connection) as cluster:
+        widen_existing(cluster, topic, rule["count"])
+    print_line(str(rule["id"]))
 
 
 @command.command("advance-clock", params=[_SECONDS], help=Faults.advance_clock.__doc__)
