@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from copy import copy, deepcopy
+from copy import copy
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -392,7 +392,7 @@ class MetadataLog:
         frozen.features, frozen.security = dict(image.features), copy(image.security)
         for name in ("acls", "scram_credentials", "delegation_tokens"):
             setattr(frozen.security, name, dict(getattr(image.security, name)))
-        frozen.security.quotas = deepcopy(image.security.quotas)
+        frozen.security.quotas = {entity: dict(values) for entity, values in image.security.quotas.items()}
         frozen.brokers, frozen.controllers = dict(image.brokers), dict(image.controllers)
         snapshot_id, encode = self._prepare_snapshot(frozen)
         covered_bytes = self._bytes_since_snapshot
