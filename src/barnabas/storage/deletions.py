@@ -8,12 +8,15 @@ import errno
 import heapq
 import logging
 from collections.abc import Callable
+from contextlib import closing, suppress
 
+from barnabas.storage.log_notes import SYNCED_FILE
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking, run_inline
 
 log = logging.getLogger(__name__)
 
+_SEGMENT = ".log.deleted"
 PATHS_AT_ONCE = 32
 """Paths per worker task. Shutdown waits for at most one task."""
 
@@ -81,6 +84,9 @@ class PendingDeletions:
         errors: list[tuple[str, OSError]] = []
 
         def work() -> None:
+            for directory in dict.fromkeys(one.rpartition("/")[0] for one in paths if one.endswith(_SEGMENT)):
+                with suppress(OSError):  # the room may be needed
+                    _sync_start(disk, directory)
             for path in paths:
                 try:
                     remove_tree(disk, path)
@@ -100,6 +106,13 @@ class PendingDeletions:
                 self.on_error(path, error)
         if not self._in_run:  # otherwise the loop in `run` continues
             self.run(self._now_ms)
+
+
+def _sync_start(disk: Disk, directory: str) -> None:
+    """Sync the note of a log start offset, or after a power failure its deleted segments would look lost."""
+    with closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
+        note.sync()
+    disk.sync_dir(directory)
 
 
 def remove_tree(disk: Disk, path: str) -> None:

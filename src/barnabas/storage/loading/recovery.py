@@ -233,10 +233,10 @@ class OpeningLog:
                 self._mark_suspect()
             first = self._segments.first.base_offset if len(self._segments) else None
             epochs_start = entries[0].start_offset if entries else None
-            if not evidence.clean and any(name.endswith(LEFT_BY_SWAPS) for name in self._names or ()):
-                epochs_start = (
-                    None if epochs_start is None else max(epochs_start, first or 0)
-                )  # retention was at work
+            # Renamed files, or a torn note of the start offset, show that retention was at work.
+            signs = (*LEFT_BY_SWAPS, *[log_notes.SYNCED_FILE] * (evidence.kept_start is None))
+            if not evidence.clean and any(name.endswith(signs) for name in self._names or ()):
+                epochs_start = None if epochs_start is None else max(epochs_start, first or 0)
             files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start)
             verdict = judge(files, evidence)
             if verdict.state is State.DAMAGED:
@@ -258,7 +258,8 @@ class OpeningLog:
             result = self._result(start, end)
             if log_notes.DAMAGED_FILE in (self._names or ()) or self.problem:
                 self._recall_findings(result.log)
-            if evidence.clean and start > (first or 0) and start != evidence.kept_start:
+            has_moved = self.keeps_start and start > max(evidence.log_start, evidence.kept_start or 0)
+            if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
                 result.log.note_offsets()
         if self._is_rebuilt:
             # The checkpoint must not fall back to where the scan began.
