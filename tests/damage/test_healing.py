@@ -138,7 +138,7 @@ def test_r27_a_shifted_batch_of_the_leader_replaces_no_good_one(offset, bit):
 
 
 @pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 64), (9, 16), (9, 64), (19, 4), (29, 2)])
-@pytest.mark.parametrize("fetch_bytes", [1, 1 << 20])
+@pytest.mark.parametrize("fetch_bytes", [1, 150, 1 << 20])  # 150 ends within the second batch
 def test_r27_a_new_follower_does_not_copy_a_shifted_batch(offset, bit, fetch_bytes):
     with filled((1, 2), replica_fetch_max_bytes=fetch_bytes) as stage:
         flip(stage, 1, offset, at=7, bit=bit)

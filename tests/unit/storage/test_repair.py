@@ -199,7 +199,7 @@ def test_a_survey_of_any_bytes_ends_and_accounts_for_all_of_them(seed):
 
 
 @pytest.mark.parametrize("wanted", [1, 70, 1000])
-def test_a_fetched_batch_counts_only_if_the_header_after_it_agrees(wanted):
+def test_r27_a_fetched_batch_counts_only_if_the_header_after_it_agrees(wanted):
     def fetched(*offsets):
         records, found = b"".join(batch(base_offset=offset) for offset in offsets), []
         size = len(records) // len(offsets)
@@ -213,6 +213,7 @@ def test_a_fetched_batch_counts_only_if_the_header_after_it_agrees(wanted):
         return [head.base_offset for head, _ in found][:1]
 
     assert (fetched(5, 6), fetched(5), fetched(5, 5), fetched(5, 2)) == ([5], [5], [], [])
+    assert fetched(5, 0) == []  # the verifier alone would blame only the second
 
 
 @pytest.mark.parametrize("mistake", ["stray", "renamed"])
