@@ -8,7 +8,7 @@ import errno
 import heapq
 import logging
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 
 from barnabas.storage.log_notes import SYNCED_FILE
 from barnabas.system.disk import Disk
@@ -85,8 +85,11 @@ class PendingDeletions:
 
         def work() -> None:
             for directory in dict.fromkeys(one.rpartition("/")[0] for one in paths if one.endswith(_SEGMENT)):
-                with suppress(OSError):  # the room may be needed
+                try:
                     _sync_start(disk, directory)
+                except OSError as error:
+                    if error.errno not in (errno.ENOENT, errno.ENOSPC, errno.EDQUOT):
+                        errors.append((f"{directory}/{SYNCED_FILE}", error))
             for path in paths:
                 try:
                     remove_tree(disk, path)

@@ -75,7 +75,7 @@ def test_topic_changes_made_while_a_snapshot_is_encoded_are_correct_after_a_rest
 @pytest.mark.parametrize("table", ["acls", "scram_credentials", "delegation_tokens", "quotas"])
 def test_a_snapshot_with_many_security_records_is_left_to_a_worker(table, monkeypatch):
     controller, worker = Node().start(), Worker()
-    getattr(controller.image.security, table).update(dict.fromkeys(range(2000)))
+    getattr(controller.image.security, table).update({number: {} for number in range(2000)})
     monkeypatch.setattr(controller, "_steps", StepRunner(run_blocking=worker))
     monkeypatch.setattr(type(controller.log), "snapshot_due", lambda _: True)
     controller.tick()
