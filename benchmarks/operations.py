@@ -19,7 +19,7 @@ from barnabas.protocol import messages as m
 from benchmarks.compare.topics import Topic, set_config, wait_for_success, wait_until
 from benchmarks.traffic import VERSIONS, BenchmarkError, Produce, batch, checked, error_codes
 from harness.batches import build_batch
-from harness.wire import Wire
+from harness.wire import Wire, decode_response, frame_of
 
 Step = Callable[[], int]
 """Makes the exchange once, and returns how many units of work that was."""
@@ -51,6 +51,21 @@ def when_ready(wire: Wire, request: m.Message) -> Any:
     return checked(responses[-1])
 
 
+def together(wires: Sequence[Wire], requests: Sequence[m.Message]) -> list[Any]:
+    """Return the checked responses, with a request in flight on each connection."""
+    responses = []
+    for start in range(0, len(requests), len(wires)):
+        pairs = list(zip(wires, requests[start:], strict=False))
+        frames = [frame_of(request, VERSIONS[request.api_key]) for _, request in pairs]
+        for wire, frame in zip(wires, frames, strict=False):
+            wire.sock.sendall(frame)
+        received = [wire.receive_frame() for wire, _ in pairs]
+        for (wire, request), frame in zip(pairs, received, strict=True):
+            response = decode_response(frame, request.api_key, VERSIONS[request.api_key])
+            responses.append(when_ready(wire, request) if error_codes(response) & _NOT_READY else response)
+    return [checked(response) for response in responses]
+
+
 def new_group(topic: Topic) -> str:
     name = uuid.uuid4().hex
     when_ready(topic.wire, m.FindCoordinatorRequest(key=name))
@@ -77,30 +92,37 @@ def latest_offsets(topic: Topic, partitions: int) -> m.ListOffsetsRequest:
     return m.ListOffsetsRequest(replica_id=-1, topics=topics)
 
 
-def transaction(topic: Topic, partitions: int) -> Step:
-    """Write ten records to each partition, commit an offset for each, and end the transaction (KIP-890)."""
-    name, producer = new_transactional_producer(topic)
-    ids = {"transactional_id": name, "producer_id": producer["producer_id"]}
-    produce = Produce(partitions, 10).request(topic.id, **producer)
-    produce.transactional_id = name
+def transactions(topic: Topic, wires: Sequence[Wire], partitions: int) -> Step:
+    """Let a producer on each connection write ten records to each partition, commit an offset for each, and
+    end its transaction (KIP-890). A unit is a transaction.
+    """
     offsets = [
         m.TxnOffsetCommitRequestTxnOffsetCommitRequestPartition(partition_index=index, committed_offset=1)
         for index in range(partitions)
     ]
     topics = [m.TxnOffsetCommitRequestTxnOffsetCommitRequestTopic(name=topic.name, partitions=offsets)]
-    commit = m.TxnOffsetCommitRequest(**ids, group_id=new_group(topic), topics=topics)
-    end = m.EndTxnRequest(**ids, producer_epoch=producer["producer_epoch"], committed=True)
+    group = new_group(topic)
+    produces, commits, ends = [], [], []
+    for _ in wires:
+        name, producer = new_transactional_producer(topic)
+        ids = {"transactional_id": name, "producer_id": producer["producer_id"]}
+        produces.append(Produce(partitions, 10).request(topic.id, **producer))
+        produces[-1].transactional_id = name
+        commits.append(m.TxnOffsetCommitRequest(**ids, group_id=group, topics=topics))
+        ends.append(m.EndTxnRequest(**ids, producer_epoch=producer["producer_epoch"], committed=True))
 
     def step() -> int:
-        for data in produce.topic_data[0].partition_data:
-            data.records = records = bytearray(data.records)
-            records[_EPOCH] = end.producer_epoch.to_bytes(2)
-            records[_CRC] = crc32c(records[_CRC.stop :]).to_bytes(4)
-        commit.producer_epoch = end.producer_epoch
-        when_ready(topic.wire, produce)
-        when_ready(topic.wire, commit)
-        end.producer_epoch = when_ready(topic.wire, end).producer_epoch
-        return 1
+        for produce, commit, end in zip(produces, commits, ends, strict=True):
+            for data in produce.topic_data[0].partition_data:
+                data.records = records = bytearray(data.records)
+                records[_EPOCH] = end.producer_epoch.to_bytes(2)
+                records[_CRC] = crc32c(records[_CRC.stop :]).to_bytes(4)
+            commit.producer_epoch = end.producer_epoch
+        together(wires, produces)
+        together(wires, commits)
+        for end, response in zip(ends, together(wires, ends), strict=True):
+            end.producer_epoch = response.producer_epoch
+        return len(wires)
 
     return step
 
@@ -138,12 +160,15 @@ class _Consumer:
     has_news: bool = True
 
 
-def consumer_restart(topic: Topic, members: int, partitions: int) -> Step:
-    """Replace a member of a KIP-848 group. All send heartbeats until the group has settled, twice."""
+def consumer_restart(topic: Topic, members: int, partitions: int, wires: Sequence[Wire] = ()) -> Step:
+    """Replace a member of a KIP-848 group. All send heartbeats until the group has settled, twice.
+
+    Each of `wires` has a heartbeat in flight.
+    """
     group = new_group(topic)
     set_config(topic, "consumer.assignment.interval.ms", "0", group)
 
-    def heartbeat(one: _Consumer) -> None:
+    def heartbeat_of(one: _Consumer) -> m.Message:
         request = m.ConsumerGroupHeartbeatRequest(
             group_id=group, member_id=one.member_id, member_epoch=one.epoch
         )
@@ -155,15 +180,18 @@ def consumer_restart(topic: Topic, members: int, partitions: int) -> Step:
                 topic_id=topic.id, partitions=one.partitions
             )
             request.topic_partitions = [owned]
-        response = when_ready(topic.wire, request)
-        one.epoch, one.has_news = response.member_epoch, response.assignment is not None
-        if one.has_news:
-            one.partitions = [index for of in response.assignment.topic_partitions for index in of.partitions]
+        return request
+
+    def heartbeats(senders: Sequence[_Consumer]) -> None:
+        responses = together(wires or [topic.wire], list(map(heartbeat_of, senders)))
+        for one, response in zip(senders, responses, strict=True):
+            one.epoch, one.has_news = response.member_epoch, response.assignment is not None
+            if one.has_news:
+                one.partitions = [at for of in response.assignment.topic_partitions for at in of.partitions]
 
     def settle() -> None:
         for _ in range(_SETTLE_ROUNDS_MAX):
-            for one in consumers:
-                heartbeat(one)
+            heartbeats(consumers)
             owned = sorted(index for one in consumers for index in one.partitions)
             if owned == list(range(partitions)) and all(
                 one.partitions and not one.has_news for one in consumers
@@ -174,7 +202,7 @@ def consumer_restart(topic: Topic, members: int, partitions: int) -> Step:
     def step() -> int:
         leaving = consumers.pop(0)
         leaving.epoch = -1
-        heartbeat(leaving)
+        heartbeats([leaving])
         settle()
         consumers.append(_Consumer(uuid.uuid4().hex))
         settle()

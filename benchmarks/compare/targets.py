@@ -32,7 +32,7 @@ TARGETS = {
         for workload, case, bound in (
             ("requests", "Produce, 12 partitions of 10 records, idempotent", 1.5),
             ("requests", "Produce, 100 partitions of 10 records", 1.2),
-            ("requests", "OffsetCommit, 12 partitions", 1.0),
+            ("requests", "OffsetCommit, 12 partitions, 16 groups", 1.0),
             ("fetch-path", "500 idle partitions, no session", 3.0),
         )
         for metric, is_rate in (("requests_per_s", True), ("request_cpu_us", False))
@@ -51,6 +51,10 @@ TARGETS = {
     },
     ("features", raw.SMALL_BATCHES_CASE, "requests_per_s"): Target(1.0, at_least=True),
     **{("coordinators", case, "unit_cpu_ms"): Target(1.0) for case in coordinators.WORKLOAD.cases},
+    ("requests", "OffsetCommit, 1 partition, one group", "requests_per_s"): Target(0.7, at_least=True),
+    ("requests", "OffsetCommit, 12 partitions, one group", "requests_per_s"): Target(0.6, at_least=True),
+    ("coordinators", coordinators.TRANSACTION_CASE, "unit_cpu_ms"): Target(1.2),
+    ("coordinators", coordinators.RESTART_CASE, "unit_cpu_ms"): Target(1.5),
     **{("streams", case, "unit_cpu_ms"): Target(1.5) for case in streams.WORKLOAD.cases},
     **{("streams", case, "longest_ms"): Target(100, unit=" ms") for case in streams.WORKLOAD.cases},
     **{("share", case, "records_per_s"): Target(1.0, at_least=True) for case in share.THROUGHPUT.cases},

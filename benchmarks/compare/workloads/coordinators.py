@@ -14,7 +14,9 @@ from benchmarks.compare.topics import Topic, broker_config, temporary_topic
 from benchmarks.operations import Step
 from harness.wire import Wire
 
-MEMBERS, PRODUCERS, COMPACTED_PARTITIONS = 200, 4, 20
+MEMBERS, HEARTBEATS, PRODUCERS, COMPACTED_PARTITIONS = 200, 50, 8, 20
+TRANSACTION_CASE = f"A transaction with offsets on 12 partitions, {PRODUCERS} producers"
+RESTART_CASE = f"Restart one of {MEMBERS} KIP-848 members, {HEARTBEATS} heartbeats in flight"
 IDLE_RUNS = 8
 """A Python client's few requests make code hot slowly, so the JIT compiler pauses before it has finished."""
 
@@ -27,12 +29,6 @@ def repeat(broker: Broker, step: Step, seconds: float) -> Figures:
     return {"unit_cpu_ms": (host.work_cpu_s(broker.pid) - cpu_s) * 1000 / units}
 
 
-def transactions(topic: Topic, partitions: int) -> Step:
-    """Kafka delays a transaction by 20 ms if its producer has just ended one, and would never warm up."""
-    steps = [operations.transaction(topic, partitions) for _ in range(PRODUCERS)]
-    return lambda: sum(step() for step in steps)
-
-
 @contextmanager
 def on_topic(partitions: int, prepare: Callable[[Topic], Step], broker: Broker) -> Iterator[Measure]:
     with temporary_topic(broker, partitions) as topic:
@@ -40,10 +36,12 @@ def on_topic(partitions: int, prepare: Callable[[Topic], Step], broker: Broker) 
 
 
 @contextmanager
-def classic(broker: Broker) -> Iterator[Measure]:
+def on_connections(
+    count: int, partitions: int, prepare: Callable[..., Step], broker: Broker
+) -> Iterator[Measure]:
     with ExitStack() as stack:
-        wires = [stack.enter_context(Wire(broker.port)) for _ in range(MEMBERS)]
-        yield stack.enter_context(on_topic(1, partial(operations.classic_rebalance, wires=wires), broker))
+        wires = [stack.enter_context(Wire(broker.port)) for _ in range(count)]
+        yield stack.enter_context(on_topic(partitions, partial(prepare, wires=wires), broker))
 
 
 @contextmanager
@@ -58,26 +56,32 @@ def compaction(broker: Broker) -> Iterator[Measure]:
 
 WORKLOAD = Workload(
     title="Transactions, groups and compaction",
-    method="A Python client repeats each exchange, and checks every response. The broker is idle between its"
-    " requests, so only CPU is compared."
+    method="A Python client repeats each exchange, and checks every response. The client limits the rate, so"
+    " only CPU is compared."
     f" Kafka's warm-up ends only after {IDLE_RUNS} runs with an idle compiler."
-    f" {PRODUCERS} producers take turns. A transaction writes ten records to each partition and commits an"
-    " offset for each. KIP-848 members send heartbeats until the group has settled, with"
+    " Each producer has a connection and a request in flight, and all commit for one group. A transaction"
+    " writes ten records to each partition and commits an offset for each. KIP-848 members share 1,000"
+    " partitions and send heartbeats until the group has settled, with"
     " `consumer.assignment.interval.ms=0`. The lag exporter finds, describes and reads the 12 offsets of each"
     f" group. A small partition has {operations.COMPACTED_RECORDS:,} records, two for each key, and both"
     " brokers compact it with `log.cleaner.backoff.ms=200`.",
     metrics={"unit_cpu_ms": "CPU ms"},
     cases={
         **{
-            f"A transaction with offsets on {count} partitions": partial(
-                on_topic, count, partial(transactions, partitions=count)
+            TRANSACTION_CASE.replace("12", str(count)): partial(
+                on_connections, PRODUCERS, count, partial(operations.transactions, partitions=count)
             )
             for count in (12, 120)
         },
-        f"Restart one of {MEMBERS} KIP-848 members, 1,000 partitions": partial(
-            on_topic, 1000, partial(operations.consumer_restart, members=MEMBERS, partitions=1000)
+        RESTART_CASE: partial(
+            on_connections,
+            HEARTBEATS,
+            1000,
+            partial(operations.consumer_restart, members=MEMBERS, partitions=1000),
         ),
-        f"Classic rebalance of {MEMBERS} members": classic,
+        f"Classic rebalance of {MEMBERS} members": partial(
+            on_connections, MEMBERS, 1, operations.classic_rebalance
+        ),
         "A lag exporter's requests for one of 1,000 groups": partial(
             on_topic, operations.GROUP_PARTITIONS, partial(operations.lag_exporter, groups=1000)
         ),

@@ -129,14 +129,16 @@ def fetch_in_session(shape: Fetch, broker: Broker) -> Iterator[Measure]:
 
 
 @contextmanager
-def commit(partitions: int, broker: Broker) -> Iterator[Measure]:
+def commit(partitions: int, groups: int, broker: Broker) -> Iterator[Measure]:
     with temporary_topic(broker, partitions) as topic:
         offsets = [
             m.OffsetCommitRequestOffsetCommitRequestPartition(partition_index=index, committed_offset=1000)
             for index in range(partitions)
         ]
         topics = [m.OffsetCommitRequestOffsetCommitRequestTopic(name=topic.name, partitions=offsets)]
-        requests = [m.OffsetCommitRequest(group_id=f"group-{index:02}", topics=topics) for index in range(16)]
+        requests = [
+            m.OffsetCommitRequest(group_id=f"group-{at % groups:02}", topics=topics) for at in range(16)
+        ]
         topic.wire.ask(m.FindCoordinatorRequest(key="group-00"), 3)  # creates the offsets topic
         for request in requests:
             wait_for_success(topic.wire, request)
@@ -165,8 +167,8 @@ APPLICATION_TRAFFIC = Workload(
 )
 VARIATIONS = Workload(
     title="Partitions, codecs, idempotence and offset commits",
-    method="The same generator and checks. In the last two cases each connection has its own producer id or"
-    " consumer group.",
+    method="The same generator and checks. Each idempotent connection has its own producer id. Commits"
+    " come from 16 connections.",
     metrics=METRICS,
     cases={
         "Produce, 100 partitions of 10 records": partial(produce, Produce(100, 10)),
@@ -177,9 +179,11 @@ VARIATIONS = Workload(
         "Produce, 12 partitions of 10 records, idempotent": partial(
             produce, Produce(12, 10), of_producer=idempotent
         ),
-        "OffsetCommit, 12 partitions": partial(commit, 12),
+        "OffsetCommit, 1 partition, one group": partial(commit, 1, 1),
+        "OffsetCommit, 12 partitions, one group": partial(commit, 12, 1),
+        "OffsetCommit, 12 partitions, 16 groups": partial(commit, 12, 16),
     },
-    warm_up_s=30,
+    warm_up_s=45,
 )
 SMALL_BATCHES_CASE = "Fetch, catching up: 12 partitions of 170 KB in 2 KB batches"
 FEATURES = Workload(
