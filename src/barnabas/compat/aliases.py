@@ -186,6 +186,7 @@ NAMES: dict[str, dict[str, str]] = {
     "handlers.request_times": {".compat.net": "count_at_once"},
     "net.connection": {
         "typing": "Any",
+        ".net.connection_input": "LENGTH_BYTES READ_CHUNK_BYTES Struct deque",
         ".compat.net": "CORKED_PARTS_MAX",
         ".net.connection": "STAGE_ANSWERS_MAX=GATHERED_RESPONSES_MAX",
         ".net.connection_output": "SMALL_ANSWERS_MS=SMALL_RESPONSES_MS WARM_MS_MAX",
@@ -249,6 +250,7 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.offsets.cleanup": {"": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX"},
     "coordinator.offsets.fetches": {"": "AnswerRoom=ResponseBudget"},
     "coordinator.runtime.append_errors": {"": "told_error=client_error"},
+    "coordinator.runtime.appender": {".compat.coordinators": "append_request"},
     "coordinator.runtime.runtime": {"": "TELL_LOAD_FROM_US=LOAD_LOG_INTERVAL_US"},
     "coordinator.transactions.changes": {"": "is_end_due=should_end_transaction"},
     "coordinator.transactions.state": {"": "LAST_EPOCH_GIVEN=ISSUED_EPOCH_MAX"},

@@ -9,7 +9,7 @@ in this file. All I/O goes through a `Transport`, so tests need no socket.
 
 A request is in flight from `_start_request` until `respond`, `complete_without_response` or the close:
 
-    waiting in `_frames` -- _deliver_next --> in flight -- deliver --> with the handler
+    waiting in `_input` -- _deliver_next --> in flight -- deliver --> with the handler
     received whole and alone --> in flight, staged in `loop.received` -- deliver --> with the handler
     with the handler -- pause --> waiting
     staged, but the loop is overloaded -- put_back --> waiting, until `take_turn`
@@ -20,20 +20,19 @@ its requests are dropped at once (F31, F33), unless the handler has called `outl
 """
 
 import logging
-from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
-from struct import Struct
 
 from barnabas.base.errors import ProtocolError
-from barnabas.base.limits import READ_CHUNK_BYTES, STEP_US
+from barnabas.base.limits import STEP_US
 from barnabas.net.client_information import ClientInformation
+from barnabas.net.connection_input import FRAME_OVERHEAD_BYTES, ConnectionInput, InputState
 from barnabas.net.connection_memory import ConnectionMemory
 from barnabas.net.connection_output import ConnectionOutput, OutputState, release_slices
 from barnabas.net.contracts import ConnectionHandler, ConnectionLoop, Part, SaslState, Transport
-from barnabas.net.frame_reader import LENGTH_BYTES, FrameReader
+from barnabas.net.frame_reader import FrameReader
 from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.output import SliceCutError, SliceError
 from barnabas.net.pipeline import Pipeline
@@ -48,15 +47,10 @@ REQUESTS_PER_TURN_MAX = 32
 GATHERED_RESPONSES_MAX = 16
 """Small responses are held back and sent together, for at most this many connections."""
 
-FRAME_OVERHEAD_BYTES = 400
-"""Object overhead of a waiting frame; one read can hold thousands of frames."""
-
 LINGER_READS_MAX = 16
 """The most reads that discard unread input before a graceful close."""
 
 READ_INTEREST = EPOLLIN | EPOLLRDHUP
-
-_unpack_length = Struct(">i").unpack_from
 
 
 class ConnectionState(Enum):
@@ -71,21 +65,6 @@ TRANSITIONS = {
     ConnectionState.DRAINING: frozenset((ConnectionState.CLOSED,)),
     ConnectionState.CLOSED: frozenset[ConnectionState](),
 }
-
-
-class InputState(Enum):
-    """What a connection's input waits for."""
-
-    READING = auto()
-    """Bytes from the peer."""
-    READY = auto()
-    """The next loop iteration, which calls the handler's `request_received` or `request_waiting`."""
-    BLOCKED = auto()
-    """The response to the request in flight. A complete request is waiting after it."""
-    POSTPONED = auto()
-    """Its turn among the requests of an overloaded loop."""
-    PAUSED = auto()
-    """`resume`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,18 +92,14 @@ class Connection:
 
     __slots__ = (
         "_budget",
-        "_frames",
         "_handler",
+        "_input",
         "_interest",
-        "_is_announced",
-        "_is_paused",
-        "_is_postponed",
         "_is_processing",
         "_is_scheduled",
         "_loop",
         "_output",
         "_peer_events",
-        "_reader",
         "_state",
         "active_ms",
         "bytes_received",
@@ -185,12 +160,9 @@ class Connection:
         self._handler = handler
         self._state = ConnectionState.OPEN
         self._output = ConnectionOutput(transport, loop, traffic, self._wake)
-        self._reader: FrameReader | None = None  # exists while a frame is incomplete
-        self._frames: deque[memoryview] | None = None  # whole requests that wait; never empty
+        self._input = ConnectionInput(loop)
         self._interest = READ_INTEREST
         self._peer_events = EPOLLRDHUP  # 0 once the peer's FIN was seen, which epoll would report forever
-        self._is_paused = self._is_postponed = False
-        self._is_announced = False  # `request_waiting` was called for the first of `_frames`
         self._is_processing = False  # `_process` is on the stack
         self._is_scheduled = False  # the loop will call `advance`
 
@@ -218,7 +190,7 @@ class Connection:
     @property
     def is_busy(self) -> bool:
         """Whether a request is in flight or postponed, or reading is paused. None counts as idle time."""
-        return self.requests_in_flight > 0 or self._is_paused or self._is_postponed
+        return self.requests_in_flight > 0 or self._input.is_paused or self._input.is_postponed
 
     @property
     def state(self) -> ConnectionState:
@@ -226,26 +198,16 @@ class Connection:
 
     @property
     def input_state(self) -> InputState:
-        if self._is_paused:
-            return InputState.PAUSED
-        if self._frames is None:
-            return InputState.READING
-        if self._is_postponed:
-            return InputState.POSTPONED
-        return InputState.BLOCKED if self.requests_in_flight and self._is_announced else InputState.READY
+        return self._input.state(self.requests_in_flight)
 
     def buffer_bytes(self) -> int:
         """Return the heap memory of the waiting input and output."""
-        size_bytes = 0 if self._reader is None else self._reader.buffered_bytes
-        if (frames := self._frames) is not None:  # those after the first came with one read
-            size_bytes += len(frames[0]) + len(frames) * FRAME_OVERHEAD_BYTES
-            size_bytes += READ_CHUNK_BYTES if len(frames) > 1 else 0
+        size_bytes = self._input.heap_bytes
         if (queue := self._output.queue) is not None:
             size_bytes += queue.heap_bytes + len(queue) * FRAME_OVERHEAD_BYTES
         return size_bytes
 
     def statistics(self) -> ConnectionStatistics:
-        frames = self._frames or ()
         return ConnectionStatistics(
             id=self.id,
             listener_name=self.listener_name,
@@ -254,8 +216,8 @@ class Connection:
             bytes_received=self.bytes_received,
             bytes_sent=self.bytes_sent,
             request_in_hand=self.is_busy,
-            waiting_requests=len(frames),
-            input_bytes_held=(self._reader.buffered_bytes if self._reader else 0) + sum(map(len, frames)),
+            waiting_requests=len(self._input.frames or ()),
+            input_bytes_held=self._input.waiting_bytes,
             output_bytes_waiting=self._output.waiting_bytes,
             idle_ms=self._loop.now_ms - self.active_ms,
         )
@@ -295,7 +257,7 @@ class Connection:
         self.requests_in_flight -= 1
         if not self.requests_in_flight:
             self.outlives_peer = False
-        if self._frames is not None:
+        if self._input.frames is not None:
             self.show_waiting()
         if self._loop.is_stopping or not self._peer_events:
             self._schedule()  # to close
@@ -303,12 +265,8 @@ class Connection:
             self.memory.request_done(self.requests_in_flight + 1)
 
     def defer(self, callback: Callable[[], None]) -> bool:
-        loop = self._loop
         # With a closed output, `deliver` must know at once whether the request outlives its peer.
-        if loop.is_gathering and len(loop.received) > 1 and not self._output.is_closed:
-            loop.deferred[callback] = None
-            return True
-        return False
+        return not self._output.is_closed and self._loop.defer(callback)
 
     def outlive_peer(self) -> None:
         self.outlives_peer = self.requests_in_flight > 0
@@ -319,24 +277,24 @@ class Connection:
             self._schedule()
 
     def deliver_ahead(self) -> None:
-        if self._frames is not None and not self._loop.is_stopping:
-            self._deliver_next(self._frames)
+        if self._input.frames is not None and not self._loop.is_stopping:
+            self._deliver_next()
 
     def show_waiting(self) -> None:
         # Not delivered here: the caller may be completing the requests of many connections.
-        self._is_announced = False
+        self._input.is_announced = False
         if not self._is_processing and self.input_state is InputState.READY:
             self._schedule()
 
     def pause(self, frame: memoryview | None = None) -> None:
         if frame is not None:
             self._undeliver(frame)
-        self._is_paused = True
+        self._input.is_paused = True
         self._settle()
 
     def resume(self) -> None:
-        if self._is_paused:
-            self._is_paused = False
+        if self._input.is_paused:
+            self._input.is_paused = False
             self._wake()
 
     def request_failed(self, error: Exception) -> None:
@@ -383,28 +341,25 @@ class Connection:
         If exactly one whole request arrives with none in flight, it is staged in `loop.received` for the loop
         to deliver. Other requests are processed now.
         """
-        if self._frames is not None or self._output.queue is not None or self._is_paused:
+        waiting = self._input
+        if waiting.frames is not None or self._output.queue is not None or waiting.is_paused:
             self._settle()
-            return
-        loop, reader = self._loop, self._reader
-        if reader is not None:
-            self._receive_rest(reader)
-            return
-        buffer = loop.receive_buffer
-        count = self._read(loop.receive_view)
-        if count > LENGTH_BYTES and not self.requests_in_flight:
-            end = LENGTH_BYTES + _unpack_length(buffer)[0]
-            if end - LENGTH_BYTES <= self.frame_bytes_max:
-                if count < end <= len(buffer) and count >= READ_CHUNK_BYTES // 2 and self._budget is None:
-                    # The rest of a batch has usually arrived, and a FrameReader costs more than this read.
-                    count += self._read(memoryview(buffer)[count:end])
-                if count == end:
-                    self._start_request()
-                    loop.received.append((self, memoryview(buffer[LENGTH_BYTES:end])))
-                    return
+        elif waiting.reader is not None:
+            self._receive_rest(waiting.reader)
+        else:
+            self.received(self._read(self._loop.receive_view))
+
+    def received(self, count: int) -> None:
+        """Continue `receive` with the bytes in the loop's buffer, which begin a request."""
+        if not self.requests_in_flight:
+            read = self._read if self._budget is None else None
+            frame, count = self._input.lone_frame(count, self.frame_bytes_max, read)
+            if frame is not None:
+                self._start_request()
+                self._loop.received.append((self, frame))
+                return
         if count and self.is_open:
-            reader = FrameReader(self.frame_bytes_max, loop.frame_memory)
-            self._received(reader, reader.feed(memoryview(buffer), 0, count))
+            self._input_grew(self._input.split(count, self.frame_bytes_max))
 
     def deliver(self, frame: memoryview) -> None:
         """Pass a request to the handler, unless the connection has closed since it was received."""
@@ -419,12 +374,12 @@ class Connection:
     def put_back(self, frame: memoryview) -> None:
         """Keep a staged request, which the loop has postponed, until `take_turn`."""
         self._undeliver(frame)
-        self._is_postponed = True
+        self._input.is_postponed = True
         self._settle()
 
     def take_turn(self) -> None:
         """Deliver the request that was postponed."""
-        self._is_postponed = False
+        self._input.is_postponed = False
         self._process(has_turn=True)
 
     def flush(self) -> None:
@@ -443,7 +398,7 @@ class Connection:
         """Handle poll events other than a plain EPOLLIN."""
         is_abandoned = self._is_abandoned_without_peer()
         if mask & (EPOLLERR | EPOLLHUP):
-            if is_abandoned or self._is_paused or self._output.queue is not None:
+            if is_abandoned or self._input.is_paused or self._output.queue is not None:
                 self.close("the peer disconnected")
             elif self.input_state in (InputState.BLOCKED, InputState.POSTPONED):
                 self._watch(EPOLLONESHOT)  # with any other interest, even none, epoll keeps reporting a reset
@@ -505,7 +460,7 @@ class Connection:
         elif self.requests_in_flight and self.outlives_peer and self._interest & EPOLLIN:
             self._defer_end_of_stream()
         else:
-            where = "" if self._reader is None else " in the middle of a request"
+            where = "" if self._input.reader is None else " in the middle of a request"
             self.close(f"the peer closed the connection{where}")
         return count
 
@@ -519,19 +474,11 @@ class Connection:
         budget = self._budget
         if budget is not None and (length := reader.large_frame_bytes) and not budget.reserve(self, length):
             self.pause()
-        elif (direct := reader.direct_buffer()) is not None:
-            with direct:
-                count = self._read(direct)
-            if count:
-                frame = reader.direct_filled(count)
-                self._received(reader, [] if frame is None else [frame])
-        elif count := self._read(self._loop.receive_view):
-            self._received(reader, reader.feed(self._loop.receive_view, 0, count))
+        elif (has_work := self._input.read_rest(reader, self._read)) is not None:
+            self._input_grew(has_work)
 
-    def _received(self, reader: FrameReader, frames: list[memoryview]) -> None:
-        self._reader = None if reader.is_empty else reader
-        if frames or reader.failure is not None:
-            self._frames = deque(frames) or None
+    def _input_grew(self, has_work: bool) -> None:
+        if has_work:
             self._loop.handle_received()  # requests of other connections that arrived earlier
             self._process()
         else:
@@ -551,11 +498,8 @@ class Connection:
         assert state in TRANSITIONS[self._state], f"{self.id}: {self._state} -> {state}"
         self._state = state
         log.debug("%s connection %s: %s", "Draining" if self.is_open else "Closing", self.id, reason)
-        self.requests_in_flight, self._is_paused, self._is_postponed = 0, False, False
-        self._frames = self.pipeline = None
-        if self._reader is not None:
-            self._reader.discard()
-            self._reader = None
+        self.requests_in_flight, self.pipeline = 0, None
+        self._input.discard()
         if self._budget is not None:
             self._budget.release(self)
 
@@ -570,33 +514,33 @@ class Connection:
         if output.queue is not None:
             self.flush()
         requests_left, until_ms = REQUESTS_PER_TURN_MAX, loop.monotonic_ms() + STEP_US // 1000
-        while (frames := self._frames) is not None and output.queue is None and not self._is_paused:
-            if self.requests_in_flight and not self._is_announced:
+        while (
+            (frames := self._input.frames) is not None and output.queue is None and not self._input.is_paused
+        ):
+            if self.requests_in_flight and not self._input.is_announced:
                 self._announce(frames[0])
-            elif self.requests_in_flight or not requests_left or loop.is_stopping or self._is_postponed:
+            elif self.requests_in_flight or not requests_left or loop.is_stopping or self._input.is_postponed:
                 break
             elif not has_turn and loop.postpone(self, frames[0]):
-                self._is_postponed = True
+                self._input.is_postponed = True
             else:
                 has_turn = True
-                self._deliver_next(frames)
+                self._deliver_next()
                 requests_left = requests_left - 1 if loop.monotonic_ms() <= until_ms else 0
         if output.buffer:
             self.flush()
         self._is_processing = False
         self._settle()
 
-    def _deliver_next(self, frames: deque[memoryview]) -> None:
-        frame = frames.popleft()
-        self._frames = frames or None
-        self._is_announced = False
+    def _deliver_next(self) -> None:
+        frame = self._input.take()
         self._start_request()
         if self._budget is not None:
             self._budget.release(self)
         self.deliver(frame)
 
     def _undeliver(self, frame: memoryview) -> None:
-        self._frames = deque((frame, *(self._frames or ())))
+        self._input.put_back(frame)
         self.requests_received -= 1
         self.requests_in_flight -= 1
 
@@ -605,7 +549,7 @@ class Connection:
         self.requests_in_flight += 1
 
     def _announce(self, frame: memoryview) -> None:
-        self._is_announced = True
+        self._input.is_announced = True
         try:
             self._handler.request_waiting(self, frame)
         except Exception as error:
@@ -623,8 +567,8 @@ class Connection:
                 self._schedule()
             elif not self._is_scheduled:  # two system calls saved
                 self._watch(self._interest_now(input_state, output_state))
-        elif self._frames is None and self._reader is not None and self._reader.failure is not None:
-            self.request_failed(self._reader.failure)
+        elif (failure := self._input.failure) is not None:
+            self.request_failed(failure)
         elif not self.requests_in_flight and (
             self._state is ConnectionState.DRAINING or self._loop.is_stopping
         ):
@@ -645,7 +589,7 @@ class Connection:
 
     def _is_abandoned_without_peer(self) -> bool:
         """Return whether a request is in flight that a disconnect would cancel, with all later ones."""
-        return self.requests_in_flight > 0 and not self.outlives_peer and not self._is_paused
+        return self.requests_in_flight > 0 and not self.outlives_peer and not self._input.is_paused
 
     def _watch(self, interest: int) -> None:
         if interest != self._interest:

@@ -266,7 +266,6 @@ class ConnectionLoop(Protocol):
         login_memory: a separate limit for connections that have not logged in, so they cannot evict others.
         cold_reads: reads slices into the page cache (F44); with None, the loop waits for the disk.
         received: requests of the current batch that are yet to be delivered.
-        deferred: its keys are the callbacks to run after those requests.
         is_gathering: whether small responses wait for `send_gathered`.
         gathered: the connections that have such responses.
     """
@@ -284,9 +283,11 @@ class ConnectionLoop(Protocol):
     is_stopping: bool
     cold_reads: "ColdReads | None"
     received: list[tuple["Connection", memoryview]]
-    deferred: dict[Callable[[], None], None]
     is_gathering: bool
     gathered: list["Connection"]
+
+    def defer(self, callback: Callable[[], None]) -> bool:
+        """See `ClientConnection.defer`."""
 
     def handle_received(self) -> None:
         """Deliver the received requests and send their responses."""

@@ -204,6 +204,16 @@ class Reactor:
         """Call after this iteration's requests, so that many appends share one flush or wakeup."""
         self._turn_end_calls.append(callback)
 
+    def defer(self, callback: Callable[[], None]) -> bool:
+        """If several requests arrived together, call once after the last of them and return True.
+
+        The call precedes their responses, and no socket is read before it.
+        """
+        if self.is_gathering and len(self.received) > 1:
+            self.deferred[callback] = None
+            return True
+        return False
+
     def call_soon_threadsafe(self, callback: Callable[[], object]) -> None:
         """As `call_soon`, from any thread or signal handler. Does nothing once the loop has stopped."""
         self._calls_from_threads.append(callback)

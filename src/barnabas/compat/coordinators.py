@@ -1,0 +1,11 @@
+"""Released functions of `coordinator`, expressed with today's. Only the alias table leads here."""
+
+
+from barnabas.base.uuids import NULL_UUID
+from barnabas.protocol.compression import Codec
+from barnabas.replica.partition import Partition
+from barnabas.replica.produce import AppendPartition
+
+
+def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:  # noqa: ARG001
+    return AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
