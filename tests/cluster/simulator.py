@@ -70,6 +70,11 @@ class Loop:
         self.admits, self.is_stopping, self.paused_until_ms = True, False, 0
         world.loops[node_id] = self
 
+    def defer(self, callback):
+        """Treat all requests before the next iteration as having arrived together."""
+        self.calls.append(callback)
+        return True
+
     def call_later(self, delay_ms, callback):
         return self.timers.add(self.world.now_ms + delay_ms, callback)
 

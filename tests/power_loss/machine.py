@@ -79,6 +79,11 @@ class SimulatedLoop:
     def call_at_turn_end(self, callback: Callable[[], object]) -> None:
         self._at_turn_end.append(callback)
 
+    def defer(self, callback: Callable[[], object]) -> bool:
+        """Treat all requests before the next iteration as having arrived together."""
+        self._calls.append(callback)
+        return True
+
     def add_stopping_hook(self, callback: Callable[[], object]) -> None:
         self._stopping_hooks.append(callback)
 

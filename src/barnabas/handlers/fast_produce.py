@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import POSTPONED_BATCH_BYTES_MIN
 from barnabas.handlers.decompression import Decompression, Summaries
-from barnabas.handlers.pipeline import have_no_other_replicas
+from barnabas.handlers.pipeline import pipeline_if_safe
 from barnabas.handlers.request import ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages
@@ -199,27 +199,17 @@ def _note_waiting(context: RequestContext, kept_bytes: int, acks: int) -> None:
 
 
 def _respond_when_durable(context: RequestContext, appended: Appended) -> None:
-    """Respond once the batches are synced and replicated, as far as `flush.messages` and acks require."""
-    replicas, acks, idempotent = context.services.replicas, appended.acks, appended.idempotent
-    positions: list[int] = []
     waiting: list[Undecided] = []
-    is_held = is_complete = False
-    for at, partition, offset in appended.waiting:
-        held = partition.log.durability.held
-        if held is not None and held.message_offset < offset:
-            is_held = True
-        elif acks != -1 or partition.high_watermark >= offset:
-            continue
-        positions.append(at)
-        waiting.append((AppendPartitionResult(_NO_ERROR, 0), partition, offset))
-    if not waiting:
-        context.respond_parts((appended.response,))
-        return
+    results = []
+    for _, partition, offset in appended.waiting:
+        results.append(result := AppendPartitionResult(_NO_ERROR, 0))
+        waiting.append((result, partition, offset))
+    is_complete = False
 
     def respond(outcome: AppendOutcome) -> None:
         nonlocal is_complete
         is_complete, encoded = True, appended.response
-        for at, result in zip(positions, outcome.results, strict=True):
+        for (at, _, _), result in zip(appended.waiting, outcome.results, strict=True):
             if result.error_code:
                 failure = result.error_code.to_bytes(2, "big", signed=True)
                 if result.base_offset < 0:  # so are the append time and the log start offset
@@ -227,14 +217,10 @@ def _respond_when_durable(context: RequestContext, appended: Appended) -> None:
                 encoded = encoded[:at] + failure + encoded[at + len(failure) :]
         context.respond_parts((encoded,))
 
-    if is_held:
-        results = [entry[0] for entry in waiting]
-        replicas.appends.respond_when_synced(
-            acks, appended.timeout_ms, waiting, results, respond, context.connection
-        )
-    else:
-        replicas.when_replicated(waiting, appended.timeout_ms, respond, context.connection)
-    if not is_complete and len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
-        context.hold(ENTRY_BYTES * len(waiting))
-    if not is_complete and have_no_other_replicas(context, idempotent):
-        context.allow_pipelining(is_idempotent=bool(idempotent))
+    context.services.replicas.appends.respond_when_durable(
+        appended.acks, appended.timeout_ms, waiting, results, respond, context.connection
+    )
+    if not is_complete:
+        if len(waiting) > _UNCOUNTED_PARTITIONS_MAX:
+            context.hold(ENTRY_BYTES * len(waiting))
+        pipeline_if_safe(context, appended.idempotent)

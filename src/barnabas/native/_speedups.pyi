@@ -12,12 +12,13 @@ from barnabas.protocol import messages
 from barnabas.protocol.frames import RequestHeader
 from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Postponed, Read
 from barnabas.replica.fetch import FetchParams, FetchPartition, FetchPartitionResult
-from barnabas.replica.grants import Grants
+from barnabas.replica.grants import Grant, Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.produce import AppendPartitionResult
 from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import ProducerState
+from barnabas.storage.producer_state.states import EndTransactionMarker
 from barnabas.system.disk import Buffer
 from barnabas.system.region import FileSlice
 
@@ -45,6 +46,7 @@ class Extension(Protocol):
         /,
     ) -> bytes: ...
     def append_fetched(self, grants: Grants, partition: Partition, records: Buffer, /) -> int: ...
+    def append_built(self, grant: Grant, batch: bytes, marker: EndTransactionMarker | None, /) -> bool: ...
     def decode_fetch(
         self, grants: Grants, frame: Buffer, offset: int, version: int, fetch_max_bytes: int, /
     ) -> DecodedFetch | str: ...

@@ -18,6 +18,7 @@ bool read_batch(Cursor *in, Batch *batch) {
     batch->producer_epoch = get_int(&r, 2);
     batch->base_sequence = get_int(&r, 4);
     batch->count = get_int(&r, 4);
+    batch->marker = NULL;
     get_bytes(&r, batch->size - BATCH_HEADER_BYTES);
     if (r.failed || batch->magic != MAGIC || batch->last_delta < 0) return false;
     batch->bytes = (Cursor){in->at, r.in.at};
@@ -58,6 +59,14 @@ PyObject *producer_of(PyObject *grant, const Batch *batch) {
 bool fits_segment(PyObject *grant, const Batch *batch, int64_t position) {
     return position + batch->size <= INT(grant, size_max) && batch->max_timestamp <= INT(grant, timestamp_max) &&
            batch->base_offset <= INT(grant, offset_max) - batch->last_delta;
+}
+
+void stamp_offset(const Batch *batch, Write *write) {
+    memcpy(write->prefix, batch->bytes.at, PRODUCER_AT);
+    write_int(write->prefix, 8, batch->base_offset);
+    write_int(write->prefix + LEADER_EPOCH_AT, 4, INT(write->grant, leader_epoch));
+    write->prefix_size = PRODUCER_AT;
+    write->body = (Cursor){batch->bytes.at + PRODUCER_AT, batch->bytes.end};
 }
 
 /* The last entry of a sequence of integers, or -1. */
@@ -117,7 +126,7 @@ static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_o
     PyObject *producer = producer_of(grant, batch);
     if (!producer) {
         PyObject *head = head_of(grant, batch, INT(SLOT(grant, segment), size) - batch->size);
-        Py_XDECREF(CALL(grant, "apply_batch", "(O)", head));
+        Py_XDECREF(CALL(grant, "apply_batch", "OO", head, batch->marker ? batch->marker : Py_None));
         Py_XDECREF(head);
         return;
     }

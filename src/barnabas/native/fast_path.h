@@ -50,6 +50,7 @@ typedef struct {
     Cursor bytes;
     int64_t size, base_offset, leader_epoch, magic, crc, attributes, last_delta, base_timestamp, max_timestamp,
         producer_id, producer_epoch, base_sequence, count;
+    PyObject *marker; /* the EndTransactionMarker that it holds, borrowed; NULL for records */
 } Batch;
 
 /* Reads the next batch of magic 2. False if no whole one follows. */
@@ -67,6 +68,9 @@ PyObject *producer_of(PyObject *grant, const Batch *batch);
 
 /* Whether a batch may be written at `position` of the grant's segment without a roll. */
 bool fits_segment(PyObject *grant, const Batch *batch, int64_t position);
+
+/* Gives a write the batch, with its base offset and the grant's leader epoch in the prefix. */
+void stamp_offset(const Batch *batch, Write *write);
 
 /* After a write: `note_batch` updates the segment and the producer for each batch, and `end_notes` the log end.
  * With flush.messages, that also lets Python withhold the records. */

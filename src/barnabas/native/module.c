@@ -14,6 +14,7 @@ static PyMethodDef functions[] = {
     {"count_request", (PyCFunction)(void (*)(void))count_request, METH_FASTCALL, "See handlers/request_times.py."},
     {"produce", produce, METH_VARARGS, "See handlers/fast_produce.py."},
     {"append_fetched", append_fetched, METH_VARARGS, "See replica/grants.py."},
+    {"append_built", append_built, METH_VARARGS, "See replica/grants.py."},
     {"decode_fetch", decode_fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"fetch", fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"available_bytes", available_bytes, METH_VARARGS, "See fetch/fast_fetch.py."},

@@ -149,11 +149,7 @@ static Decline place_batch(Produce *p, Batch *batch, Write *write) {
 /* Gives the write the start of the batch's header, with what the broker sets in it (P3). */
 static void stamp(const Produce *p, const Batch *batch, Write *write) {
     uint8_t *prefix = write->prefix;
-    memcpy(prefix, batch->bytes.at, PRODUCER_AT);
-    write_int(prefix, 8, batch->base_offset);
-    write_int(prefix + LEADER_EPOCH_AT, 4, INT(write->grant, leader_epoch));
-    write->prefix_size = PRODUCER_AT;
-    write->body = (Cursor){batch->bytes.at + PRODUCER_AT, batch->bytes.end};
+    stamp_offset(batch, write);
     if (!(batch->attributes & LOG_APPEND_TIME)) return;
     write_int(prefix + ATTRIBUTES_AT, 2, batch->attributes);
     write_int(prefix + MAX_TIMESTAMP_AT, 8, batch->max_timestamp);

@@ -92,6 +92,7 @@ PyObject *decode_header(PyObject *module, PyObject *const *args, Py_ssize_t coun
 PyObject *count_request(PyObject *module, PyObject *const *args, Py_ssize_t count);
 PyObject *produce(PyObject *module, PyObject *args);
 PyObject *append_fetched(PyObject *module, PyObject *args);
+PyObject *append_built(PyObject *module, PyObject *args);
 PyObject *decode_fetch(PyObject *module, PyObject *args);
 PyObject *fetch(PyObject *module, PyObject *args);
 PyObject *available_bytes(PyObject *module, PyObject *args);

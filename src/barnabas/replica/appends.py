@@ -10,7 +10,9 @@ from collections.abc import Callable, Hashable, Sequence
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.protocol.record_batch import HEADER, TimestampType
 from barnabas.replica.delayed_produce import DelayedProduce, DelayedSync, Undecided
+from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.partition import LATEST_PRODUCE_VERSION, Partition
 from barnabas.replica.produce import (
@@ -20,10 +22,13 @@ from barnabas.replica.produce import (
     AppendPartition,
     AppendPartitionResult,
     AppendReason,
+    BuiltBatch,
 )
 from barnabas.storage.batch_validation import RecordsRejectedError
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.timing.purgatory import Purgatory
+
+_NO_ERROR, _APPENDED, _LOG_APPEND_TIME = ErrorCode.NONE, AppendReason.APPENDED, TimestampType.LOG_APPEND_TIME
 
 
 class Appends:
@@ -31,12 +36,13 @@ class Appends:
 
     Args:
         wake: called after each append with the partition and whether its high watermark moved.
+        grants: lets the C extension append what coordinators have built.
 
     Attributes:
         may_be_fenced: whether other brokers may have become leaders and stored batches that are missing here.
     """
 
-    __slots__ = ("_clock", "_partitions", "_produces", "_wake", "may_be_fenced")
+    __slots__ = ("_clock", "_grants", "_partitions", "_produces", "_wake", "may_be_fenced")
 
     def __init__(
         self,
@@ -44,7 +50,9 @@ class Appends:
         produces: Purgatory,
         clock: Clock,
         wake: Callable[[Partition, bool], None],
+        grants: Grants | None = None,
     ) -> None:
+        self._grants = grants
         self._partitions = partitions
         self._produces = produces
         self._clock = clock
@@ -76,8 +84,7 @@ class Appends:
             respond(AppendOutcome(refused, AppendReason.NOTHING_APPENDED))
             return
         results: list[AppendPartitionResult] = []
-        waiting: list[Undecided] = []
-        appended = is_held = False
+        appended: list[Undecided] = []
         by_name = self._partitions.by_name
         now_ms = self._clock.wall_ms()
         for request in partitions:
@@ -103,7 +110,6 @@ class Appends:
                 continue
             partition.traffic.appended(info)
             self._wake(partition, high_watermark_moved)
-            appended = True
             result = AppendPartitionResult(
                 ErrorCode.NONE,
                 info.first_offset,
@@ -112,24 +118,73 @@ class Appends:
                 info.log_start_offset,
             )
             results.append(result)
-            required_offset = result.last_offset + 1
-            if partition.log.durability.held is not None:
+            appended.append((result, partition, result.last_offset + 1))
+        if appended:
+            self.respond_when_durable(acks, timeout_ms, appended, results, respond, owner)
+        else:
+            respond(AppendOutcome(results, AppendReason.NOTHING_APPENDED))
+
+    def append_built(self, partition: Partition, built: BuiltBatch) -> AppendPartitionResult:
+        """Append a coordinator's batch as with acks=all, without waiting. See `respond_when_durable`.
+
+        `max.message.bytes` does not apply to a marker.
+        """
+        rules, batch, log = partition.validation_rules(), built.records, partition.log
+        is_valid = not (built.is_compressed or rules.codec or rules.timestamp_type is _LOG_APPEND_TIME)
+        if len(batch) > rules.max_message_bytes:
+            is_valid = built.marker is not None
+        try:
+            if is_valid and self._grants is not None and self._grants.append_built(partition, built):
+                partition.traffic.add_batch(built.count, len(batch))
+                moved = len(partition.replica_set.isr) < 2 and partition.maybe_advance_high_watermark()
+            else:
+                info, moved = partition.append_as_leader(
+                    batch,
+                    acks=-1,
+                    origin=AppendOrigin.COORDINATOR,
+                    now_ms=self._clock.wall_ms(),
+                    validated=(HEADER.unpack_from(batch), (memoryview(batch),)) if is_valid else None,
+                )
+                partition.traffic.appended(info)
+        except ApiError as error:
+            request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
+            return self._append_error(request, error)
+        self._wake(partition, moved)
+        end_offset = log.log_end_offset
+        return AppendPartitionResult(_NO_ERROR, end_offset - built.count, end_offset - 1)
+
+    def respond_when_durable(  # noqa: PLR0917 - the arguments of `append`
+        self,
+        acks: int,
+        timeout_ms: int,
+        appended: Sequence[Undecided],
+        results: list[AppendPartitionResult],
+        respond: Callable[[AppendOutcome], None],
+        owner: Hashable | None = None,
+    ) -> None:
+        """Respond once the batches are synced and replicated, as far as `flush.messages` and acks require.
+
+        This is the only place that decides whether an append waits.
+        """
+        waiting, is_held = [], False
+        for entry in appended if acks else ():
+            result, partition, required_offset = entry
+            held = partition.log.durability.held
+            if held is not None and held.message_offset < required_offset:
                 is_held = True
-                waiting.append((result, partition, required_offset))
+                waiting.append(entry)
             elif acks == -1:
                 decided = partition.has_replicated(required_offset)
                 if decided is None:
-                    waiting.append((result, partition, required_offset))
+                    waiting.append(entry)
                 else:
                     result.error_code = decided
-        if is_held and acks:
+        if is_held:
             self.respond_when_synced(acks, timeout_ms, waiting, results, respond, owner)
-        elif waiting and not is_held:
+        elif waiting:
             self._respond_when_replicated(timeout_ms, waiting, results, respond, owner)
         else:
-            respond(
-                AppendOutcome(results, AppendReason.APPENDED if appended else AppendReason.NOTHING_APPENDED)
-            )
+            respond(AppendOutcome(results, _APPENDED))
 
     def respond_when_synced(  # noqa: PLR0917 - the arguments of `append`
         self,

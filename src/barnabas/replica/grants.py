@@ -27,7 +27,7 @@ from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, 
 from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
-from barnabas.replica.produce import INTERNAL_TOPICS
+from barnabas.replica.produce import INTERNAL_TOPICS, BuiltBatch
 from barnabas.storage import log_read
 from barnabas.storage.append_info import FetchDataInfo
 from barnabas.storage.batch_scan import BatchHead
@@ -36,6 +36,7 @@ from barnabas.storage.log_config import INT64_MAX, TimestampType
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.entry import BatchMetadata
 from barnabas.storage.producer_state.replay import apply_head
+from barnabas.storage.producer_state.states import AppendOrigin, EndTransactionMarker, check_producer
 from barnabas.storage.segment import RECENT_BATCHES_MAX, RELATIVE_OFFSET_MAX, LogSegment
 from barnabas.storage.segment_factory import index_entries_left
 from barnabas.system.disk import Buffer
@@ -77,6 +78,7 @@ class Grant:
         may_have_aborts: False if the active segment is known to hold no abort marker.
         produce_decline: why producers' batches are left to Python; None if they are not.
         may_replicate: whether this follower may append batches of its log's latest leader epoch.
+        may_build: whether this leader may append the broker's own batches as they are.
         size_max, offset_max, timestamp_max: the limits beyond which the segment must roll.
         codec: the one that batches must have; -1 for any.
         stamps_time: batches get LogAppendTime.
@@ -87,7 +89,8 @@ class Grant:
 
     __slots__ = (
         "after_max_ms", "batch_bytes_max", "before_max_ms", "codec", "config", "followers", "grants",
-        "is_leader", "is_only_replica", "leader_epoch", "log", "may_have_aborts", "may_replicate",
+        "is_leader", "is_only_replica", "leader_epoch", "log", "may_build", "may_have_aborts",
+        "may_replicate",
         "needs_keys", "offset_max", "partition", "produce_decline", "record_bytes_max", "segment", "size_max",
         "stamps_time", "syncs", "timestamp_max", "visit",
     )  # fmt: skip
@@ -106,6 +109,7 @@ class Grant:
         decline = self._allow_appends()
         self.may_replicate = not decline and not self.is_leader
         self.produce_decline = decline or self._allow_producers()
+        self.may_build = not decline and self.is_leader and not partition.is_under_min_isr
 
     def _allow_appends(self) -> Decline | None:
         """Set the limits within which the fast path may append, or return why it may not.
@@ -167,9 +171,9 @@ class Grant:
             return error
         return None
 
-    def apply_batch(self, head: BatchHead) -> None:
-        """Update the producer state after C appended the first batch of a producer, epoch or transaction."""
-        apply_head(self.segment, self.log.producers, head)
+    def apply_batch(self, head: BatchHead, marker: EndTransactionMarker | None = None) -> None:
+        """Update the producer state after C appended a marker or a batch that does not just continue."""
+        apply_head(self.segment, self.log.producers, head, 0, marker)
         if head.is_transactional:
             self.log.update_first_unstable_offset()
 
@@ -272,6 +276,31 @@ class Grants:
         if size_bytes:
             partition.log.watch.advanced()
         return size_bytes
+
+    def append_built(self, partition: Partition, built: BuiltBatch) -> bool:
+        """Append a coordinator's batch in the C extension, as `Log.append` would; False if it declines.
+
+        The batch must need no change. An abort marker is declined, because it is also written to an index.
+
+        Raises:
+            ApiError: its producer or coordinator is fenced.
+        """
+        log, head, marker = partition.log, built.head, built.marker
+        if extension is None or not log.directory.online or (marker is not None and not marker.commit):
+            return False
+        grant: Grant | None = log.watch.grant  # type: ignore[assignment]
+        if grant is None or grant.config is not log.config:
+            grant = self.issue(partition)
+        if grant is None or not grant.may_build:
+            return False
+        if head is not None:
+            check_producer(log.producers, head, marker, AppendOrigin.COORDINATOR, None)
+        if not extension.append_built(grant, built.records, marker):
+            return False
+        if marker is not None and grant.syncs:
+            log.watch.notify()  # see `awaits_high_watermark`
+        log.watch.advanced()
+        return True
 
     # Called by the extension
 

@@ -42,10 +42,15 @@ class PartitionTraffic:
 
     def appended(self, info: AppendInfo) -> None:
         """Count a batch that was appended or recognized as a duplicate."""
+        if info.duplicate:
+            self.produces += 1
+        else:
+            self.add_batch(info.last_offset - info.first_offset + 1, info.bytes_appended)
+
+    def add_batch(self, records: int, size_bytes: int) -> None:
         self.produces += 1
-        if not info.duplicate:
-            self.messages_in += info.last_offset - info.first_offset + 1
-            self.bytes_in += info.bytes_appended
+        self.messages_in += records
+        self.bytes_in += size_bytes
 
 
 def count_out(

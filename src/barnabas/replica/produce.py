@@ -4,8 +4,10 @@ from collections.abc import Sequence
 from enum import Enum
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.protocol.record_batch import CODEC_MASK, HEADER
+from barnabas.storage.batch_scan import parse_head
 from barnabas.storage.batch_validation import RecordError, ValidBatch
-from barnabas.storage.producer_state.states import VerificationState
+from barnabas.storage.producer_state.states import EndTransactionMarker, VerificationState
 from barnabas.system.disk import Buffer
 
 OFFSETS_TOPIC = "__consumer_offsets"
@@ -63,6 +65,25 @@ class VerifiedAppendPartition(AppendPartition):
     __slots__ = ("verification",)
 
     verification: VerificationState | None
+
+
+class BuiltBatch:
+    """One batch that a coordinator has built, and that therefore needs no validation.
+
+    Attributes:
+        head: its header, if it has a producer id.
+        marker: its content, if it ends a transaction.
+    """
+
+    __slots__ = ("count", "head", "is_compressed", "marker", "records")
+
+    def __init__(self, records: bytes, marker: EndTransactionMarker | None = None) -> None:
+        header = HEADER.unpack_from(records)
+        self.records = records
+        self.marker = marker
+        self.count: int = header[12]
+        self.is_compressed = bool(header[5] & CODEC_MASK)
+        self.head = parse_head(records, 0, 0) if header[9] >= 0 else None
 
 
 class AppendPartitionResult:

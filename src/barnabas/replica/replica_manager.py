@@ -60,6 +60,7 @@ class ReplicaManager:
         image: the live metadata image, to which `apply_delta` subscribes.
         cold_reads: loads pages for lookups (F44); None makes lookups block on the disk.
         steps: spreads long work over loop iterations; without it, such work runs at once.
+        defer: see `Reactor.defer`. Coordinators use it to share writes.
 
     Attributes:
         fetch_purgatory: parked fetches, keyed by partition.
@@ -80,7 +81,9 @@ class ReplicaManager:
         cold_reads: ColdReads | None = None,
         held: object = None,  # noqa: ARG002 - accepted for compatibility
         steps: StepRunner | None = None,
+        defer: Callable[[Callable[[], None]], bool] = lambda _: False,
     ) -> None:
+        self.defer = defer
         self.steps = steps or StepRunner()
         self.local_id = local_id
         self.clock = clock
@@ -97,13 +100,13 @@ class ReplicaManager:
         )
         self.fetch_purgatory = Purgatory("Fetch", wheel, call_soon, tries_max=tries_max_per_turn)
         self._produces = Purgatory("Produce", wheel, call_soon, tries_max=tries_max_per_turn)
-        self.appends = Appends(self.partitions, self._produces, clock, self._wake)
-        self.append = self.appends.append
         self._deletions = Purgatory("DeleteRecords", wheel, call_soon, tries_max=tries_max_per_turn)
         purgatories = (self.fetch_purgatory, self._produces, self._deletions)
         self.grants = Grants(
             image, self.partitions.by_name, tuple(one.watched for one in purgatories), cold_reads, clock
         )
+        self.appends = Appends(self.partitions, self._produces, clock, self._wake, self.grants)
+        self.append = self.appends.append
         self.fetch_reasons: Counter[FetchReason] = Counter()
         self.replication_bytes_out = 0
 

@@ -389,6 +389,7 @@ class Broker:
             log_config_for=self._log_config,
             cold_reads=self._cold_reads,
             steps=self._steps,
+            defer=self._reactor.defer,
         )
         if self._cluster is None:
             self._replicas.partitions.directory_ids = frozenset(formatted.directory_ids.values())

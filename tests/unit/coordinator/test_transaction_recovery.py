@@ -7,7 +7,7 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.transactions.state import TransactionState
-from barnabas.replica.produce import AppendOutcome, AppendPartitionResult, AppendReason
+from barnabas.replica.produce import AppendPartitionResult
 from tests.support.transaction_setup import OFFSETS, P0, P1, TIMEOUT_MS, Transactions, producer
 
 S = TransactionState
@@ -19,24 +19,23 @@ class FailingAppends:
     def __init__(self, transactions: Transactions, appends: int) -> None:
         self.left = appends
         self.manager: Any = transactions.broker.manager
-        self.append = self.manager.append
-        self.manager.append = self
+        self.appends = self.manager.appends
+        self.respond_when_durable = self.appends.respond_when_durable
+        self.manager.appends = self
 
-    def __call__(self, *, partitions: Any, respond: Any, **more: Any) -> None:
-        if self.left > 0:
-            self.left -= 1
-            self.append(partitions=partitions, respond=respond, **more)
-            return
-        results = [AppendPartitionResult(ErrorCode.KAFKA_STORAGE_ERROR) for _ in partitions]
-        respond(AppendOutcome(results, AppendReason.NOTHING_APPENDED))
+    def append_built(self, partition: Any, built: Any) -> AppendPartitionResult:
+        self.left -= 1
+        if self.left >= 0:
+            return self.appends.append_built(partition, built)
+        return AppendPartitionResult(ErrorCode.KAFKA_STORAGE_ERROR)
 
     def end(self) -> None:
-        self.manager.append = self.append
+        self.manager.appends = self.appends
 
 
 @pytest.mark.parametrize("commit", [True, False])
 @pytest.mark.parametrize("version", [0, 2])
-@pytest.mark.parametrize("appends", [0, 1, 2, 3])
+@pytest.mark.parametrize("appends", [0, 1, 2, 3, 4])
 def test_end_txn_is_atomic_across_a_crash_at_any_append(appends: int, version: int, *, commit: bool) -> None:
     transactions = Transactions()
     who = transactions.begun(P0, P1, version=version)

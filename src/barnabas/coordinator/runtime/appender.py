@@ -1,4 +1,9 @@
-"""Appends an operation's records to the log, replays them and reports when they are committed."""
+"""Appends an operation's records to the log, replays them and reports when they are committed.
+
+An operation that arrives alone is appended and then replayed, so a failed append changes nothing. Operations
+that arrive together are replayed one by one, and share a batch that is written after the last. If that write
+fails, the shard is discarded and loaded from its log again (ADR 0010).
+"""
 
 from __future__ import annotations
 
@@ -6,26 +11,30 @@ import logging
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import COORDINATOR_WRITE_BYTES_MAX
-from barnabas.base.uuids import NULL_UUID
 from barnabas.coordinator.runtime.append_errors import client_error
 from barnabas.coordinator.runtime.config import RuntimeConfig
-from barnabas.coordinator.runtime.hosted_shard import AnyHosted, Committed, ShardState
+from barnabas.coordinator.runtime.hosted_shard import (
+    AnyHosted,
+    Committed,
+    HostedShard,
+    ShardState,
+    SharedBatch,
+)
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
-from barnabas.protocol.compression import Codec
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
-from barnabas.protocol.record_batch import HEADER, TimestampType
+from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.protocol.record_batch_builder import build_batch
-from barnabas.replica.partition import Partition
-from barnabas.replica.produce import AppendOutcome, AppendPartition
+from barnabas.replica.produce import AppendOutcome, AppendPartitionResult, BuiltBatch
 from barnabas.replica.replica_manager import ReplicaManager
-from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.storage.producer_state.states import EndTransactionMarker
 
 _log = logging.getLogger(__name__)
 
@@ -42,84 +51,114 @@ class TransactionEnd:
     coordinator_epoch: int
     committed: bool
 
+    def batch(self, timestamp_ms: int) -> BuiltBatch:
+        records = build_end_txn_batch(
+            control_type=ControlType.COMMIT if self.committed else ControlType.ABORT,
+            coordinator_epoch=self.coordinator_epoch,
+            producer_id=self.producer_id,
+            producer_epoch=self.producer_epoch,
+            timestamp=timestamp_ms,
+        )
+        return BuiltBatch(records, EndTransactionMarker(self.committed, self.coordinator_epoch))
+
 
 class Appender:
-    """Appends coordinator records to a shard's log and replays them into its state."""
+    """Appends coordinator records to a shard's log and replays them into its state.
 
-    __slots__ = ("_clock", "_codec", "_config", "_replicas", "appends", "failures", "records")
+    Args:
+        defer: arranges a call of `write_shared` if other requests have arrived too, and returns whether.
+        discard: unloads a shard whose state is ahead of its log.
+    """
+
+    __slots__ = (
+        "_clock", "_codec", "_config", "_decided", "_defer", "_discard", "_replicas", "_sharing", "appends",
+        "failures", "records",
+    )  # fmt: skip
 
     def __init__(
-        self, *, config: RuntimeConfig, codec: RecordCodec, replicas: ReplicaManager, clock: Clock
+        self,
+        *,
+        config: RuntimeConfig,
+        codec: RecordCodec,
+        replicas: ReplicaManager,
+        clock: Clock,
+        defer: Callable[[], bool] = lambda: False,
+        discard: Callable[[AnyHosted], None] = HostedShard.close,
     ) -> None:
         self._config = config
         self._codec = codec
         self._replicas = replicas
         self._clock = clock
+        self._defer = defer
+        self._discard = discard
+        self._sharing: list[AnyHosted] = []
+        self._decided: deque[tuple[AnyHosted, list[Committed], ApiError | None]] = deque()
         self.appends = 0
         self.records = 0
         self.failures = 0
 
     def append(self, hosted: AnyHosted, outcome: Outcome[Any], ended: Committed) -> None:
         """Append and replay an operation's records, then call `ended`: None once committed, or the error."""
-        encoded = []
-        room = bytes_max = max(COORDINATOR_WRITE_BYTES_MAX, hosted.partition.log.config.max_message_bytes)
+        records, encode, encoded = outcome.records, self._codec.encode, []
+        batch_bytes_max = hosted.partition.log.config.max_message_bytes
+        size_bytes, bytes_max = 0, max(COORDINATOR_WRITE_BYTES_MAX, batch_bytes_max)
         try:
-            for record in outcome.records:
-                key, value = pair = self._codec.encode(record)
+            for record in records:
+                key, value = pair = encode(record)
                 encoded.append(pair)
-                room -= len(key) + len(value or b"")
-                if room < 0 and outcome.is_atomic:
+                size_bytes += len(key) + len(value or b"")
+                if size_bytes > bytes_max and outcome.is_atomic:
                     break
         except ValueError:
             _log.exception("%s: cannot encode a record", hosted)
             ended(ApiError(ErrorCode.UNKNOWN_SERVER_ERROR))
             return
-        if outcome.is_atomic and room < 0:
+        refusal = None
+        if size_bytes > bytes_max and outcome.is_atomic:
+            code = client_error(ErrorCode.MESSAGE_TOO_LARGE)
+            refusal = ApiError(code, "the records are too large for one batch")
+        elif not outcome.is_required:
+            refusal = hosted.size.refusal(records, encoded, outcome.producer is not None, size_bytes)
+        if refusal:
             self.failures += 1
-            ended(
-                ApiError(client_error(ErrorCode.MESSAGE_TOO_LARGE), "the records are too large for one batch")
-            )
+            ended(refusal)
             return
-        is_transactional = outcome.producer is not None
-        if not outcome.is_required and (
-            full := hosted.size.refusal(outcome.records, encoded, is_transactional, bytes_max - room)
-        ):
-            self.failures += 1
-            ended(full)
+        size_bytes += _RECORD_OVERHEAD_BYTES * len(encoded)
+        shared = None if outcome.producer else hosted.shared or self._begin_sharing(hosted)
+        if shared is not None and size_bytes <= shared.room_bytes:
+            base_offset = hosted.partition.log.log_end_offset + len(shared.encoded)
+            shared.encoded += encoded
+            shared.room_bytes -= size_bytes
+            shared.follows.append(ended)
+            place = len(shared.follows) - 1
+            if failed := self._replay(hosted, records, encoded, outcome, base_offset):
+                shared.follows[place] = lambda error: ended(error or failed)
             return
         if outcome.is_atomic:
-            self._append_records(hosted, outcome.records, encoded, outcome, ended)
-            return
-        runs = _batch_ranges(encoded, hosted.partition.log.config.max_message_bytes)
-        left = len(runs)
-        first_error: ApiError | None = None
-
-        def run_ended(error: ApiError | None) -> None:
-            nonlocal left, first_error
-            left -= 1
-            first_error = first_error or error
-            if left == 0:
-                ended(first_error)
-
+            runs = [range(len(encoded))]
+        else:
+            runs = _batch_ranges(encoded, batch_bytes_max)
+            ended = _after_all(len(runs), ended)
         for run in runs:
-            records = outcome.records[run.start : run.stop]
-            self._append_records(hosted, records, encoded[run.start : run.stop], outcome, run_ended)
+            part = encoded[run.start : run.stop]
+            batch = build_batch(part, self._clock.wall_ms(), self._config.codec, outcome.producer)
+            replay = partial(self._replay, hosted, records[run.start : run.stop], part, outcome)
+            self._append(hosted, BuiltBatch(batch), replay, ended)
 
     def append_marker(self, hosted: AnyHosted, marker: TransactionEnd, ended: Committed) -> None:
         """Append the marker that ends a producer's transaction on the partition, and replay it (KIP-98)."""
-        batch = build_end_txn_batch(
-            control_type=ControlType.COMMIT if marker.committed else ControlType.ABORT,
-            coordinator_epoch=marker.coordinator_epoch,
-            producer_id=marker.producer_id,
-            producer_epoch=marker.producer_epoch,
-            timestamp=self._clock.wall_ms(),
-        )
 
         def replay(_offset: int) -> None:
             hosted.size.end_transaction(marker.producer_id, committed=marker.committed)
             hosted.shard.replay_transaction_end(marker.producer_id, committed=marker.committed)
 
-        self._append(hosted, marker_request(hosted.partition, batch), replay, ended)
+        self._append(hosted, marker.batch(self._clock.wall_ms()), replay, ended)
+
+    def write_shared(self) -> None:
+        """Write every shard's shared batch. No operation may be running."""
+        while self._sharing:
+            self._write_shared(self._sharing.pop())
+            self._report()
 
     def when_committed(self, hosted: AnyHosted, ended: Committed) -> None:
         """Call `ended` when all appends so far, even timed-out ones (R18), are committed, or on failure."""
@@ -130,71 +169,98 @@ class Appender:
         follows = [ended]
 
         def decided(code: ErrorCode) -> None:
-            if hosted.state is not ShardState.CLOSED:
-                _commit(hosted, follows, ApiError(client_error(code)) if code else None)
+            _commit(hosted, follows, ApiError(client_error(code)) if code else None)
 
         hosted.uncommitted.append(follows)
         self._replicas.when_committed(partition, self._config.commit_timeout_ms, decided)
 
-    def _append_records(
-        self,
-        hosted: AnyHosted,
-        records: Sequence[CoordinatorRecord],
-        encoded: Sequence[tuple[bytes, bytes | None]],
-        outcome: Outcome[Any],
-        ended: Committed,
-    ) -> None:
-        batch = build_batch(encoded, self._clock.wall_ms(), self._config.codec, outcome.producer)
-        request = append_request(hosted.partition, batch, self._config.codec)
-        self._append(
-            hosted, request, lambda base: self._replay(hosted, records, encoded, outcome, base), ended
+    def _begin_sharing(self, hosted: AnyHosted) -> SharedBatch | None:
+        """Open a shared batch, unless the operation is alone or its append might be refused."""
+        partition = hosted.partition
+        if not hosted.is_writable or partition.is_under_min_isr or partition.log.directory.is_full:
+            return None
+        if not self._defer():
+            return None
+        config = partition.log.config
+        # Half, because compression can enlarge a batch.
+        shared = hosted.shared = SharedBatch(
+            min(config.max_message_bytes, config.segment_bytes) // 2 - HEADER_BYTES
         )
+        hosted.uncommitted.append(shared.follows)
+        self._sharing.append(hosted)
+        return shared
+
+    def _write_shared(self, hosted: AnyHosted) -> None:
+        shared, hosted.shared = hosted.shared, None
+        if shared is None:
+            return
+        if not shared.encoded:  # the first operation did not fit
+            hosted.uncommitted.pop()
+            return
+        batch = build_batch(shared.encoded, self._clock.wall_ms(), self._config.codec, None)
+        result = None
+        try:
+            if hosted.is_current(hosted.partition):
+                result = self._write(hosted, BuiltBatch(batch))
+        finally:
+            if result is None or result.error_code:
+                self._discard(hosted)
+        if result is not None and not result.error_code:
+            self._await_commit(hosted, result, shared.follows)
 
     def _append(
-        self,
-        hosted: AnyHosted,
-        request: AppendPartition,
-        replay: Callable[[int], ApiError | None],
-        ended: Committed,
+        self, hosted: AnyHosted, built: BuiltBatch, replay: Callable[[int], ApiError | None], ended: Committed
     ) -> None:
-        """Append a batch and replay it as soon as it is in the local log.
+        """Append a batch of its own, and replay it as soon as it is in the local log.
 
         Args:
             replay: takes the batch's base offset; returns an error or None.
         """
-        partition = hosted.partition
-        follows: list[Committed] = [ended]
-        errors: list[ApiError | None] = []
-
-        def respond(outcome: AppendOutcome) -> None:
-            result = outcome.results[0]
-            error = None
-            if result.error_code:
-                error = ApiError(client_error(result.error_code), result.error_message)
-            if hosted.uncommitted and any(waiting is follows for waiting in hosted.uncommitted):
-                _commit(hosted, follows, error)
-            else:
-                errors.append(error)
-
-        base_offset = partition.log.log_end_offset
-        self._replicas.append(
-            acks=-1,
-            timeout_ms=self._config.commit_timeout_ms,
-            partitions=[request],
-            respond=respond,
-            origin=AppendOrigin.COORDINATOR,
-        )
-        if partition.log.log_end_offset == base_offset:
-            self.failures += 1
-            assert errors
-            ended(errors[0])
-            return
-        self.appends += 1
-        replay_error = replay(base_offset)
-        if errors:
-            ended(errors[0] or replay_error)
+        self._write_shared(hosted)
+        if hosted.state is ShardState.CLOSED:
+            result = AppendPartitionResult(ErrorCode.NOT_COORDINATOR)
         else:
-            hosted.uncommitted.append(follows)
+            result = self._write(hosted, built)
+        if result.error_code:
+            self._report()
+            ended(ApiError(client_error(result.error_code), result.error_message))
+            return
+        follows = [ended]
+        hosted.uncommitted.append(follows)
+        if failed := replay(result.base_offset):
+            follows[0] = lambda error: ended(error or failed)
+        self._await_commit(hosted, result, follows)
+        self._report()
+
+    def _write(self, hosted: AnyHosted, built: BuiltBatch) -> AppendPartitionResult:
+        result = self._replicas.appends.append_built(hosted.partition, built)
+        hosted.is_writable = not result.error_code
+        self.appends += hosted.is_writable
+        self.failures += not hosted.is_writable
+        return result
+
+    def _await_commit(
+        self, hosted: AnyHosted, result: AppendPartitionResult, follows: list[Committed]
+    ) -> None:
+        """Wait for a written batch. An immediate result is left to `_report`: an operation may be running."""
+        is_immediate = True
+
+        def respond(_: AppendOutcome) -> None:
+            error = ApiError(client_error(result.error_code)) if result.error_code else None
+            if is_immediate:
+                self._decided.append((hosted, follows, error))
+            else:
+                _commit(hosted, follows, error)
+
+        appended = ((result, hosted.partition, result.last_offset + 1),)
+        self._replicas.appends.respond_when_durable(
+            -1, self._config.commit_timeout_ms, appended, [result], respond
+        )
+        is_immediate = False
+
+    def _report(self) -> None:
+        while self._decided:
+            _commit(*self._decided.popleft())
 
     def _replay(
         self,
@@ -207,11 +273,11 @@ class Appender:
         self.records += len(records)
         producer_id = NO_PRODUCER_ID if outcome.producer is None else outcome.producer[0]
         hosted.size.add_all(records, encoded, producer_id)
-        shard = hosted.shard
+        replay = hosted.shard.replay
         failed = None
         for offset, record in enumerate(records, base_offset):
             try:
-                shard.replay(record, offset, producer_id)
+                replay(record, offset, producer_id)
             except Exception:
                 # The record is in the log. Skip it, as loading would after a restart.
                 _log.exception("%s: the record at offset %d could not be replayed", hosted, offset)
@@ -225,37 +291,32 @@ class Appender:
         return failed
 
 
-def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:
-    """Return the append request for a batch that a coordinator built.
+def _after_all(count: int, ended: Committed) -> Committed:
+    """Return a callback for each of several batches. The last call passes on the first error."""
+    errors: list[ApiError | None] = []
 
-    It is marked as validated unless it involves compression or LogAppendTime, or is too large.
-    """
-    request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
-    rules = partition.validation_rules()
-    if (
-        len(batch) <= rules.max_message_bytes
-        and rules.timestamp_type is TimestampType.CREATE_TIME
-        and not (codec or rules.codec)
-    ):
-        request.validated = HEADER.unpack_from(batch), (memoryview(batch),)
-    return request
+    def one_ended(error: ApiError | None) -> None:
+        errors.append(error)
+        if len(errors) == count:
+            ended(next(filter(None, errors), None))
 
-
-def marker_request(partition: Partition, batch: bytes) -> AppendPartition:
-    """Return the append request for a transaction marker, to which `max.message.bytes` does not apply."""
-    rules = partition.validation_rules()
-    if len(batch) <= rules.max_message_bytes:
-        return append_request(partition, batch)
-    request = AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
-    request.validated = HEADER.unpack_from(batch), (memoryview(batch),)
-    return request
+    return one_ended
 
 
 def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None) -> None:
     """Remove a committed or failed append from the pending ones, and call its callbacks with `error`."""
-    hosted.uncommitted = deque(waiting for waiting in hosted.uncommitted if waiting is not appended)
+    pending = hosted.uncommitted
+    if hosted.state is ShardState.CLOSED:
+        return  # they have failed already
+    if pending[0] is appended:
+        pending.popleft()
+    else:
+        hosted.uncommitted = deque(waiting for waiting in pending if waiting is not appended)
     for follows in appended:
-        follows(error)
+        try:
+            follows(error)
+        except Exception:  # the other requests still get their responses
+            _log.exception("%s: internal error in a callback after a commit", hosted)
 
 
 def _batch_ranges(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:
@@ -263,7 +324,7 @@ def _batch_ranges(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max
     runs: list[range] = []
     start = 0
     size = 0
-    room = batch_bytes_max - 61
+    room = batch_bytes_max - HEADER_BYTES
     for index, (key, value) in enumerate(encoded):
         record_size = len(key) + len(value or b"") + _RECORD_OVERHEAD_BYTES
         if size + record_size > room and index > start:

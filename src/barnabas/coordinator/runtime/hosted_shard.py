@@ -44,15 +44,34 @@ TRANSITIONS: Final[Mapping[ShardState, tuple[ShardState, ...]]] = {
 }
 
 
+class SharedBatch:
+    """Records of several operations that are replayed, but not written yet.
+
+    Attributes:
+        room_bytes: how much more may be added.
+        follows: the callbacks of its operations, and of those that have seen their effects.
+    """
+
+    __slots__ = ("encoded", "follows", "room_bytes")
+
+    def __init__(self, room_bytes: int) -> None:
+        self.encoded: list[tuple[bytes, bytes | None]] = []
+        self.room_bytes = room_bytes
+        self.follows: list[Committed] = []
+
+
 class HostedShard(Generic[ShardT]):
     """One partition's coordinator state machine, with its load state, timers and pending appends.
 
     Attributes:
         uncommitted: a list of callbacks per append that waits for in-sync replicas, in log order.
+        shared: the batch that operations join now. Its callbacks are the last of `uncommitted`.
+        is_writable: the last append succeeded.
     """
 
     __slots__ = (
-        "leader_epoch", "loader", "partition", "repairs", "shard", "size", "state", "timers", "uncommitted",
+        "is_writable", "leader_epoch", "loader", "partition", "repairs", "shard", "shared", "size", "state",
+        "timers", "uncommitted",
     )  # fmt: skip
 
     def __init__(self, partition: Partition) -> None:
@@ -65,6 +84,8 @@ class HostedShard(Generic[ShardT]):
         self.timers: ShardTimers
         self.loader: LogLoader
         self.uncommitted: deque[list[Committed]] = deque()
+        self.shared: SharedBatch | None = None
+        self.is_writable = False
 
     def __repr__(self) -> str:
         return f"{self.partition.topic}-{self.partition.partition} ({self.state.value})"
@@ -102,6 +123,7 @@ class HostedShard(Generic[ShardT]):
             return
         was_active = self.state is ShardState.ACTIVE
         self.become(ShardState.CLOSED)
+        self.shared = None
         self.timers.close()
         self.size.close()
         gone = ApiError(ErrorCode.NOT_COORDINATOR)

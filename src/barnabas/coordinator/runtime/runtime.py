@@ -7,9 +7,8 @@ committed. Loading uses the same `replay`, so a live coordinator and a restarted
 Operations run one at a time. One that is started from within another, for example when a response lets a
 connection process its next request, is queued until the first finishes.
 
-Apache Kafka changes state before it appends, keeps snapshots for rollback, and batches records from several
-requests. Here the append comes first. On a single event loop nothing can run between append and replay, so no
-rollback is needed and a shard is plain dictionaries. See ADR 0010.
+Operations that arrive together share a batch. Nothing is ever rolled back, so a shard is plain dictionaries.
+See `appender.py` and ADR 0010.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
@@ -44,6 +44,8 @@ _log = logging.getLogger(__name__)
 
 ShardT = TypeVar("ShardT", bound=Shard)
 Response = TypeVar("Response")
+
+_ACTIVE, _INITIAL = ShardState.ACTIVE, ShardState.INITIAL
 
 KEYS_REMEMBERED_MAX: Final = 4096
 """Size of the key-to-partition cache. Hashing a key costs as much as ten lookups."""
@@ -107,7 +109,14 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._call_soon = call_soon
         self._make_shard = make_shard
         self._cold_reads = cold_reads
-        self._appender = Appender(config=config, codec=codec, replicas=replicas, clock=clock)
+        self._appender = Appender(
+            config=config,
+            codec=codec,
+            replicas=replicas,
+            clock=clock,
+            defer=partial(replicas.defer, self._write_shared),
+            discard=self._discard,
+        )
         self._throttle = LogThrottle(clock.monotonic_ms)
         self.state_limit = StateLimit(config.topic, config.state_bytes_max, self._throttle)
         self._hosted: dict[int, HostedShard[ShardT]] = {}
@@ -116,7 +125,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         self._is_load_begun = False
         self._load_began_us = 0
         self._load_logged_us = 0
-        self._waiting: deque[Callable[[], None]] = deque()
+        self._waiting: deque[tuple[Callable[..., None], tuple[Any, ...]]] = deque()
         self._is_running = False
         self.is_stopped = False
         self._partition_count = config.partition_count
@@ -170,7 +179,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         except ApiError as error:
             failed(error)
             return
-        self._run(hosted, operation, reply, failed)
+        self._run_in_order(self._run, hosted, operation, reply, failed)
 
     def read(
         self,
@@ -210,7 +219,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         except ApiError as error:
             ended(error)
             return
-        self._run_in_order(lambda: self._appender.append_marker(hosted, end, ended))
+        self._run_in_order(self._appender.append_marker, hosted, end, ended)
 
     def active_shards(self) -> Iterator[ShardT]:
         for hosted in self._hosted.values():
@@ -239,6 +248,25 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     # Operations
 
+    def _write_shared(self) -> None:
+        self._run_in_order(self._appender.write_shared)
+
+    def _run_in_order(self, run: Callable[..., None], *arguments: Any) -> None:
+        waiting = self._waiting
+        waiting.append((run, arguments))
+        if self._is_running:
+            return
+        self._is_running = True
+        try:
+            while waiting:
+                run, arguments = waiting.popleft()
+                run(*arguments)
+        finally:
+            self._is_running = False
+            if waiting:
+                # A callback raised an internal error. Still run the operations queued after it.
+                self._call_soon(partial(self._run_in_order, _ignore, None))
+
     def _run(
         self,
         hosted: HostedShard[ShardT],
@@ -246,32 +274,7 @@ class CoordinatorRuntime(Generic[ShardT]):
         reply: Reply[Any],
         failed: Callable[[ApiError], None],
     ) -> None:
-        self._run_in_order(partial(self._run_one, hosted, operation, reply, failed))
-
-    def _run_in_order(self, run: Callable[[], None]) -> None:
-        self._waiting.append(run)
-        if not self._is_running:
-            self._run_waiting()
-
-    def _run_waiting(self) -> None:
-        self._is_running = True
-        try:
-            while self._waiting:
-                self._waiting.popleft()()
-        finally:
-            self._is_running = False
-            if self._waiting:
-                # A callback raised an internal error. Still run the operations queued after it.
-                self._call_soon(self._run_waiting)
-
-    def _run_one(
-        self,
-        hosted: HostedShard[ShardT],
-        operation: Callable[[ShardT, int], Outcome[Any]],
-        reply: Reply[Any],
-        failed: Callable[[ApiError], None],
-    ) -> None:
-        if hosted.state is not ShardState.ACTIVE:
+        if hosted.state is not _ACTIVE:
             failed(ApiError(ErrorCode.NOT_COORDINATOR))
             return
         try:
@@ -311,7 +314,7 @@ class CoordinatorRuntime(Generic[ShardT]):
                 )
             hosted.timers.retry(key, operation, is_permanent=is_permanent)
 
-        self._run(hosted, lambda _, now_ms: operation(now_ms), _ignore, failed)
+        self._run_in_order(self._run, hosted, lambda _, now_ms: operation(now_ms), _ignore, failed)
 
     # Loading and unloading
 
@@ -358,12 +361,12 @@ class CoordinatorRuntime(Generic[ShardT]):
         if self.is_stopped:
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
         hosted = self._hosted_at(number)
-        if hosted.state is ShardState.INITIAL:
+        if hosted.state is _INITIAL:
             # Most partitions are small, so try to load this one now instead of failing the request.
             self._loading.remove(hosted)
             self._loading.appendleft(hosted)
             self._load_first(self._clock.monotonic_us() + FIRST_LOAD_US)
-        if hosted.state is ShardState.ACTIVE:
+        if hosted.state is _ACTIVE:
             return hosted
         if hosted.state is ShardState.LOADING:
             raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
@@ -411,6 +414,15 @@ class CoordinatorRuntime(Generic[ShardT]):
         except Exception:
             # An internal error must not affect the other shards.
             _log.exception("%s: internal error while unloading", hosted)
+
+    def _discard(self, hosted: HostedShard[ShardT]) -> None:
+        """Replace a shard that has replayed records which could not be written."""
+        number = hosted.partition.partition
+        if self._hosted.get(number) is hosted:
+            self._throttle.warning(_log, "%s is loaded again, because an append failed", hosted)
+            self._unload(number)
+            with suppress(ApiError):  # it is offline, or has another leader
+                self._hosted_at(number)
 
     def _load_later(self) -> None:
         if not self._loading:

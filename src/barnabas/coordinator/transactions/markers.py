@@ -19,20 +19,18 @@ from typing import TYPE_CHECKING, Final
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.retries import is_passing
-from barnabas.base.uuids import NULL_UUID
-from barnabas.coordinator.runtime.appender import TransactionEnd, marker_request
+from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.transactions.changes import FIRST_WITH_EPOCH_BUMPS
 from barnabas.coordinator.transactions.remote import Send, marker_codes, markers_request
 from barnabas.coordinator.transactions.state import PRODUCER_EPOCH_MAX, TopicPartition
 from barnabas.net.log_throttle import LogThrottle
-from barnabas.protocol.control_records import ControlType, build_end_txn_batch
-from barnabas.replica.produce import OFFSETS_TOPIC, AppendOutcome, AppendPartition
+from barnabas.replica.produce import OFFSETS_TOPIC, AppendOutcome, AppendPartitionResult
 from barnabas.replica.replica_manager import ReplicaManager
-from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.coordinator import GroupCoordinator
+    from barnabas.replica.delayed_produce import Undecided
 
 _log = logging.getLogger(__name__)
 
@@ -198,30 +196,25 @@ class MarkerWriter:
         partitions: list[TopicPartition],
         on_results: Callable[[MarkerResults], None],
     ) -> None:
-        batch = build_end_txn_batch(
-            control_type=ControlType.COMMIT if end.committed else ControlType.ABORT,
-            coordinator_epoch=end.coordinator_epoch,
-            producer_id=end.producer_id,
-            producer_epoch=end.producer_epoch,
-            timestamp=self._clock.wall_ms(),
+        built, appends, hosted = (
+            end.batch(self._clock.wall_ms()),
+            self._replicas.appends,
+            self._replicas.partitions,
         )
+        results: list[AppendPartitionResult] = []
+        appended: list[Undecided] = []
+        for name in partitions:
+            if (partition := hosted.by_name.get(name)) is None:
+                results.append(AppendPartitionResult(hosted.missing_error(*name)))
+                continue
+            results.append(result := appends.append_built(partition, built))
+            if not result.error_code:
+                appended.append((result, partition, result.last_offset + 1))
 
-        def respond(outcome: AppendOutcome) -> None:
-            on_results(dict(zip(partitions, [result.error_code for result in outcome.results], strict=True)))
+        def respond(_: AppendOutcome) -> None:
+            on_results(dict(zip(partitions, [result.error_code for result in results], strict=True)))
 
-        hosted = self._replicas.partitions.by_name
-        self._replicas.append(
-            acks=-1,
-            timeout_ms=MARKER_TIMEOUT_MS,
-            partitions=[
-                marker_request(hosted[topic, number], batch)
-                if (topic, number) in hosted
-                else AppendPartition(topic, NULL_UUID, number, batch)
-                for topic, number in partitions
-            ],
-            respond=respond,
-            origin=AppendOrigin.COORDINATOR,
-        )
+        appends.respond_when_durable(-1, MARKER_TIMEOUT_MS, appended, results, respond)
 
     def _write_to_offsets(
         self, end: TransactionEnd, partition: TopicPartition, on_results: Callable[[MarkerResults], None]

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.handlers.brokers import NamedLeaders
-from barnabas.handlers.pipeline import have_no_other_replicas
+from barnabas.handlers.pipeline import pipeline_if_safe
 from barnabas.handlers.request import RequestContext
 from barnabas.native import extension
 from barnabas.protocol import messages
@@ -232,9 +232,7 @@ class _PendingProduce:
             return
         if self.transactional:  # it may have waited for the coordinator
             context.drop_if_disconnected()
-        idempotent = [one for one in partitions if _has_producer_id(one.records)]
-        if not context.is_whole or have_no_other_replicas(context, idempotent):
-            context.allow_pipelining(is_idempotent=bool(idempotent))
+        pipeline_if_safe(context, [one for one in partitions if _has_producer_id(one.records)])
 
     def respond(self, outcome: AppendOutcome) -> None:
         """Send the response. With acks=0 send none, and close the connection if a partition failed (P1)."""
