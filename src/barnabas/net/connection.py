@@ -344,22 +344,19 @@ class Connection:
         waiting = self._input
         if waiting.frames is not None or self._output.queue is not None or waiting.is_paused:
             self._settle()
-        elif waiting.reader is not None:
+            return
+        if waiting.reader is not None:
             self._receive_rest(waiting.reader)
-        else:
-            self.received(self._read(self._loop.receive_view))
-
-    def received(self, count: int) -> None:
-        """Continue `receive` with the bytes in the loop's buffer, which begin a request."""
+            return
+        count = self._read(self._loop.receive_view)
         if not self.requests_in_flight:
-            read = self._read if self._budget is None else None
-            frame, count = self._input.lone_frame(count, self.frame_bytes_max, read)
+            frame, count = waiting.lone_frame(count, self.frame_bytes_max, None if self._budget else self._read)
             if frame is not None:
                 self._start_request()
                 self._loop.received.append((self, frame))
                 return
         if count and self.is_open:
-            self._input_grew(self._input.split(count, self.frame_bytes_max))
+            self._input_grew(waiting.split(count, self.frame_bytes_max))
 
     def deliver(self, frame: memoryview) -> None:
         """Pass a request to the handler, unless the connection has closed since it was received."""
