@@ -16,7 +16,7 @@ from harness.wire import Wire, produce_request
 from tests.fast_path.stage import Client, running
 from tests.fast_path.steady import PRODUCE, Steady
 
-LARGE = random.Random(0).randbytes(20_000)
+LARGE = random.Random(0).randbytes(70_000)
 THREE = (1, 2, 3)
 
 
@@ -28,10 +28,10 @@ THREE = (1, 2, 3)
         ("abab", 10, {"codec": Codec.ZSTD, "value": LARGE}, 0),
         ("abab", 0, {"codec": Codec.ZSTD}, 0),
         ("abab", 0, {"value": LARGE}, 0),
-        ("abab", 0, {"codec": Codec.LZ4, "value": LARGE}, 0),
-        ("abab", 0, {"codec": Codec.LZ4, "value": random.Random(0).randbytes(140_000)}, 3),
+        ("abab", 0, {"codec": Codec.ZSTD, "value": LARGE[:30_000]}, 0),
+        ("abab", 0, {"codec": Codec.LZ4, "value": LARGE * 3}, 0),
     ],
-    ids=["busy", "one connection", "idle", "small", "uncompressed", "quick codec", "huge"],
+    ids=["busy", "one connection", "idle", "small", "uncompressed", "medium", "quick codec"],
 )
 def test_only_a_busy_broker_postpones_and_only_large_compressed_batches(senders, pause_ms, batch, postponed):
     with running() as broker:
@@ -42,6 +42,7 @@ def test_only_a_busy_broker_postpones_and_only_large_compressed_batches(senders,
             broker.settle()
             broker.machine.clock.advance_ms(pause_ms)
         assert (waited, broker.paths("Produce")[""], steady.partition.high_watermark) == (postponed, 4, 5)
+        assert broker.services.fast_path.produces.postponed == postponed
 
 
 def test_the_event_loop_decompresses_what_the_workers_have_no_room_for():

@@ -118,10 +118,10 @@ FAST_PRODUCE_BYTES_MAX = 3 * 1024 * 1024
 The bytes include what its batches decompress to.
 """
 
-POSTPONED_BATCH_BYTES_MIN = (1 << 62, 8 * 1024, 128 * 1024, 128 * 1024, 16 * 1024)
+POSTPONED_BATCH_BYTES_MIN = (1 << 62, 24 * 1024, 1 << 62, 1 << 62, 64 * 1024)
 """By codec id: a busy broker decompresses a batch of this stored size on a worker thread.
 
-Below it, the hand-over costs the event loop more than the decompression does.
+Below it, and with snappy and lz4, waking two threads and passing the GIL costs more than the decompression.
 """
 
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000

@@ -1,6 +1,5 @@
 """Released functions of `coordinator`, expressed with today's. Only the alias table leads here."""
 
-
 from barnabas.base.uuids import NULL_UUID
 from barnabas.protocol.compression import Codec
 from barnabas.replica.partition import Partition

@@ -96,6 +96,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "retired_traffic": _plain(services.replicas.partitions.retired_traffic),
         "waiting": _plain(services.replicas.waiting_statistics()),
         "request_paths": services.fast_path.statistics() if services.fast_path else {},
+        "postponed_produces": services.fast_path.produces.postponed if services.fast_path else 0,
         "fetch_sessions": _plain(services.fetch_sessions.statistics()),
         "logs": _plain(services.logs.statistics()),
         "log_cleaner": None if cleaner is None else cleaner.statistics().figures(),

@@ -52,6 +52,7 @@ class FastProduces:
     Attributes:
         deferred: requests queued to be served in one batch with others that arrive together.
         paths: counts requests by their `Decline`; None is the fast path.
+        postponed: counts those that were left to a worker thread.
     """
 
     def __init__(
@@ -65,6 +66,7 @@ class FastProduces:
         self.large_bytes = min(POSTPONED_BATCH_BYTES_MIN)
         self.deferred: list[DeferredProduce] = []
         self.paths: defaultdict[str | None, int] = defaultdict(int)
+        self.postponed = 0
         self._native = native
         self._services = services
         self._python_path = python_path
@@ -136,6 +138,7 @@ class FastProduces:
             context.drop_if_disconnected()
 
         assert self.decompression is not None
+        self.postponed += 1
         # As for acks=0, this wait must not cost a departing peer its last requests.
         _note_waiting(context, len(frame), acks=0)
         self.decompression.summarize(frame, postponed.batches, summarized)

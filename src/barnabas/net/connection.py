@@ -350,7 +350,9 @@ class Connection:
             return
         count = self._read(self._loop.receive_view)
         if not self.requests_in_flight:
-            frame, count = waiting.lone_frame(count, self.frame_bytes_max, None if self._budget else self._read)
+            frame, count = waiting.lone_frame(
+                count, self.frame_bytes_max, None if self._budget else self._read
+            )
             if frame is not None:
                 self._start_request()
                 self._loop.received.append((self, frame))

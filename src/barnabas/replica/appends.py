@@ -25,6 +25,7 @@ from barnabas.replica.produce import (
     BuiltBatch,
 )
 from barnabas.storage.batch_validation import RecordsRejectedError
+from barnabas.storage.log import Log
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.timing.purgatory import Purgatory
 
@@ -40,9 +41,10 @@ class Appends:
 
     Attributes:
         may_be_fenced: whether other brokers may have become leaders and stored batches that are missing here.
+        note_writer: see `GroupCommit.note_writer`.
     """
 
-    __slots__ = ("_clock", "_grants", "_partitions", "_produces", "_wake", "may_be_fenced")
+    __slots__ = ("_clock", "_grants", "_partitions", "_produces", "_wake", "may_be_fenced", "note_writer")
 
     def __init__(
         self,
@@ -58,6 +60,7 @@ class Appends:
         self._clock = clock
         self._wake = wake
         self.may_be_fenced: Callable[[], bool] = lambda: False
+        self.note_writer: Callable[[list[Log], Hashable], None] = lambda _logs, _writer: None
 
     def append(
         self,
@@ -216,6 +219,7 @@ class Appends:
             else:
                 respond(AppendOutcome(results, AppendReason.SYNCED, parked_us, self._clock.monotonic_us()))
 
+        self.note_writer([partition.log for partition in partitions], owner)
         self._produces.try_complete_else_watch(DelayedSync(waiting, synced, self._clock), partitions, owner)
 
     def _respond_when_replicated(  # noqa: PLR0917 - the arguments of `append`

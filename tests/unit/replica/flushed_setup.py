@@ -55,6 +55,7 @@ class FlushedBroker(Broker):
         self.syncs = Syncs()
         self.group_commit = GroupCommit(self.logs.logs, self.syncs.run, self.soon.append, DurationHistogram())
         self.group_commit.on_released = self.manager.log_released
+        self.manager.appends.note_writer = self.group_commit.note_writer
         if partitions:
             self.create(TOPIC, TOPIC_ID, partitions, **placement)
         self.synced: list[str] = []

@@ -167,10 +167,10 @@ def test_a_waiting_log_takes_the_first_thread_that_a_round_no_longer_needs() -> 
     assert (slow, code(ninth)) == ([[]] * 8, ErrorCode.NONE)
 
 
-def after_a_round(appends: int, took_ms: int) -> FlushedBroker:
+def after_a_round(appends: int, took_ms: int, writers: str = "abc") -> FlushedBroker:
     broker = FlushedBroker(2)
     broker.group_commit.timing = broker.clock, broker.wheel
-    waiting = [broker.append(settle=False) for _ in range(appends)]
+    waiting = [broker.append(settle=False, owner=writer) for writer in writers[:appends]]
     broker.settle()
     broker.pass_ms(took_ms)
     broker.end_syncs()
@@ -180,14 +180,28 @@ def after_a_round(appends: int, took_ms: int) -> FlushedBroker:
 
 def test_producers_that_shared_a_round_share_the_next_although_they_return_one_by_one() -> None:
     broker = after_a_round(3, took_ms=4)
-    waiting = [broker.append(), broker.append()]
+    waiting = [broker.append(owner=writer) for writer in "aab"]
     assert not broker.syncs.waiting
     other = broker.append(1)
     assert broker.end_syncs() == 1
     assert code(other) is ErrorCode.NONE, "a log that was not in the round does not wait"
-    waiting.append(broker.append())
+    waiting.append(broker.append(owner="c"))
     assert broker.end_syncs() == 1
-    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 3
+    assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 4
+
+
+def test_a_lone_producer_with_several_requests_in_flight_never_waits() -> None:
+    broker = after_a_round(3, took_ms=5, writers="aaa")
+    for _ in range(3):
+        broker.append(owner="a")
+        assert len(broker.syncs.waiting) == 1
+        broker.append(owner="a"), broker.append(owner="a")
+        broker.pass_ms(5)
+        broker.syncs.end()
+        broker.settle()
+        assert len(broker.syncs.waiting) == 1, "those that arrived during the round"
+        broker.pass_ms(5)
+        broker.end_syncs()
 
 
 @pytest.mark.parametrize(
@@ -197,7 +211,7 @@ def test_a_log_waits_only_briefly_for_appends_and_not_after_a_quick_round_or_a_l
     appends: int, took_ms: int, wait_ms: int
 ) -> None:
     broker = after_a_round(appends, took_ms)
-    outcomes = broker.append()
+    outcomes = broker.append(owner="a")
     for _ in range(wait_ms):
         assert not broker.syncs.waiting
         broker.pass_ms(1)

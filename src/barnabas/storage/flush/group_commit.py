@@ -6,8 +6,8 @@ once and ends for all together. Appends that arrive during a log's round share i
 write to the same partitions fall into step. Other logs do not wait for that round.
 
 Producers that a round has acknowledged usually send again at once. If several share its logs, those logs wait
-briefly for as many appends as the round had: otherwise the producers would split into two groups that take
-turns, and each would wait for the other's syncs.
+briefly until each of its connections has appended again: otherwise the producers would split into two groups
+that take turns, and each would wait for the other's syncs.
 
 A directory has its own share of the threads, so that a slow disk delays no other.
 """
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -65,16 +65,16 @@ class _Round:
 
     Attributes:
         left: the syncs that nobody has begun.
-        appends: those that it covers; once it has ended, how many its logs still wait for.
+        writers: the connections that wait for it; once it has ended, those that its logs still wait for.
         jobs: those that have not ended.
         error: the first of any job, which counts for all the logs.
     """
 
-    __slots__ = ("appends", "began_us", "directory", "error", "jobs", "left", "timer", "works")
+    __slots__ = ("began_us", "directory", "error", "jobs", "left", "timer", "works", "writers")
 
-    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], appends: int) -> None:
+    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], writers: set[Hashable]) -> None:
         self.directory = directory
-        self.appends = appends
+        self.writers = writers
         self.began_us = 0
         self.timer: Timer
         self.works = works
@@ -143,7 +143,7 @@ class GroupCommit:
         self._run_blocking = run_blocking
         self._call_at_turn_end = call_at_turn_end
         self._times = times
-        self._due: dict[Log, int] = {}  # and their appends
+        self._due: dict[Log, set[Hashable]] = {}  # and the connections that wait for them
         self._gathering: dict[Log, _Round] = {}
         self.timing: tuple[Clock, TimerWheel] | None = None
         self._syncing: dict[Log, FlushWork] = {}
@@ -163,13 +163,24 @@ class GroupCommit:
         if self._is_stopping:
             appended.flush()
             return
-        self._due[appended] = self._due.get(appended, 0) + 1
-        if last := self._gathering.get(appended):
-            last.appends -= 1
-            if not last.appends:
-                self._end_gathering(last)
-        elif not self._round_is_scheduled and appended not in self._syncing:
+        if appended not in self._due:
+            self._due[appended] = set()
+        if not self._round_is_scheduled and appended not in self._syncing and appended not in self._gathering:
             self._schedule()
+
+    def note_writer(self, logs: Iterable[Log], connection: Hashable) -> None:
+        """Note that a connection waits for the next sync of these logs.
+
+        A coordinator passes None, and each of its batches counts as a writer.
+        """
+        for log in logs:
+            if (writers := self._due.get(log)) is not None:
+                writer = len(writers) if connection is None else connection
+                writers.add(writer)
+                if last := self._gathering.get(log):
+                    last.writers.discard(writer)
+                    if not last.writers:
+                        self._end_gathering(last)
 
     def released(self, synced: Log) -> None:
         if self.on_released is not None:
@@ -202,18 +213,19 @@ class GroupCommit:
         return free
 
     def _begin_round(self, directory: LogDirectory, logs: list[Log]) -> None:
-        works, appends = {}, 0
+        works = {}
+        writers: set[Hashable] = set()
         for due in logs:
-            if (count := self._due.pop(due, None)) is not None and (work := self._begin(due)):
+            if (waiting := self._due.pop(due, None)) is not None and (work := self._begin(due)):
                 works[due] = work
-                appends += count
+                writers |= waiting
                 self._files += work.sync_count
         if not works:
             return
         self._rounds += 1
         self._syncs += len(works)
         self._syncing |= works
-        begun = _Round(directory, works, appends)
+        begun = _Round(directory, works, writers)
         if self.timing is not None:
             begun.began_us = self.timing[0].monotonic_us()
         self._running[directory].append(begun)
@@ -259,13 +271,15 @@ class GroupCommit:
                     return
 
     def _gather(self, ended: _Round) -> None:
-        if self.timing is None or not ended.appends:
+        if self.timing is None:
             return
         clock, wheel = self.timing
         took_us = clock.monotonic_us() - ended.began_us
-        if took_us >= 1000 and (
-            ended.appends > len(ended.works) or not self._due.keys().isdisjoint(ended.works)
-        ):
+        if took_us < 1000:
+            return
+        present = {writer for log in ended.works for writer in self._due.get(log, ())}
+        ended.writers -= present
+        if ended.writers and len(ended.writers) + len(present) > 1:
             wait_ms = min(took_us // 2000 + 1, GATHER_MS_MAX)
             ended.timer = wheel.add(clock.monotonic_ms() + wait_ms, partial(self._end_gathering, ended))
             self._gathering |= dict.fromkeys(ended.works, ended)
@@ -285,7 +299,7 @@ class GroupCommit:
         except ApiError as failure:  # it may be online nevertheless, if it has moved to another directory
             _log.debug("syncing %s: %s", synced.name, failure)
         if synced.durability.held is not None:
-            self._due.setdefault(synced, 0)  # more was appended, or a truncation or roll overtook the sync
+            self._due.setdefault(synced, set())  # more was appended, or a truncation or roll overtook it
         else:
             self._due.pop(synced, None)
 

@@ -116,6 +116,9 @@ BROKER_ROWS: Final = (
         "counter",
         "Produce and Fetch requests by path (fast or python) and the reason for leaving one to Python.",
     ),
+    MetricInfo(
+        "barnabas_produce_requests_postponed", "counter", "Produce requests decompressed by a worker thread."
+    ),
     MetricInfo("barnabas_fetch_answers", "counter", "Fetch responses by completion reason."),
     MetricInfo("barnabas_delayed_operations_completed", "counter", "Delayed requests that were satisfied."),
     MetricInfo("barnabas_delayed_operations_expired", "counter", "Delayed requests that timed out."),
@@ -196,6 +199,7 @@ def families(
     yield from partition_families(statistics)
     yield from replication_families(statistics)
     yield _paths(statistics.get("request_paths", {}))
+    yield single("barnabas_produce_requests_postponed", statistics.get("postponed_produces", 0))
     yield from _waiting(statistics["waiting"])
     yield from _sessions(statistics["fetch_sessions"])
     yield from _sockets(statistics["reactor"])
