@@ -206,7 +206,7 @@ def row(name: str, mark: str, ours: list[float], theirs: Sequence[float] = ()) -
     if found is None:
         return [*cells, "", ""]
     if name.endswith("/s)"):
-        target = verdict(found, RATE_TARGET, at_least=True)
+        target = verdict(found, RATE_TARGET, at_least=True, is_warm=not mark)
     else:
         target = "" if "CPU" in name else verdict(found, MEMORY_TARGET if name.endswith("(MB)") else 1.0)
     return [*cells, f"{found:.2f}", target]

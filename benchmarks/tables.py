@@ -33,10 +33,14 @@ def ratio(ours: Sequence[float], theirs: Sequence[float]) -> float | None:
     return statistics.median(ours) / statistics.median(theirs)
 
 
-def verdict(value: float | None, bound: float, *, at_least: bool = False, unit: str = "") -> str:
-    """Return a target, and whether `value` meets it."""
+def verdict(
+    value: float | None, bound: float, *, at_least: bool = False, unit: str = "", is_warm: bool = True
+) -> str:
+    """Return a target, and whether `value` meets it. A peer that is still warming up decides nothing."""
     if value is None:
         outcome = "not measured"
+    elif not is_warm:
+        outcome = "no verdict"
     else:
         outcome = "met" if (value >= bound if at_least else value <= bound) else "**missed**"
     return f"{'≥' if at_least else '≤'} {bound}{unit}: {outcome}"

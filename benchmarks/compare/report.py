@@ -25,8 +25,8 @@ METHOD = (
     "One process of each broker serves all sections before Sustained load, in the order of this page. Before"
     " each case Barnabas gets one warm-up run, and Apache Kafka runs the case until its JIT compiler has used"
     f" at most {JIT_SHARE_MAX:.0%} of a core over {IDLE_RUNS} runs. † marks a case in which the warm-up time"
-    " ran out first; its ratios may favor Barnabas. A run without warm-up (`--quick`) gives no ratios for"
-    " these cases.",
+    " ran out first; its ratios may favor Barnabas, so it gets no verdict. A run without warm-up (`--quick`)"
+    " gives no ratios for these cases.",
 )
 
 
@@ -64,7 +64,7 @@ def geometric_mean(results: Results) -> list[str]:
     ratios = [
         ratio for case in cases if (ratio := results.ratio("requests_per_s", workload="headline", case=case))
     ]
-    if len(ratios) < len(cases):
+    if len(ratios) < len(cases) or not results.is_warm(workload="headline"):
         return []
     return [
         f"The geometric mean of the rate ratios is {statistics.geometric_mean(ratios):.2f}; the aim is 2."
@@ -75,7 +75,7 @@ def rows(results: Results, name: str) -> list[list[str]]:
     """Return a row per case or, if the workload has only one case, a row per metric."""
     metrics = WORKLOADS[name].metrics
     labels = {
-        case: case + ("" if all(results.select("flat", workload=name, case=case)) else " †")
+        case: case + ("" if results.is_warm(workload=name, case=case) else " †")
         for case in results.select("case", workload=name)
         if case in WORKLOADS[name].cases
     }

@@ -63,8 +63,13 @@ class Results:
         values = self.rounds(metric, **where)
         return statistics.median(values) if values else None
 
+    def is_warm(self, **where: str) -> bool:
+        return all(self.select("flat", **where))
+
     def ratio(self, metric: str, **where: str) -> float | None:
-        """Return Barnabas's `ratio` to Apache Kafka; none if Apache Kafka's warm-up was skipped."""
+        """Return Barnabas's `ratio` to Kafka; none without a warm-up, or if a broker was overloaded."""
+        if any(self.rounds("is_overloaded", **where)):
+            return None
         if self.select("flat", **where) and not self.select("warm_up", **where):
             return None
         return ratio(*(self.rounds(metric, server=server, **where) for server in (OURS, PEER)))

@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import os
+import re
 import resource
 import shlex
 import signal
@@ -23,7 +24,8 @@ from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS
 from harness.kafka import is_serving
-from harness.toolchain import ToolchainMissingError
+from harness.toolchain import ToolchainMissingError, conda_program
+from tools.release.conda import LOCK
 
 Launcher = Callable[..., brokers.Broker]
 EXIT_BUSY = 3
@@ -185,6 +187,18 @@ def names_among(known: Collection[str], former: dict[str, str], text: str) -> li
     return [name for name in known if name in chosen]
 
 
+def interpreter(name: str) -> str:
+    """Return the path of a Python. For `bundle`, install the build that the release's lock file names."""
+    if name != "bundle":
+        return name
+    version, build = re.findall(r"runtime linux-64 python python-(.+)-(.+)\.conda", LOCK.read_text())[0]
+    return str(
+        conda_program(
+            f"python={version}={build}" if os.uname().machine == "x86_64" else f"python={version}", "python3"
+        )
+    )
+
+
 def parse(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__)
     add = parser.add_argument
@@ -194,7 +208,12 @@ def parse(arguments: list[str]) -> argparse.Namespace:
         type=partial(names_among, WORKLOADS | PROGRAMS, FORMER_WORKLOADS),
         help="default: the single-node comparisons; with --resume, all that failed or are missing",
     )
-    add("--python", default=sys.executable, help="interpreter to install Barnabas for (default: this one)")
+    add(
+        "--python",
+        default=sys.executable,
+        type=interpreter,
+        help="interpreter to install Barnabas for, or `bundle` for that of the bundles (default: this one)",
+    )
     add("--rounds", type=int, help="measurements per broker and case (default: 3)")
     add("--seconds", type=float, help="duration of a measurement (default: 1)")
     add("--warm-up", type=float, metavar="FACTOR", help="scale the limits on warm-up time")

@@ -18,7 +18,8 @@ class Target:
 
     def verdict(self, results: Results, metric: str, **where: str) -> str:
         value = results.median(metric, server=OURS, **where) if self.unit else results.ratio(metric, **where)
-        return verdict(value, self.bound, at_least=self.at_least, unit=self.unit)
+        is_warm = bool(self.unit) or results.is_warm(**where)
+        return verdict(value, self.bound, at_least=self.at_least, unit=self.unit, is_warm=is_warm)
 
 
 TARGETS = {

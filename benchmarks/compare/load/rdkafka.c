@@ -113,7 +113,7 @@ static int consume(int *latency_us) {
 static int ascending(const void *a, const void *b) { return *(const int *)a - *(const int *)b; }
 
 int main(int argc, char **argv) {
-    if (argc != 7 && argc != 9) die("wrong number of arguments");
+    if (argc < 7 || argc % 2 == 0) die("wrong number of arguments");
     topic = argv[2];
     int partitions = atoi(argv[3]);
     FILE *file = fopen(argv[4], "r");

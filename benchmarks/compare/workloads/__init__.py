@@ -23,6 +23,7 @@ WORKLOADS = {
     "waiting": waiting.WORKLOAD,
     # Its many small requests warm Apache Kafka up for the other client workloads.
     "latency": clients.LATENCY,
+    "slow-latency": synced.LONE_PRODUCER,
     "librdkafka": clients.LIBRDKAFKA,
     "java": clients.JAVA,
     "java-synced": synced.JAVA,

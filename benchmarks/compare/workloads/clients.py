@@ -14,6 +14,9 @@ from benchmarks.compare.topics import temporary_topic
 from benchmarks.traffic import records
 
 METRICS = {"records_per_s": "Records/s", "record_cpu_us": "CPU µs/record"}
+LATENCIES = {"p50_us": "p50 µs", "p99_us": "p99 µs"}
+SUSTAINED_SHARE = 0.85
+"""A broker that delivers less of a fixed rate is overloaded, and its latency is that of a growing queue."""
 
 
 @contextmanager
@@ -33,14 +36,15 @@ def pipeline(
     def measure(seconds: float) -> Figures:
         with temporary_topic(broker, partitions, configs) as topic:
             arguments = [broker.bootstrap, topic.name, partitions, file, seconds]
-            settings = setting.split("=") if setting else []
+            settings = setting.replace("=", " ").split()
             before = host.work_cpu_s(broker.pid)
             if java:
                 found = run_java([*arguments, *settings], seconds=seconds)
             else:
                 found = run_program("rdkafka", [*arguments, rate, *settings], seconds)
             cpu_s = host.work_cpu_s(broker.pid) - before
-            return found | {"record_cpu_us": cpu_s * 1e6 / found["records"]}
+            is_overloaded = found["records_per_s"] < SUSTAINED_SHARE * rate
+            return found | {"record_cpu_us": cpu_s * 1e6 / found["records"], "is_overloaded": is_overloaded}
 
     yield measure
 
@@ -81,10 +85,11 @@ LATENCY = Workload(
     title="End-to-end latency",
     method="The librdkafka program produces to 12 partitions at a fixed rate. Latency runs from the time a"
     " record was scheduled until the consumer receives it, so a stall counts for every record that it delays."
-    " With default settings it includes the producer's linger of 5 ms.",
-    metrics={"p50_us": "p50 µs", "p99_us": "p99 µs"},
+    " With default settings it includes the producer's linger of 5 ms. There is no ratio if a broker delivers"
+    f" less than {SUSTAINED_SHARE:.0%} of the rate.",
+    metrics=LATENCIES,
     cases={
-        "5,000 records/s, linger.ms=0": partial(pipeline, rate=5_000, setting="linger.ms=0"),
+        "1,000 records/s, linger.ms=0": partial(pipeline, rate=1_000, setting="linger.ms=0"),
         "1,000 records/s, default settings": partial(pipeline, rate=1_000),
     },
     warm_up_s=35,

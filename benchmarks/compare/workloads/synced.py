@@ -11,11 +11,13 @@ from pathlib import Path
 from benchmarks.compare.brokers import Broker
 from benchmarks.compare.comparison import Measure, Workload
 from benchmarks.compare.results import OURS, Figures
+from benchmarks.compare.slow_disk import delayed_syncs
 from benchmarks.compare.workloads import clients, raw
 from benchmarks.traffic import BenchmarkError, Produce, batch
 
 CONFIGS = {"flush.messages": "1"}
 SLOW_SYNC_MS = 5
+LONE_SETTINGS = "linger.ms=0 max.in.flight=5"
 LIMIT_SHARE = 0.3
 """How long the bare loop runs, as a share of a round."""
 SHAPES = {
@@ -75,6 +77,16 @@ def on_slow_disk(shape: Produce, broker: Broker) -> Iterator[Measure]:
         yield measure
 
 
+@contextmanager
+def lone_producer(broker: Broker) -> Iterator[Measure]:
+    def measure(seconds: float) -> Figures:
+        with delayed_syncs(broker.directory, SLOW_SYNC_MS):
+            return run(seconds)
+
+    with clients.pipeline(broker, partitions=1, rate=1_000, setting=LONE_SETTINGS, configs=CONFIGS) as run:
+        yield measure
+
+
 RAW = Workload(
     title="Synced Produce",
     method="The same generator and checks, on a topic with `flush.messages=1`. Each producer is a connection"
@@ -87,7 +99,7 @@ RAW = Workload(
     warm_up_s=35,
 )
 SLOW_DISK = Workload(
-    title="Synced Produce on a slow disk",
+    title="Synced Produce on a simulated slow disk",
     method=f"The same, while a preloaded library makes each `fsync` and `fdatasync` of both brokers first"
     f" sleep for {SLOW_SYNC_MS} ms. Concurrent syncs sleep at the same time, as on network storage. A round"
     " fails if responses arrive faster than that allows.",
@@ -97,6 +109,15 @@ SLOW_DISK = Workload(
         for name in ("One record, 16 producers", "12 partitions of 10 records, 8 producers")
     },
     warm_up_s=5,
+)
+LONE_PRODUCER = Workload(
+    title="Latency on a simulated slow disk",
+    method=f"One librdkafka producer with `{LONE_SETTINGS}` sends 1,000 records a second to a partition with"
+    f" `flush.messages=1`, while each sync first sleeps for {SLOW_SYNC_MS} ms. The limit on requests in"
+    " flight lets Kafka sustain the rate. Latency is measured as under End-to-end latency.",
+    metrics=clients.LATENCIES,
+    cases={"One producer": lone_producer},
+    warm_up_s=10,
 )
 JAVA = Workload(
     title="Java client, synced",

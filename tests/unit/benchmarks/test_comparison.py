@@ -10,7 +10,7 @@ import pytest
 from benchmarks.compare.comparison import Comparison, Workload, is_idle
 from benchmarks.compare.host import ROOT
 from benchmarks.compare.programs import PROGRAMS, Program
-from benchmarks.compare.publishing import COLUMNS, LOADS, publish
+from benchmarks.compare.publishing import ROWS, publish
 from benchmarks.compare.report import render
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.run import begin, parse, recorded
@@ -74,7 +74,7 @@ def test_warm_up_is_finished_only_after_several_runs_with_an_idle_jit_compiler(j
 
 def test_a_case_is_marked_if_the_time_for_its_warm_up_runs_out(tmp_path):
     _, report = compare(tmp_path, {OURS: [5, 9, 9, 9], PEER: [5, 3, 3, 3]}, warm_up=1e-12)
-    assert "| Empty fetch † | 9 ±0% | 3 ±0% | 3.00 |" in report
+    assert "| Empty fetch † | 9 ±0% | 3 ±0% | 3.00 | ≥ 1.5: no verdict |" in report
 
 
 def test_without_a_warm_up_the_target_is_reported_as_not_measured(tmp_path):
@@ -88,32 +88,40 @@ def results(tmp_path):
     return Results(tmp_path / "results.jsonl")
 
 
-def test_publishing_rewrites_the_page_and_readme_ranges_that_include_lost_and_noisy_cases(tmp_path, results):
+def test_the_readme_gets_absolute_figures_the_worst_loss_and_no_ratio_that_the_page_withholds(
+    tmp_path, results
+):
     (tmp_path / "docs").mkdir()
     shutil.copy(ROOT / "README.md", tmp_path)
-    rates = {"One record, one producer": (100, 500, 2000), "One record, 16 producers": (6000,) * 3}
-    for case, rounds in rates.items():
+    rates = {
+        ("synced", "One record, one producer"): (10, 100, 2000),
+        ("synced", "One record, 16 producers"): (500,) * 3,
+        ("synced", "500 records, 4 producers"): (800,) * 3,
+        ("java", "12 partitions"): (2000,) * 3,
+        ("librdkafka", "12 partitions"): (100, 3000, 9000),
+    }
+    for (name, case), rounds in rates.items():
         for ours in rounds:
             for server, rate in ((OURS, ours), (PEER, 1000)):
-                results.add(workload="synced", case=case, server=server, figures={"requests_per_s": rate})
-    output = "| Produce (records/s) † | 3,000 ±5% | 1,000 ±60% |  |\n| Memory (MB) | 36 | 832 | 0.04 |"
-    results.add(workload="cluster", output=output)
+                figures = {"requests_per_s": rate, "records_per_s": rate}
+                results.add(workload=name, case=case, server=server, figures=figures)
+    results.add(workload="java", case="12 partitions", server=PEER, flat=False, warm_up=[0.5])
     publish(results, tmp_path)
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
-    assert "| Durable: Produce with `flush.messages=1` | 2 | 0.50 to 6.00 |" in after
-    assert "| Three brokers with replication | 1 | 3.00 |" in after
-    assert 'The lowest rate, 0.50, is in "Synced Produce: One record, one producer".' in after
-    assert "which may favour Barnabas: 1." in " ".join(after.split())
+    assert "| Java producer and consumer group, records/s † | 2,000 | 1,000 | 2.00 |" in after
+    assert "| The same with librdkafka, records/s | 3,000 | 1,000 |  |" in after
+    assert "lose. Synced Produce: One record, 16 producers, Requests/s | 500 | 1,000 | 0.50 |" in after
+    assert "† Kafka was still warming up" in " ".join(after.split())
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
     assert (tmp_path / "docs" / "benchmarks.md").read_text() == render(results)
 
 
-def test_the_readme_covers_every_comparison_with_kafka():
-    covered = {name for names in LOADS.values() for name in names}
-    assert covered == WORKLOADS.keys() - {"lifecycle"} | {"cluster"}
-    metrics = {metric for name in covered - {"cluster"} for metric in WORKLOADS[name].metrics}
-    assert metrics - COLUMNS.keys() == {"resident_mb"}
+def test_a_latency_has_no_ratio_if_a_broker_did_not_sustain_the_rate(results):
+    for server, is_overloaded in ((OURS, False), (PEER, False), (PEER, True)):
+        assert results.ratio("p50_us") == (1 if is_overloaded else None)
+        results.add(server=server, figures={"p50_us": 5, "is_overloaded": is_overloaded})
+    assert results.ratio("p50_us") is None
 
 
 def test_resuming_repeats_the_failed_and_missing_workloads_and_keeps_the_others(tmp_path, results):
@@ -143,7 +151,7 @@ def test_a_new_published_run_measures_every_workload():
 
 
 def test_every_target_names_an_existing_workload_case_and_metric():
-    for workload, case, metric in TARGETS:
+    for workload, case, metric in (*TARGETS, *ROWS.values()):
         assert case in WORKLOADS[workload].cases
         assert metric in WORKLOADS[workload].metrics
 
