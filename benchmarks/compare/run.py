@@ -25,7 +25,6 @@ from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS
 from harness.kafka import is_serving
 from harness.toolchain import ToolchainMissingError, conda_program
-from tools.release.conda import LOCK
 
 Launcher = Callable[..., brokers.Broker]
 EXIT_BUSY = 3
@@ -191,12 +190,10 @@ def interpreter(name: str) -> str:
     """Return the path of a Python. For `bundle`, install the build that the release's lock file names."""
     if name != "bundle":
         return name
-    version, build = re.findall(r"runtime linux-64 python python-(.+)-(.+)\.conda", LOCK.read_text())[0]
-    return str(
-        conda_program(
-            f"python={version}={build}" if os.uname().machine == "x86_64" else f"python={version}", "python3"
-        )
-    )
+    lock = (host.ROOT / "tools" / "release" / "conda.lock").read_text()
+    platform = "64" if os.uname().machine == "x86_64" else os.uname().machine
+    version, build = re.findall(rf"runtime linux-{platform} python python-(.+)-(.+)\.conda", lock)[0]
+    return str(conda_program(f"python={version}={build}", "python3"))
 
 
 def parse(arguments: list[str]) -> argparse.Namespace:

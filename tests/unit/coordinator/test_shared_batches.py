@@ -1,4 +1,4 @@
-"""Operations that arrive together share a batch, and stay atomic, ordered and unanswered until it is written."""
+"""Operations that arrive together share a batch, and stay atomic, ordered and unanswered until then."""
 
 import errno
 import random
