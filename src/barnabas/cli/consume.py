@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import IO, Any
 
 import click
@@ -24,7 +25,13 @@ from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import TEMPLATE_FIELDS, compile_template, record_to_json
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.schema_options import MapEntries, decoding_renderer, registry_options
+from barnabas.cli.schema_options import (
+    MapEntries,
+    decoding_renderer,
+    local_messages,
+    proto_options,
+    registry_options,
+)
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
@@ -169,6 +176,7 @@ class Start:
     help="With --share-group: how to acknowledge records once they are written.  [default: accept]",
 )
 @registry_options
+@proto_options
 @click.option("--quiet", "-q", is_flag=True, help="No summary on standard error.")
 @bootstrap_option
 @lines_output_option
@@ -194,8 +202,7 @@ def command(
     group: str | None = None,
     share_group: str | None = None,
     ack: str | None = None,
-    schema_registry: str | None = None,
-    map_entries: MapEntries = None,
+    **decoding: Any,
 ) -> None:
     """Read records from TOPIC and write them to standard output.
 
@@ -208,12 +215,13 @@ def command(
       barnabas consume orders --from-time 2026-01-01T00:00 -n 5 --output json
       barnabas consume jobs --share-group workers -n 10
       barnabas consume orders --from-beginning --schema-registry http://localhost:8081
+      barnabas consume orders --from-beginning --proto protos/ --value-message shop.Order
     """
     if sum((from_beginning, offset is not None, from_time is not None)) > 1:
         raise click.UsageError("give only one of --from-beginning, --offset and --from-time")
     if group is not None and (partitions or share_group is not None):
         raise click.UsageError("--group excludes --partition and --share-group")
-    render = _renderer(output, template, null, schema_registry, timeout, map_entries=map_entries)
+    render = _renderer(output, template, null, timeout, **decoding)
     if group is not None or share_group is not None:  # to leave the group
         click.get_current_context().with_resource(termination_as_interrupt())
     if share_group is not None:
@@ -257,24 +265,27 @@ def _renderer(
     output: str,
     template: str | None,
     null: bytes,
-    registry: str | None,
     timeout_s: float,
     *,
-    map_entries: MapEntries,
+    schema_registry: str | None = None,
+    map_entries: MapEntries = None,
+    protos: tuple[Path, ...] = (),
+    key_message: str | None = None,
+    value_message: str | None = None,
 ) -> Callable[[ConsumedRecord], bytes]:
     if template is not None and output == "json":
         raise click.UsageError("--template and --output json are mutually exclusive")
-    if map_entries is not None and registry is None:
+    if map_entries is not None and schema_registry is None:
         raise click.UsageError("--map-entries needs --schema-registry")
-    if output == "json":
-        return (
-            record_to_json if registry is None else decoding_renderer(registry, timeout_s, None, map_entries)
-        )
     try:
-        render = compile_template(_PLAIN_TEMPLATE if template is None else template, null)
+        text = _PLAIN_TEMPLATE if template is None else template
+        render = None if output == "json" else compile_template(text, null)
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--template") from error
-    return render if registry is None else decoding_renderer(registry, timeout_s, render, map_entries)
+    messages = local_messages(protos, key_message, value_message)
+    if schema_registry is None and not messages:
+        return render or record_to_json
+    return decoding_renderer(schema_registry, timeout_s, render, map_entries, messages)
 
 
 def _wanted_partitions(topic: str, partitions: tuple[int, ...], count: int) -> list[int]:

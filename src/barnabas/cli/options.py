@@ -131,6 +131,29 @@ def bootstrap_option(command: Command) -> Command:
     )(command)
 
 
+def selection_options(command: Command) -> Command:
+    """Add the options for the fields `partitions`, `before_offset` and `before_time_ms` of a `Selection`."""
+    command = click.option(
+        "--before-time",
+        "before_time_ms",
+        type=Moment(),
+        metavar="TIME",
+        help="Stop before the first record at or after TIME.",
+    )(command)
+    command = click.option(
+        "--before-offset", type=click.IntRange(0), metavar="N", help="Stop before this offset."
+    )(command)
+    return click.option(
+        "--partition",
+        "-p",
+        "partitions",
+        type=click.IntRange(0),
+        multiple=True,
+        metavar="N",
+        help="Default: all.",
+    )(command)
+
+
 def output_choice() -> "click.Choice[str]":
     return click.Choice(["plain", "json"])
 

@@ -36,8 +36,7 @@ class Progress:
         if self._live and self._now_s() - self._shown_at >= _INTERVAL_S:
             self._shown_at = self._now_s()
             self._shown = True
-            sys.stderr.write(f"\r\x1b[K{self.text()}")
-            sys.stderr.flush()
+            draw(self.text())
 
     def text(self) -> str:
         """Return `verb N records, SIZE, in T s, RATE`."""
@@ -52,6 +51,13 @@ class Progress:
         if not self._quiet:
             sys.stderr.write(self.text() + "\n")
             sys.stderr.flush()
+
+
+def draw(text: str) -> None:
+    """Replace the progress line, if standard error is a terminal."""
+    if sys.stderr.isatty():
+        sys.stderr.write(f"\r\x1b[K{text}")
+        sys.stderr.flush()
 
 
 def size_text(size_bytes: int) -> str:

@@ -36,13 +36,15 @@ _COMMANDS = {
     ),
     "produce": ("barnabas.cli.produce", "Write records to a topic."),
     "quotas": ("barnabas.cli.quotas", "List, set and delete client quotas."),
+    "redrive": ("barnabas.cli.redrive", "Send dead letters back to where they came from."),
+    "resend": ("barnabas.cli.resend", "Write a record again, unchanged or edited."),
     "run": ("barnabas.cli.run", "Run a command against a temporary broker."),
     "serve": ("barnabas.cli.serve_command", "Run a broker."),
     "test-server": (
         "barnabas.cli.control_server",
         "Serve test brokers to the Java, Go and Node.js libraries.",
     ),
-    "topics": ("barnabas.cli.topics", "List, create, describe, alter and delete topics."),
+    "topics": ("barnabas.cli.topics", "List, create, describe, alter, purge and delete topics."),
     "users": ("barnabas.cli.users", "List, create and delete SCRAM users."),
     "wait": ("barnabas.cli.wait", "Wait until a cluster serves clients."),
 }

@@ -1,8 +1,8 @@
-"""`--schema-registry` of `consume` and `produce`: decoding records for output and encoding input."""
+"""`--schema-registry` and `--proto`: decoding records for output and encoding input."""
 
 import functools
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -16,6 +16,7 @@ from barnabas.client.consumer import ConsumedRecord
 
 if TYPE_CHECKING:
     from barnabas.registry.client import RegistryClient
+    from barnabas.registry.formats.protobuf_files import LocalMessage
     from barnabas.registry.model import Schema
 
 _WARNINGS_MAX = 10
@@ -41,12 +42,56 @@ def registry_options(command: Callable[..., None]) -> Callable[..., None]:
     return registry_option(map_entries_option(command))
 
 
-def _client(url: str, timeout_s: float) -> "RegistryClient":
-    from barnabas.registry.client import RegistryClient
+def proto_options(command: Callable[..., None]) -> Callable[..., None]:
+    for part, default in (("value", "the only one"), ("key", "keys are not decoded")):
+        command = click.option(
+            f"--{part}-message",
+            metavar="NAME",
+            help=f"With --proto: the {part}'s message.  [default: {default}]",
+        )(command)
+    return click.option(
+        "--proto",
+        "protos",
+        type=click.Path(exists=True, path_type=Path),
+        multiple=True,
+        help="Decode Protobuf without a registry, by a .proto file, a folder of them or a descriptor set.",
+    )(command)
+
+
+def local_messages(paths: Sequence[Path], key: str | None, value: str | None) -> dict[str, "LocalMessage"]:
+    """Return the messages that `proto_options` choose for "key" and "value"."""
+    if not paths:
+        if key or value:
+            raise click.UsageError(f"--{'key' if key else 'value'}-message needs --proto")
+        return {}
+    _require_packages("--proto")
+    from barnabas.registry.formats.protobuf_files import LocalMessages
+
+    try:
+        messages = LocalMessages(paths)
+    except ValueError as error:
+        raise CommandFailed(f"--proto: {error}") from None
+    found = {}
+    for part, name in (("key", key), ("value", value)):
+        try:
+            if name or (part == "value" and not key):
+                found[part] = messages.find(name or None)
+        except ValueError as error:
+            raise click.UsageError(f"--{part}-message: {error}") from None
+    return found
+
+
+def _require_packages(option: str) -> None:
     from barnabas.registry.formats import missing_packages
 
     if missing := missing_packages():
-        raise CommandFailed(f"--schema-registry needs {missing}")
+        raise CommandFailed(f"{option} needs {missing}")
+
+
+def registry_client(url: str, timeout_s: float) -> "RegistryClient":
+    from barnabas.registry.client import RegistryClient
+
+    _require_packages("--schema-registry")
     try:
         return RegistryClient(url, min(timeout_s, 3600))
     except ValueError as error:
@@ -54,32 +99,42 @@ def _client(url: str, timeout_s: float) -> "RegistryClient":
 
 
 def decoding_renderer(
-    url: str,
+    url: str | None,
     timeout_s: float,
     template: Callable[[ConsumedRecord], bytes] | None,
     map_entries: MapEntries = None,
+    messages: Mapping[str, "LocalMessage"] | None = None,
 ) -> Callable[[ConsumedRecord], bytes]:
-    """Return a function that decodes a record by its schemas and formats it, by default as a JSON line."""
+    """Return a function that decodes a record by its schemas and formats it, by default as a JSON line.
+
+    `messages` decode the "key" and "value", unless there is a schema id and a registry at `url`.
+    """
     from barnabas.registry import serde
     from barnabas.registry.errors import DataError
     from barnabas.registry.formats import Style
 
-    decoder, warnings = serde.Decoder(_client(url, timeout_s).by_id, Style(map_entries=map_entries)), 0
+    decoder, warnings = None, 0
+    if url is not None:
+        decoder = serde.Decoder(registry_client(url, timeout_s).by_id, Style(map_entries=map_entries))
 
     def render(record: ConsumedRecord) -> bytes:
         nonlocal warnings
         decoded: dict[str, Any] = {}
         notes: dict[str, Any] = {}
         for name, data in (("key", record.key), ("value", record.value)):
-            if data is None or not (schema_id := serde.schema_id(data)):
+            if data is None:
                 continue
             try:
-                decoded[name] = decoder.decode(data).encode(errors="backslashreplace")
-                notes[f"{name}_schema_id"] = schema_id
-                if decoded[name] == b"null":
-                    notes[f"{name}_encoded_null"] = True
-                if template is None and (message := decoder.message_name(data)):
-                    notes[f"{name}_message"] = message
+                if decoder is not None and (schema_id := serde.schema_id(data)):
+                    decoded[name] = decoder.decode(data).encode(errors="backslashreplace")
+                    notes[f"{name}_schema_id"] = schema_id
+                    if decoded[name] == b"null":
+                        notes[f"{name}_encoded_null"] = True
+                    if template is None and (message := decoder.message_name(data)):
+                        notes[f"{name}_message"] = message
+                elif messages and name in messages:
+                    decoded[name] = messages[name].decode(data).encode(errors="backslashreplace")
+                    notes[f"{name}_message"] = messages[name].name
             except DataError as error:
                 notes[f"{name}_error"] = str(error)
                 if (warnings := warnings + 1) <= _WARNINGS_MAX:
@@ -135,7 +190,7 @@ class Encoder:
         from barnabas.registry.errors import Code, RegistryError
         from barnabas.registry.formats import Style
 
-        client = _client(options["schema_registry"], timeout_s)
+        client = registry_client(options["schema_registry"], timeout_s)
         style = Style(map_entries=options.get("map_entries"), warn=functools.cache(_warn))
         self.parts = sorted({*self.parts, "value"})
         for part in self.parts:

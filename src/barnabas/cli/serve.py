@@ -186,9 +186,13 @@ def _start_metrics(settings: "Settings", broker: "Broker") -> "MetricsProcess | 
     metrics, console, registry = (
         bind_address(key, text) if (text := settings.text(key)) else None for key in _WEB_LISTENERS
     )
-    for prefix, address in (("console", console), ("schema.registry", registry)):
-        if settings.text(f"{prefix}.allowed.hosts") and address is None:
-            _warn(f"{prefix}.allowed.hosts has no effect without {prefix}.listener")
+    for prefix, address, names in (
+        ("console", console, ("allowed.hosts", "read.only", "protobuf.paths", "protobuf.messages")),
+        ("schema.registry", registry, ("allowed.hosts",)),
+    ):
+        for key in (f"{prefix}.{name}" for name in names):
+            if settings.value(key) and address is None:
+                _warn(f"{key} has no effect without {prefix}.listener")
     if metrics is None and console is None and registry is None:
         return None
     from barnabas.web.metrics_process import MetricsError

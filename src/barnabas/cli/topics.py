@@ -1,22 +1,32 @@
-"""`barnabas topics`: list, create, describe, alter and delete."""
+"""`barnabas topics`: list, create, describe, alter, purge and delete."""
 
+import sys
 from typing import Any
 
 import click
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
-from barnabas.cli.options import Bootstrap, KeyValue, TopicName, bootstrap_option, connect, output_option
+from barnabas.cli.options import (
+    Bootstrap,
+    KeyValue,
+    TopicName,
+    bootstrap_option,
+    connect,
+    output_option,
+    selection_options,
+)
 from barnabas.cli.output import Column, counted, print_json, print_line, print_notice, print_table
-from barnabas.client import admin, configs
+from barnabas.client import admin, configs, purge
 from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
+from barnabas.client.selection import Selection, user_topic
 from barnabas.metadata.image_types import ConfigResourceType
 
 
 @click.group()
 def command() -> None:
-    """List, create, describe, alter and delete topics."""
+    """List, create, describe, alter, purge and delete topics."""
 
 
 @command.command("list")
@@ -166,6 +176,58 @@ def delete(
                 print_line(f"deleted {topic}")
     if output == "json":
         print_json(results)
+
+
+@command.command("purge")
+@click.argument("topic", type=TopicName())
+@selection_options
+@click.option("--confirm", metavar="TOPIC", help="The topic's name again, instead of the question.")
+@click.option("--dry-run", is_flag=True, help="Show what would be deleted.")
+@bootstrap_option
+@output_option
+def purge_topic(
+    *,
+    topic: str,
+    confirm: str | None,
+    dry_run: bool,
+    bootstrap_server: Bootstrap,
+    timeout: float,
+    output: str,
+    **bounds: Any,
+) -> None:
+    """Delete the records of TOPIC, or those before an offset or time. The topic and its offsets stay.
+
+    It shows the offsets, and asks for the topic's name. Records that arrive meanwhile are kept.
+
+    \b
+    Examples:
+      barnabas topics purge orders
+      barnabas topics purge orders -p 0 --before-offset 1000 --confirm orders
+      barnabas topics purge orders --before-time 2026-01-31T14:00 --dry-run
+    """
+    if confirm is None and not dry_run and (output == "json" or not sys.stdin.isatty()):
+        raise click.UsageError("repeat the topic's name with --confirm, or give --dry-run")
+    with connect(bootstrap_server, timeout) as cluster:
+        topic_id = user_topic(cluster, topic).topic_id
+        spans = {number: one for number, one in Selection(**bounds).spans(cluster, topic).items() if one}
+        if spans and output == "plain":
+            headings = ("Partition", "First deleted", "Last deleted", "Offsets")
+            rows = [(number, one[0], one[-1], len(one)) for number, one in spans.items()]
+            print_table([Column(heading=text, number=True) for text in headings], rows)
+        if spans and not dry_run:
+            if confirm is None:
+                confirm = click.prompt("This cannot be undone. Type the topic's name", err=True)
+                cluster.close()  # the question may outlast an idle connection
+            purge.purge(cluster, topic, topic_id, confirm, {key: one.stop for key, one in spans.items()})
+    if output == "json":
+        partitions = [
+            {"partition": number, "first_offset": one[0], "last_offset": one[-1]}
+            for number, one in spans.items()
+        ]
+        print_json({"name": topic, "purged": not dry_run, "partitions": partitions})
+    else:
+        offsets = counted(sum(map(len, spans.values())), "offset")
+        print_line(f"{'would purge' if dry_run else 'purged'} {offsets} of {topic}")
 
 
 @command.command()

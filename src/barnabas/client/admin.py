@@ -1,11 +1,12 @@
-"""Creates and deletes topics, adds partitions and lists offsets."""
+"""Creates and deletes topics, adds partitions, and lists offsets and permissions."""
 
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from barnabas.client.cluster import Cluster
+from barnabas.client.cluster import METADATA, Cluster
 from barnabas.client.errors import BrokerError
 from barnabas.protocol import messages
+from barnabas.security.resources import Operation
 
 LIST_OFFSETS = 2
 CREATE_TOPICS = 19
@@ -103,6 +104,19 @@ def create_partitions(cluster: Cluster, name: str, count: int, *, validate_only:
     )
     cluster.request_controller(CREATE_PARTITIONS, request, check, _EXTRA_WAIT_S)
     cluster.forget_topic(name)
+
+
+def permitted_topics(cluster: Cluster, names: Iterable[str], operation: Operation) -> set[str]:
+    """Return those of the topics that exist and on which the user may perform `operation` (KIP-430)."""
+    request = messages.MetadataRequest(
+        topics=[messages.MetadataRequestMetadataRequestTopic(name=name) for name in names],
+        allow_auto_topic_creation=False,
+        include_topic_authorized_operations=True,
+    )
+    topics = cluster.request_any(METADATA, request).topics
+    return {
+        one.name for one in topics if not one.error_code and one.topic_authorized_operations & 1 << operation
+    }
 
 
 def list_offsets(

@@ -161,7 +161,11 @@ def describe_group(cluster: Cluster, group_id: str) -> GroupInfo:
 
 
 def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, int]:
-    def send_request(broker: int) -> dict[TopicPartition, int]:
+    return {key: offset for key, (offset, _) in committed_with_metadata(cluster, group_id).items()}
+
+
+def committed_with_metadata(cluster: Cluster, group_id: str) -> dict[TopicPartition, tuple[int, str]]:
+    def send_request(broker: int) -> dict[TopicPartition, tuple[int, str]]:
         version = cluster.connection(broker).version_of(OFFSET_FETCH)
         request = messages.OffsetFetchRequest()
         if version >= _FIRST_BATCHED_FETCH:
@@ -185,6 +189,7 @@ def commit_offsets(
     *,
     member_id: str = "",
     generation: int = _NO_GENERATION,
+    metadata: str = "",
 ) -> None:
     """Commit offsets, as a member or, by default, from outside a group that has no members.
 
@@ -200,7 +205,9 @@ def commit_offsets(
                 topic_id=cluster.topic(name).topic_id,
                 partitions=[
                     messages.OffsetCommitRequestOffsetCommitRequestPartition(
-                        partition_index=number, committed_offset=offsets[name, number], committed_metadata=""
+                        partition_index=number,
+                        committed_offset=offsets[name, number],
+                        committed_metadata=metadata,
                     )
                     for number in numbers
                 ],
@@ -421,7 +428,9 @@ def _partitions(topics: Iterable[Any]) -> tuple[TopicPartition, ...]:
     return tuple(sorted((topic.topic_name, number) for topic in topics for number in topic.partitions))
 
 
-def _offsets_of(cluster: Cluster, group_id: str, group_response: Any) -> dict[TopicPartition, int]:
+def _offsets_of(
+    cluster: Cluster, group_id: str, group_response: Any
+) -> dict[TopicPartition, tuple[int, str]]:
     """Return an OffsetFetch response's offsets, resolving the topic ids of version 10 and later."""
     names: dict[bytes, str] = {}
     if any(not getattr(topic, "name", "") for topic in group_response.topics):
@@ -434,7 +443,10 @@ def _offsets_of(cluster: Cluster, group_id: str, group_response: Any) -> dict[To
         for partition in topic.partitions:
             _check(partition.error_code, group_id)
             if partition.committed_offset != _NO_OFFSET:
-                offsets[name, partition.partition_index] = partition.committed_offset
+                offsets[name, partition.partition_index] = (
+                    partition.committed_offset,
+                    partition.metadata or "",
+                )
     return dict(sorted(offsets.items()))
 
 

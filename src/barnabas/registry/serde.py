@@ -6,15 +6,15 @@ from typing import Final
 from barnabas.registry.errors import AmbiguousMessageError, DataError, RegistryError
 from barnabas.registry.formats import EXACT, Parsed, Style
 
-_HEADER_BYTES: Final = 5
+HEADER_BYTES: Final = 5
 _IDS_MAX: Final = 200
 
 
 def schema_id(data: bytes | None) -> int:
     """Return the schema id that a key or value starts with, or 0."""
-    if data is None or len(data) < _HEADER_BYTES or data[0]:
+    if data is None or len(data) < HEADER_BYTES or data[0]:
         return 0
-    return max(int.from_bytes(data[1:_HEADER_BYTES], signed=True), 0)
+    return max(int.from_bytes(data[1:HEADER_BYTES], signed=True), 0)
 
 
 def encode(number: int, parsed: Parsed, text: str, message: str | None = None, style: Style = EXACT) -> bytes:
@@ -35,7 +35,7 @@ class Decoder:
         if number in self._failures:
             raise DataError(self._failures[number])
         try:
-            return self._find(number).decode(data[_HEADER_BYTES:], self._style)
+            return self._find(number).decode(data[HEADER_BYTES:], self._style)
         except AmbiguousMessageError:
             raise
         except DataError as error:
@@ -49,4 +49,4 @@ class Decoder:
 
     def message_name(self, data: bytes) -> str | None:
         """Return a valid record's Protobuf message name; None for the first message or another format."""
-        return self._find(schema_id(data)).message_name(data[_HEADER_BYTES:], self._style)
+        return self._find(schema_id(data)).message_name(data[HEADER_BYTES:], self._style)

@@ -49,7 +49,7 @@ class Codec:
         self._file, self._pool = files[-1], pool
         if not self._file.message_type and len(self._file.public_dependency) == 1:  # only a re-export
             name = self._file.dependency[self._file.public_dependency[0]]
-            self._file = next(one for one in files if one.name == name)
+            self._file = next((one for one in files if one.name == name), self._file)
 
     def _name(self, indexes: Sequence[int], way: str = "counted") -> str | None:
         names, choices = [self._file.package], self._file.message_type
@@ -87,12 +87,12 @@ class Codec:
 
     def _read(self, payload: bytes, style: Style) -> Any:
         try:
-            indexes, data = _split(payload)
+            indexes, data = split_indexes(payload)
             ways = [style.map_entries] if style.map_entries else _WAYS
             names = list(dict.fromkeys(filter(None, (self._name(indexes, way) for way in ways))))
             if not names:
                 raise DataError(f"the schema has no message at the indexes {indexes}")
-        except (DataError, DecodeError):
+        except DataError:
             if (message := self._parse_if_complete(self._name([0]), payload)) is None:
                 raise
             return message  # kafkajs's registry client writes no indexes
@@ -127,16 +127,25 @@ class Codec:
     def decode(self, payload: bytes, style: Style) -> str:
         with _as_data_error():
             message = self._read(payload, style)
-            document, chars_max = self._document(message), 1_000_000 + 50 * len(payload)
-            text = _bounded_json(document, chars_max)
-            if not style.is_exact or not isinstance(document, dict):
-                return text
-            name, extras = message.DESCRIPTOR.full_name, {}
-            if name != self._name([0]) and sum(document.keys() <= one for one in self._fields.values()) > 1:
-                extras[_TYPE] = name
-            if not self._round_trips(message, text):
-                extras[_WIRE] = base64.b64encode(message.SerializePartialToString()).decode()
-            return _bounded_json(extras | document, chars_max) if extras else text
+            is_implied = message.DESCRIPTOR.full_name == self._name([0])
+            return self._text(message, len(payload), is_exact=style.is_exact, is_implied=is_implied)
+
+    def decode_message(self, name: str, data: bytes) -> str:
+        """Decode the pool's message `name`, without indexes, to exact JSON."""
+        with _as_data_error():
+            return self._text(self._class(name).FromString(data), len(data), is_exact=True, is_implied=True)
+
+    def _text(self, message: Any, size_bytes: int, *, is_exact: bool, is_implied: bool) -> str:
+        document, chars_max = self._document(message), 1_000_000 + 50 * size_bytes
+        text = _bounded_json(document, chars_max)
+        if not is_exact or not isinstance(document, dict):
+            return text
+        extras = {}
+        if not is_implied and sum(document.keys() <= one for one in self._fields.values()) > 1:
+            extras[_TYPE] = message.DESCRIPTOR.full_name
+        if not self._round_trips(message, text):
+            extras[_WIRE] = base64.b64encode(message.SerializePartialToString()).decode()
+        return _bounded_json(extras | document, chars_max) if extras else text
 
     def _round_trips(self, message: Any, text: str) -> bool:
         with suppress(json_format.Error, ProtobufError):
@@ -148,30 +157,43 @@ class Codec:
 
     def encode(self, text: str, name: str | None, style: Style) -> bytes:
         with _as_data_error():
-            wire = None
-            if (
-                '"@' in text
-                and isinstance(document := json.loads(text), dict)
-                and document.keys() & {_TYPE, _WIRE}
-            ):
-                name, wire = str(document.pop(_TYPE, name or "")) or None, document.pop(_WIRE, None)
-                text = json.dumps(document)
+            text, extras = _without_extras(text)
+            name = str(extras[_TYPE]) or None if _TYPE in extras else name
             counted, skipped = ([0] if name is None else self._indexes(name, way) for way in _WAYS)
             if (name := self._name(counted)) is None:
                 raise DataError("the schema has no such message")
             if counted != skipped and style.map_entries is None:
                 style.warn(f"JavaScript and some Java consumers need --map-entries skipped to read {name}")
-            if wire is None:
-                data = json_format.Parse(
-                    text, self._class(name)(), descriptor_pool=self._pool
-                ).SerializeToString()
-            elif self._document(self._class(name).FromString(data := base64.b64decode(wire))) != document:
-                raise DataError(f"its fields differ from {_WIRE}; remove that to change them")
+            data = self._serialize(name, text, extras.get(_WIRE))
         indexes = skipped if style.map_entries == "skipped" else counted
         return b"".join([*map(encode_varint, [0] if indexes == [0] else [len(indexes), *indexes]), data])
 
+    def encode_message(self, name: str, text: str) -> bytes:
+        """Encode JSON text as the pool's message `name`, without indexes."""
+        with _as_data_error():
+            text, extras = _without_extras(text)
+            return self._serialize(name, text, extras.get(_WIRE))
 
-def _split(payload: bytes) -> tuple[list[int], bytes]:
+    def _serialize(self, name: str, text: str, wire: str | None) -> bytes:
+        if wire is None:
+            message = json_format.Parse(text, self._class(name)(), descriptor_pool=self._pool)
+            return bytes(message.SerializeToString())
+        if self._document(self._class(name).FromString(data := base64.b64decode(wire))) != json.loads(text):
+            raise DataError(f"its fields differ from {_WIRE}; remove that to change them")
+        return data
+
+
+def _without_extras(text: str) -> tuple[str, dict[str, Any]]:
+    """Return JSON text without what exact JSON adds, and those fields."""
+    if '"@' in text and isinstance(document := json.loads(text), dict) and document.keys() & {_TYPE, _WIRE}:
+        extras = {name: document.pop(name) for name in (_TYPE, _WIRE) if name in document}
+        return json.dumps(document), extras
+    return text, {}
+
+
+@_as_data_error()
+def split_indexes(payload: bytes) -> tuple[list[int], bytes]:
+    """Return the message indexes and the encoded message after them, or raise DataError."""
     count, position = decode_varint(payload, 0, len(payload))
     if not 0 <= count <= NESTING_MAX:
         raise DataError(f"it claims {count} message indexes")

@@ -9,6 +9,7 @@ from array import array
 from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
 from enum import IntEnum
+from itertools import pairwise
 from typing import Final
 
 from google.protobuf.text_encoding import CUnescape
@@ -52,6 +53,12 @@ def outline(text: str) -> str:
             if name not in ("key", "value", ")") and name[0] != "." and words[at - 2] != "option":
                 found.add(name)
     return " ".join(sorted(found))
+
+
+def imports_of(text: str) -> list[str]:
+    """Return the names of the files that a file imports."""
+    words = [word for word in _words(text) if word not in ("public", "weak")]
+    return [name[1:-1] for word, name in pairwise(words) if word == "import" and name[0] in "\"'"]
 
 
 def with_imports_renamed(text: str, names: Mapping[str, str]) -> str:

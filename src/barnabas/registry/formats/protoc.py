@@ -61,12 +61,16 @@ def _built_in() -> tuple[bytes, dict[str, str]]:
     return known.SerializeToString(), dict(part.split("\n", 1) for part in parts)
 
 
+def built_in_descriptors() -> list[Any]:
+    return list(FileDescriptorSet.FromString(_built_in()[0]).file)
+
+
 @functools.cache
 def _defined_names() -> dict[str, str]:
     """Return built-in file name -> a regular expression for the names that it defines."""
     found = {
         file.name: "|".join(f"{file.package}.{one.name}" for one in (*file.message_type, *file.enum_type))
-        for file in FileDescriptorSet.FromString(_built_in()[0]).file
+        for file in built_in_descriptors()
     }
     for name in _built_in()[1]:
         kind = Path(name).stem.title()

@@ -1,0 +1,98 @@
+"""Selects ranges of a topic's offsets, and reads the records at given offsets."""
+
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from barnabas.client import admin
+from barnabas.client.cluster import Cluster, TopicInfo
+from barnabas.client.consumer import ConsumedRecord, Consumer
+from barnabas.client.errors import ClientError, ConnectionLostError
+
+_FETCH_BYTES = 256 << 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Selection:
+    """A part of a topic. The `from` bounds are inclusive, the `before` bounds exclusive; None is no bound."""
+
+    partitions: Sequence[int] = ()
+    from_offset: int | None = None
+    before_offset: int | None = None
+    from_time_ms: int | None = None
+    before_time_ms: int | None = None
+
+    def spans(self, cluster: Cluster, topic: str, *, read_committed: bool = False) -> dict[int, range]:
+        """Return the selected offsets that each partition holds now.
+
+        A time stands for the first record at or after it.
+
+        Raises:
+            ClientError: an unknown partition, or an offset that is ambiguous or after the end.
+        """
+        numbers = sorted(set(self.partitions)) or range(len(cluster.topic(topic).partitions))
+        given = [one for one in (self.from_offset, self.before_offset) if one is not None]
+        if given and len(numbers) > 1:
+            raise ClientError(f"an offset belongs to one partition; choose a partition of {topic}")
+        ends = admin.list_offsets(cluster, topic, numbers, admin.LATEST, read_committed=read_committed)
+        starts = admin.list_offsets(cluster, topic, numbers, admin.EARLIEST)
+        if given and max(given) > (end := ends[numbers[0]]):
+            raise ClientError(f"{topic}-{numbers[0]} ends at offset {end}, before {max(given)}")
+
+        def bound(offset: int | None, time_ms: int | None, default: dict[int, int]) -> dict[int, int]:
+            if offset is not None and time_ms is not None:
+                raise ClientError("each end of the range takes an offset or a time, not both")
+            if time_ms is None:
+                return default if offset is None else dict.fromkeys(numbers, offset)
+            found = admin.list_offsets(cluster, topic, numbers, max(time_ms, 0))  # below 0 are special values
+            return {number: ends[number] if at < 0 else at for number, at in found.items()}
+
+        lows = bound(self.from_offset, self.from_time_ms, starts)
+        highs = bound(self.before_offset, self.before_time_ms, ends)
+        return {one: range(max(lows[one], starts[one]), min(highs[one], ends[one])) for one in numbers}
+
+
+def is_internal(topic: TopicInfo) -> bool:
+    """Whether a broker or a schema registry keeps its state in the topic. Metadata flags only some."""
+    return topic.internal or topic.name.startswith("__") or topic.name == "_schemas"
+
+
+def user_topic(cluster: Cluster, name: str) -> TopicInfo:
+    """Return a topic's current metadata. Raises ClientError if it is unknown or internal."""
+    cluster.forget_topic(name)
+    if is_internal(topic := cluster.topic(name)):
+        raise ClientError(f"{name} is an internal topic")
+    return topic
+
+
+def read_offsets(
+    cluster: Cluster, topic: str, partition: int, offsets: Sequence[int], *, read_committed: bool
+) -> Iterator[ConsumedRecord]:
+    """Yield the records at ascending `offsets`, which must be below the partition's end.
+
+    No fetch is in flight during a yield, so the caller may use the cluster.
+    """
+    consumer = Consumer(cluster, topic, {}, read_committed=read_committed, partition_bytes=_FETCH_BYTES)
+    backoff, at = cluster.retry.backoff(), 0
+    while at < len(offsets):
+        consumer.positions[partition] = first = offsets[at]
+        for record in consumer.poll():
+            if (at := bisect_left(offsets, record.offset, at)) == len(offsets):
+                return
+            if offsets[at] == record.offset:
+                yield record
+        if consumer.positions[partition] > first:
+            backoff.progress()
+        else:  # a truncated log would otherwise be polled forever
+            backoff.failed(ConnectionLostError(f"{topic}-{partition} returns nothing at offset {first}"))
+        at = bisect_left(offsets, consumer.positions[partition], at)
+
+
+def read_record(cluster: Cluster, topic: str, partition: int, offset: int) -> ConsumedRecord:
+    """Return one record, even of an aborted transaction. Raises ClientError if there is none."""
+    if offset in Selection(partitions=[partition]).spans(cluster, topic)[partition]:
+        for record in read_offsets(cluster, topic, partition, [offset], read_committed=False):
+            return record
+    raise ClientError(
+        f"{topic}-{partition} has no record at offset {offset}; it may have been deleted or compacted"
+    )

@@ -1,0 +1,72 @@
+"""A record's key or value as text that a person can edit, and the way back to bytes.
+
+Text that comes back unchanged gives the original bytes, whatever encoding it again would produce.
+"""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+from barnabas.registry import serde
+from barnabas.registry.errors import DataError
+from barnabas.registry.formats import EXACT, Parsed, Style
+
+if TYPE_CHECKING:
+    from barnabas.registry.formats.protobuf_files import LocalMessage
+
+_NOT_EDITABLE: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f\ufeff]")
+"""Browsers and editors drop or change these characters."""
+
+
+class Editable(NamedTuple):
+    """`original` as `text`. Its `form` is "json" if a schema encodes the text."""
+
+    original: bytes | None
+    form: Literal["text", "hex", "json", "null"]
+    text: str
+    encode: Callable[[str], bytes]
+
+    def edited(self, text: str) -> bytes | None:
+        """Return the bytes for `text`, or raise DataError."""
+        return self.original if text == self.text else self.encode(text)
+
+
+def from_hex(text: str) -> bytes:
+    try:
+        return bytes.fromhex(text)
+    except ValueError:
+        raise DataError("hex must be pairs of hex digits") from None
+
+
+def as_plain(data: bytes | None) -> Editable:
+    """Return data as text with LF line ends if nothing is lost that way, or else as hex."""
+    if data is None:
+        return Editable(None, "null", "", str.encode)
+    with suppress(UnicodeDecodeError):
+        text, end = data.decode().replace("\r\n", "\n"), "\r\n" if b"\r\n" in data else "\n"
+        found = Editable(data, "text", text, lambda edited: edited.replace("\n", end).encode())
+        if not _NOT_EDITABLE.search(text) and found.encode(text) == data:
+            return found
+    lines = (data[at : at + 16].hex(" ") for at in range(0, len(data), 16))
+    return Editable(data, "hex", "\n".join(lines), from_hex)
+
+
+def with_schema(data: bytes, find: Callable[[int], Parsed], style: Style = EXACT) -> Editable:
+    """Return data with a schema id as JSON, to be encoded with the same id and message. Raises DataError."""
+    decoder, number = serde.Decoder(find, style), serde.schema_id(data)
+    text, message = decoder.decode(data), decoder.message_name(data)
+    if style.map_entries is None and message is not None:  # number a nested message as its writer did
+        with suppress(DataError):
+            skipped = Style(map_entries="skipped")
+            if find(number).message_name(data[serde.HEADER_BYTES :], skipped) == message:
+                style = skipped
+    return Editable(
+        data, "json", text, partial(serde.encode, number, find(number), message=message, style=style)
+    )
+
+
+def with_message(data: bytes, message: "LocalMessage") -> Editable:
+    """Return a Protobuf message as JSON. Raises DataError."""
+    return Editable(data, "json", message.decode(data), partial(message.encode, original=data))

@@ -1,0 +1,171 @@
+"""Protobuf messages from local .proto files and descriptor sets, for records that name no schema.
+
+An import is looked up in the given folders, and then in the importing file's folder and those above it, so
+no include path is needed.
+"""
+
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+
+from google.protobuf import descriptor_pool
+from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from google.protobuf.message import Error as ProtobufError
+
+from barnabas.registry import serde
+from barnabas.registry.errors import DataError, RegistryError
+from barnabas.registry.formats import protoc
+from barnabas.registry.formats.protobuf_compatibility import messages_by_name
+from barnabas.registry.formats.protobuf_data import Codec, split_indexes
+from barnabas.registry.formats.protobuf_source import imports_of
+from barnabas.registry.formats.protobuf_text import quoted
+
+_FILES_MAX: Final = 1000
+"""Each file is an argument of protoc."""
+
+_FILE_BYTES_MAX: Final = 16 << 20
+_NAMES_SHOWN: Final = 20
+_LIBRARIES: Final = ("google.protobuf.", "google.type.", "confluent.")
+
+
+class LocalMessage:
+    """One message type. Methods raise DataError."""
+
+    def __init__(self, name: str, codec: Codec) -> None:
+        self.name, self._codec = name, codec
+
+    def _body(self, data: bytes) -> bytes:
+        """Skip a registry's schema id and message indexes. No Protobuf message starts with a zero byte."""
+        return split_indexes(data[serde.HEADER_BYTES :])[1] if serde.schema_id(data) else data
+
+    def decode(self, data: bytes) -> str:
+        try:
+            return self._codec.decode_message(self.name, self._body(data))
+        except DataError as error:
+            raise DataError(f"it is no {self.name}: {str(error)[:500]}") from None
+
+    def encode(self, text: str, original: bytes) -> bytes:
+        """Encode JSON text, after the schema id and indexes that `original` has."""
+        prefix = original[: len(original) - len(self._body(original))]
+        return prefix + self._codec.encode_message(self.name, text)
+
+
+class LocalMessages:
+    """The messages of .proto files, folders of them, and descriptor sets. Raises ValueError.
+
+    Attributes:
+        names: the full names, without those of Google's and Confluent's files.
+    """
+
+    def __init__(self, paths: Sequence[Path]) -> None:
+        self._paths, self._read_paths = paths, list[Path]()
+        try:
+            given = self._listed()
+            files = self._compile([one for one in given if one.suffix == ".proto"])
+            files += [file for one in given if one.suffix != ".proto" for file in self._descriptors(one)]
+            self._stamps = self._stat(given)
+        except (OSError, RegistryError) as error:
+            raise ValueError(str(error)) from None
+        found = messages_by_name(files).items()
+        self._known = {name[1:] for name, one in found if not one.options.map_entry}
+        self.names = sorted(name for name in self._known if not name.startswith(_LIBRARIES))
+        if not self.names:
+            raise ValueError(f"there is no Protobuf message in {', '.join(map(str, paths))}")
+        self._codec = Codec(files, _pool(files))
+
+    @property
+    def is_current(self) -> bool:
+        """Whether no file was added, changed or removed since loading."""
+        try:
+            return self._stat(self._listed()) == self._stamps
+        except (OSError, ValueError):
+            return False
+
+    def find(self, name: str | None) -> LocalMessage:
+        """Return the message with a full name or a unique end of one; for None, the only outer message."""
+        if name is None:
+            fitting = [one for one in self.names if one.rpartition(".")[0] not in self._known]
+        else:
+            name = name.removeprefix(".")
+            fitting = [name] if name in self._known else [x for x in self.names if x.endswith(f".{name}")]
+        if len(fitting) != 1:
+            choices = fitting or self.names
+            problem = "name the message" if fitting else f"there is no message {name}"
+            more = ", …" * (len(choices) > _NAMES_SHOWN)
+            raise ValueError(f"{problem}; choose from {', '.join(choices[:_NAMES_SHOWN])}{more}")
+        return LocalMessage(fitting[0], self._codec)
+
+    def _listed(self) -> list[Path]:
+        found: list[Path] = []
+        for path in self._paths:
+            found += sorted(islice(path.rglob("*.proto"), _FILES_MAX + 1)) if path.is_dir() else [path]
+        return found
+
+    def _stat(self, given: list[Path]) -> list[tuple[Path, int, int]]:
+        return [(one, (at := one.stat()).st_mtime_ns, at.st_size) for one in given + self._read_paths]
+
+    def _read(self, path: Path) -> bytes:
+        self._read_paths.append(path)
+        if len(self._read_paths) > _FILES_MAX:
+            raise ValueError(f"there are more than {_FILES_MAX:,} files; use a descriptor set")
+        with path.open("rb") as file:
+            if len(data := file.read(_FILE_BYTES_MAX + 1)) > _FILE_BYTES_MAX:
+                raise ValueError(f"{path} is larger than {_FILE_BYTES_MAX >> 20} MiB")
+        return data
+
+    def _descriptors(self, path: Path) -> list[Any]:
+        try:
+            files = list(FileDescriptorSet.FromString(self._read(path)).file)
+        except ProtobufError:
+            files = []
+        if not files:
+            raise ValueError(f"{path} is no descriptor set, and its name does not end in .proto")
+        return files
+
+    def _compile(self, given: Sequence[Path]) -> list[Any]:
+        """Compile the files, each under the name by which it is imported, if it is."""
+        roots = [one.resolve() for one in self._paths if one.is_dir()]
+        pending = list(dict.fromkeys(one.resolve() for one in given))
+        texts: dict[Path, str] = {}
+        named: dict[str, Path] = {}
+        for path in pending:
+            data = self._read(path)
+            texts[path] = data.decode(
+                "utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8", "replace"
+            )
+            for name in imports_of(texts[path]):
+                places = (folder / name for folder in (*roots, *path.parents))
+                if name not in named and (found := next(filter(Path.is_file, places), None)):
+                    named[name] = found.resolve()
+                    pending += [named[name]] * (named[name] not in pending)
+        for path in [one for one in pending if one not in named.values()]:
+            names = (Path(*path.parts[at:]).as_posix() for at in range(len(path.parts) - 1, -1, -1))
+            named[next(name for name in names if name not in named)] = path
+        if not named:
+            return []
+        main = 'syntax = "proto3";' + "".join(f"import {quoted(name)};" for name in named)
+        return protoc.compile_text(main, {name: texts[path] for name, path in named.items()}).files[:-1]
+
+
+def _pool(files: Iterable[Any]) -> Any:
+    """Return a pool of files in any order. A descriptor set may leave out Google's files."""
+    own = {one.name: one for one in files}
+    available = {one.name: one for one in protoc.built_in_descriptors()} | own
+    pool, added = descriptor_pool.DescriptorPool(), set[str]()
+
+    def add(name: str) -> None:
+        if name not in available:
+            raise ValueError(f"the descriptor set lacks {name}; write it with protoc --include_imports")
+        if name not in added:
+            added.add(name)
+            for needed in available[name].dependency:
+                add(needed)
+            pool.AddSerializedFile(available[name].SerializeToString())
+
+    try:
+        for name in own:
+            add(name)
+    except (TypeError, ProtobufError, RecursionError) as error:
+        raise ValueError(str(error)) from None
+    return pool
