@@ -1,6 +1,8 @@
 """Starts the web process, and chooses the broker listener that it connects to."""
 
 import logging
+import os
+import re
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
@@ -38,12 +40,14 @@ def start_web(
         if console is not None:
             host = console[0] or "localhost"
             target = _target(settings, broker, host, "console")
-            _check_exposure(broker, host, "console")
+            is_read_only = settings.boolean("console.read.only")
+            _check_exposure(broker, host, "console", "read" if is_read_only else "read, write and delete")
+            target |= {"is_read_only": is_read_only, **_protobuf_options(settings)}
             process.add_console((host, console[1]), target)
         if registry is not None:
             host = registry[0] or "localhost"
             target = _target(settings, broker, host, "schema.registry", registry_listener)
-            _check_exposure(broker, host, "schema.registry")
+            _check_exposure(broker, host, "schema.registry", "read and write")
             replicas = settings.integer("offsets.topic.replication.factor") if settings.is_clustered else 1
             options = {"target": target, "replicas": replicas, "checks_host": _is_loopback(host)}
             process.add_registry((host, registry[1]), options)
@@ -54,6 +58,26 @@ def start_web(
     return process
 
 
+def _protobuf_options(settings: Settings) -> dict[str, Any]:
+    paths, entries = (
+        [one.strip() for one in (settings.text(f"console.protobuf.{name}") or "").split(",") if one.strip()]
+        for name in ("paths", "messages")
+    )
+    for path in paths:
+        if not os.path.exists(path):
+            raise MetricsError(f"console.protobuf.paths: there is no file or folder {path}")
+    messages = {}
+    for entry in entries:
+        if not (found := re.fullmatch(r"([\w.-]+(?::key)?)\s*=\s*([\w.]+)", entry)):
+            raise MetricsError(
+                f"console.protobuf.messages: {entry} is not TOPIC=MESSAGE or TOPIC:key=MESSAGE"
+            )
+        messages[found[1]] = found[2]
+    if messages and not paths:
+        raise MetricsError("console.protobuf.messages needs console.protobuf.paths")
+    return {"protobuf_paths": list(map(os.path.abspath, paths)), "protobuf_messages": messages}
+
+
 def _is_loopback(host: str) -> bool:
     try:
         return host == "localhost" or ip_address(host).is_loopback
@@ -61,7 +85,7 @@ def _is_loopback(host: str) -> bool:
         return False
 
 
-def _check_exposure(broker: "Broker", host: str, prefix: str) -> None:
+def _check_exposure(broker: "Broker", host: str, prefix: str, access: str) -> None:
     if _is_loopback(host):
         return
     name = prefix.replace(".", " ")
@@ -70,7 +94,7 @@ def _check_exposure(broker: "Broker", host: str, prefix: str) -> None:
             f"{prefix}.listener must be a loopback address on a broker with SASL or TLS, because "
             f"the {name} uses plain HTTP: reach it through an SSH tunnel or an HTTPS proxy"
         )
-    _log.warning("the %s has no login: anyone who can reach it on %s can read and write", name, host)
+    _log.warning("the %s has no login: anyone who can reach it on %s can %s", name, host, access)
 
 
 def _target(

@@ -4,8 +4,8 @@ import secrets
 import ssl
 import threading
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from ipaddress import ip_address
 from urllib.parse import urlsplit
@@ -28,6 +28,7 @@ class Target:
     Attributes:
         trusted: PEM certificates that verify other brokers; None uses the system's.
         mechanisms: empty if the broker needs no login.
+        protobuf_messages: TOPIC, or TOPIC:key -> the message that its values or keys are shown as.
     """
 
     node_id: int
@@ -37,6 +38,9 @@ class Target:
     trusted: str | None
     mechanisms: Sequence[str]
     allowed_hosts: Sequence[str]
+    is_read_only: bool = False
+    protobuf_paths: Sequence[str] = ()
+    protobuf_messages: Mapping[str, str] = field(default_factory=dict)
 
     def allows_host(self, header: str) -> bool:
         """Whether a Host header is localhost, an allowed name or any IP address (safe from DNS rebinding)."""

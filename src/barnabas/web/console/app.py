@@ -21,9 +21,22 @@ from barnabas.registry.formats import Parser
 from barnabas.registry.store import Store
 from barnabas.security.sasl.client import Credentials
 from barnabas.security.sasl.exchange import OAUTHBEARER
-from barnabas.web.console import charts, fetches, formats, groups, overview, records, schemas, topics
+from barnabas.web.console import (
+    charts,
+    fetches,
+    formats,
+    groups,
+    overview,
+    purge,
+    records,
+    redrive,
+    resend,
+    schemas,
+    topics,
+)
 from barnabas.web.console.access import Target, UserCluster
 from barnabas.web.console.history import Activity
+from barnabas.web.console.protos import Protos
 from barnabas.web.console.visit import PAGE_ROWS, Console, InputError, Row, Table, Visit, url
 
 FORM_BYTES_MAX = 4 << 20
@@ -86,6 +99,11 @@ PAGES: dict[str, Page] = {
     "/records": Page("records", "Topics", records.records),
     "/record": Page("record", "Topics", records.record),
     "/produce": Page("produce", "Topics", submit=topics.produce),
+    "/resend": Page("resend", "Topics", resend.form, resend.send),
+    "/redrive": Page("redrive", "Topics", redrive.preview, redrive.start),
+    "/redrive-progress": Page("redrive_progress", "Topics", redrive.progress, redrive.stop),
+    "/purge": Page("purge", "Topics", purge.preview_purge, purge.purge_records),
+    "/delete": Page("delete", "Topics", purge.preview_delete, purge.delete),
     "/groups": Page("groups", "Groups", groups.group_list),
     "/group": Page("group", "Groups", groups.group),
     "/reset": Page("reset", "Groups", groups.preview_reset, groups.reset),
@@ -102,7 +120,12 @@ def make_console(
 ) -> Starlette:
     """Return the console's web application, and start a thread that samples the broker's activity."""
     console = Console(
-        target, broker_socket, Activity(broker_socket), store=store or Store(), parser=parser or Parser()
+        target,
+        broker_socket,
+        Activity(broker_socket),
+        store=store or Store(),
+        parser=parser or Parser(),
+        protos=Protos(target.protobuf_paths),
     )
     threading.Thread(target=console.activity.follow, daemon=True).start()
     return Starlette(routes=[Route("/{path:path}", _Site(console).serve, methods=["GET", "POST"])])
@@ -153,6 +176,10 @@ class _Site:
                 return RedirectResponse("/", 303)
         elif self._console.target.mechanisms and visit.credentials is None:
             return RedirectResponse(url("/login", next=visit.link()), 303)
+        elif self._console.target.is_read_only and page.submit:
+            return self._render(
+                Page("base", page.section), visit, {"error": "This console is read-only."}, 403
+            )
         try:
             visit.form = await _read_form(request) if is_post else {}
         except InputError as error:

@@ -1,15 +1,16 @@
 """Offsets and sizes of many partitions. Unavailable ones are left out, so pages work during an outage."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 from barnabas.client.admin import EARLIEST, LATEST
-from barnabas.client.cluster import Cluster, PartitionInfo
+from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.log_dirs import LogDirInfo, describe_log_dirs
+from barnabas.client.selection import Selection
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.web.console.visit import InputError, Visit, integer
@@ -61,6 +62,32 @@ def seek(
         key: range(ends[key] if wanted[key] < 0 else min(max(wanted[key], starts[key]), ends[key]), ends[key])
         for key in sorted(starts.keys() & ends.keys() & wanted.keys())
     }
+
+
+def selection(visit: Visit) -> Selection:
+    """Return what the parameters `partition`, `from` and `before` select. A number is an offset."""
+    bounds = {}
+    for name in ("from", "before"):
+        if (text := visit.text(name).strip()).removeprefix("-").isdecimal():
+            bounds[f"{name}_offset"] = integer(text, "An offset", bits=64)
+        elif text:
+            bounds[f"{name}_time_ms"] = _timestamp_ms(text)
+    return Selection(partitions=[visit.number("partition")] if visit.text("partition") else [], **bounds)
+
+
+def plan_text(topic: TopicInfo, spans: Mapping[int, range]) -> str:
+    """Return the form field with which a preview passes its topic id and offsets to `planned`."""
+    entries = (f"{partition}:{one.start}:{one.stop}" for partition, one in spans.items() if one)
+    return " ".join([topic.topic_id.hex(), *entries])
+
+
+def planned(visit: Visit) -> tuple[bytes, dict[int, range]]:
+    try:
+        topic_id, *entries = visit.form.get("plan", "").split()
+        numbers = ([integer(one, "The preview", bits=64) for one in entry.split(":")] for entry in entries)
+        return bytes.fromhex(topic_id), {partition: range(start, stop) for partition, start, stop in numbers}
+    except ValueError:
+        raise InputError("Open the preview first.") from None
 
 
 def _timestamp_ms(text: str) -> int:

@@ -10,11 +10,11 @@ from starlette.responses import Response
 
 from barnabas.client.consumer import ConsumedRecord, Consumer
 from barnabas.client.errors import ConnectionLostError
-from barnabas.registry import serde
+from barnabas.client.selection import read_record
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import seek
 from barnabas.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder
-from barnabas.web.console.visit import PAGE_ROWS, InputError, Row, Visit, integer
+from barnabas.web.console.visit import PAGE_ROWS, Row, Visit, integer
 
 PARTITIONS_MAX = 100
 SCAN_RECORDS_MAX = 20_000
@@ -26,14 +26,14 @@ _PREVIEW_DECODE_BYTES = 64 << 10
 _DECODING_COST = 16
 
 
-def _shortened(record: ConsumedRecord, bytes_max: int) -> Row:
+def _shortened(record: ConsumedRecord, bytes_max: int, decoder: RecordDecoder) -> Row:
     def part(data: bytes | None, limit: int) -> Row | None:
         return None if data is None else {"data": data[:limit], "size": len(data)}
 
     encoded_max = DECODE_BYTES_MAX if bytes_max == DETAIL_BYTES else _PREVIEW_DECODE_BYTES
     return record._asdict() | {
-        "key": part(record.key, encoded_max if serde.schema_id(record.key) else bytes_max),
-        "value": part(record.value, encoded_max if serde.schema_id(record.value) else bytes_max),
+        "key": part(record.key, encoded_max if decoder.takes("key", record.key) else bytes_max),
+        "value": part(record.value, encoded_max if decoder.takes("value", record.value) else bytes_max),
         "header_count": len(record.headers),
         "headers": [
             (part(name.encode(errors="replace"), PREVIEW_BYTES), part(value, PREVIEW_BYTES))
@@ -61,9 +61,10 @@ class _Scan:
 
     def _matches(self, record: ConsumedRecord) -> bool:
         """Whether the decoded key and value contain the search texts. Decoding uses up the byte limit."""
-        for wanted, data in zip(self._wanted, (record.key or b"", record.value or b""), strict=True):
-            if wanted and (part := self._decoder.part({"data": data, "size": len(data)})):
-                self._bytes_left -= _DECODING_COST * len(data) * ("schema_id" in part)
+        for name, wanted in zip(("key", "value"), self._wanted, strict=True):
+            data = getattr(record, name) or b""
+            if wanted and (part := self._decoder.part({"data": data, "size": len(data)}, name)):
+                self._bytes_left -= _DECODING_COST * len(data) * ("stored_size" in part)
                 if wanted not in part["data"]:
                     return False
         return True
@@ -95,7 +96,7 @@ class _Scan:
         rows = []
         for one in self.read(offsets):
             if self._matches(one):
-                rows.append(_shortened(one, PREVIEW_BYTES))
+                rows.append(_shortened(one, PREVIEW_BYTES, self._decoder))
             if len(rows) == PAGE_ROWS or self._is_spent:
                 return rows, range(one.offset + 1, offsets.stop)
         return rows, range(offsets.stop, offsets.stop)
@@ -109,7 +110,8 @@ class _Scan:
         window = 4
         while offsets and len(rows) < PAGE_ROWS and not self._is_spent:
             matches = filter(self._matches, self.read(offsets[-window:]))
-            rows += reversed(deque((_shortened(one, PREVIEW_BYTES) for one in matches), PAGE_ROWS + 1))
+            shortened = (_shortened(one, PREVIEW_BYTES, self._decoder) for one in matches)
+            rows += reversed(deque(shortened, PAGE_ROWS + 1))
             offsets, window = offsets[:-window], window * 2
         return rows, offsets
 
@@ -169,21 +171,19 @@ def _resumed(spans: dict[int, range], cursor: str, is_tail: bool) -> dict[int, r
     return left
 
 
+def chosen_record(visit: Visit) -> ConsumedRecord:
+    partition, offset = visit.number("partition"), visit.number("offset", bits=64)
+    return read_record(visit.cluster, visit.text("topic"), partition, offset)
+
+
 def record(visit: Visit) -> Row | Response:
-    info = visit.cluster.leader_of(visit.text("topic"), visit.number("partition"))
-    offset, found, decoder = visit.number("offset", bits=64), None, RecordDecoder(visit)
-    if all(offset in span for span in seek(visit.cluster, [info], "earliest", "").values()):
-        scan = _Scan(visit, info.partition, 1, time.monotonic() + TIMEOUT_S, decoder)
-        found = next(scan.read(range(offset, offset + 1)), None)
-    if found is None:
-        raise InputError(f"There is no record at offset {offset}. It may have been deleted or compacted.")
+    found, decoder = chosen_record(visit), RecordDecoder(visit)
     if visit.text("download"):
         part = visit.choice("download", "value", "key")
-        headers = {
-            "Content-Disposition": f'attachment; filename="{info.topic}-{info.partition}-{offset}.{part}"'
-        }
+        name = f"{found.topic}-{found.partition}-{found.offset}.{part}"
+        headers = {"Content-Disposition": f'attachment; filename="{name}"'}
         return Response(getattr(found, part), headers=headers, media_type="application/octet-stream")
     return {
-        "record": decoder.record(_shortened(found, DETAIL_BYTES), DETAIL_BYTES),
+        "record": decoder.record(_shortened(found, DETAIL_BYTES, decoder), DETAIL_BYTES),
         "format": visit.choice("format", "text", "json", "hex"),
     }

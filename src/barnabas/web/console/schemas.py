@@ -6,9 +6,10 @@ They read the `_schemas` topic as the user, so they also work when the registry 
 import difflib
 import time
 from functools import cached_property
+from typing import TYPE_CHECKING
 
 from barnabas.client.errors import ClientError
-from barnabas.registry import serde
+from barnabas.registry import editing, serde
 from barnabas.registry.errors import Code, DataError, RegistryError
 from barnabas.registry.formats import Parsed, Style, missing_packages
 from barnabas.registry.model import PROTOBUF, Version
@@ -16,6 +17,9 @@ from barnabas.registry.state import State
 from barnabas.web.console import formats
 from barnabas.web.console.access import TIMEOUT_S, UserCluster
 from barnabas.web.console.visit import Row, Visit
+
+if TYPE_CHECKING:
+    from barnabas.registry.formats.protobuf_files import LocalMessage
 
 DECODE_BYTES_MAX = 1 << 20
 _DIFF_LINES_MAX = 1000
@@ -126,38 +130,60 @@ class RecordDecoder:
             raise RegistryError(Code.UNPROCESSABLE, f"decoding needs {missing}")
         return self._visit.console.parser.parse(bundle)
 
-    def part(self, part: Row | None) -> Row | None:
-        """Return a key or value decoded, with its `schema_id`, or undecoded, with the `problem`.
+    def _has_schema(self, data: bytes) -> bool:
+        """Without a registry, what looks like a schema id is just a binary value."""
+        if not serde.schema_id(data):
+            return False
+        return not isinstance(self._registry, State) or bool(self._registry.next_offset)
 
-        Without a schema id, it is returned unchanged.
+    def _message(self, name: str) -> "LocalMessage":
+        if isinstance(loaded := self._visit.protos, str):
+            raise DataError("the Protobuf files are not loaded")
+        try:
+            return loaded.find(self._visit.message_name(name))
+        except ValueError as error:
+            raise DataError(str(error)) from None
+
+    def takes(self, name: str, data: bytes | None) -> bool:
+        """Whether the "key" or "value" may be decoded."""
+        return self._is_on and bool(serde.schema_id(data) or self._visit.message_name(name))
+
+    def editable(self, name: str, data: bytes | None) -> editing.Editable:
+        """Return the "key" or "value" for editing, or raise DataError."""
+        if data is not None and self._is_on:
+            if self._visit.message_name(name):
+                return editing.with_message(data, self._message(name))
+            if self._has_schema(data):
+                return editing.with_schema(data, self._find)
+        return editing.as_plain(data)
+
+    def part(self, part: Row | None, name: str = "value") -> Row | None:
+        """Return a key or value decoded, with its `schema_id` or `message`, or undecoded, with the `problem`.
+
+        With neither a schema id nor a chosen message, it is returned unchanged.
         """
-        schema_id = serde.schema_id(part["data"]) if part and self._is_on else 0
-        if (
-            part is None
-            or not schema_id
-            or (isinstance(self._registry, State) and not self._registry.next_offset)
-        ):
-            return part  # without a registry, it is just a binary value
+        is_local = bool(self._visit.message_name(name))
+        if part is None or not self._is_on or not (is_local or self._has_schema(part["data"])):
+            return part
         try:
             if part["size"] > min(len(part["data"]), DECODE_BYTES_MAX):
                 advice = "use the command line" if part["size"] > DECODE_BYTES_MAX else "open the record"
                 raise DataError(f"it is too large; {advice}")
             if time.monotonic() > self._deadline_s:
                 raise DataError("the page has taken too long")
-            text = self._decoder.decode(part["data"]).encode(errors="backslashreplace")
+            decoder = self._message(name) if is_local else self._decoder
+            text = decoder.decode(part["data"]).encode(errors="backslashreplace")
         except DataError as error:
             return part | {"problem": str(error)}
+        decoded = {"data": text, "size": len(text), "stored_size": part["size"]}
+        if is_local:
+            return decoded | {"message": self._visit.message_name(name)}
         assert isinstance(self._registry, State)
+        schema_id = serde.schema_id(part["data"])
         subject_version = next(iter(self._registry.places.get(schema_id, {}).copy()), ("", 0))
-        return {
-            "data": text,
-            "size": len(text),
-            "stored_size": part["size"],
-            "schema_id": schema_id,
-            "place": subject_version,
-        }
+        return decoded | {"schema_id": schema_id, "place": subject_version}
 
     def record(self, row: Row, bytes_max: int) -> Row:
         """Return a record with its key and value decoded, and then truncated."""
-        parts = {name: self.part(row[name]) for name in ("key", "value")}
+        parts = {name: self.part(row[name], name) for name in ("key", "value")}
         return row | {name: one and one | {"data": one["data"][:bytes_max]} for name, one in parts.items()}

@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from barnabas.base.errors import ErrorCode
+from barnabas.client import admin
 from barnabas.client.errors import BrokerError
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
@@ -17,6 +18,11 @@ from barnabas.security.resources import Operation
 from barnabas.security.sasl.client import Credentials
 from barnabas.web.console.access import TIMEOUT_S, Sessions, Target, UserCluster
 from barnabas.web.console.history import Activity, LagHistory
+from barnabas.web.console.protos import Protos
+from barnabas.web.console.redrive_jobs import Jobs
+
+if TYPE_CHECKING:
+    from barnabas.registry.formats.protobuf_files import LocalMessages
 
 PAGE_ROWS = 25
 
@@ -57,6 +63,8 @@ class Console:
     lags: LagHistory = field(default_factory=LagHistory)
     store: Store = field(default_factory=Store)
     parser: Parser = field(default_factory=Parser)
+    protos: Protos = field(default_factory=Protos)
+    redrives: Jobs = field(default_factory=Jobs)
 
 
 @dataclass
@@ -92,7 +100,7 @@ class Visit:
     def choice(self, name: str, *choices: str) -> str:
         """Return a request parameter that must be one of `choices`, by default the first."""
         if (found := self.text(name, choices[0])) not in choices:
-            raise InputError(f"{name.capitalize()} must be one of {', '.join(choices)}.")
+            raise InputError(f"{name.replace('_', ' ').capitalize()} must be one of {', '.join(choices)}.")
         return found
 
     def link(self, **changes: object) -> str:
@@ -112,6 +120,16 @@ class Visit:
         return Table(name, known[skip : skip + PAGE_ROWS], len(rows), skip, sort)
 
     @cached_property
+    def protos(self) -> "LocalMessages | str":
+        return self.console.protos.load()
+
+    def message_name(self, part: str) -> str:
+        """Return the Protobuf message that is chosen or configured for the "key" or "value", or ""."""
+        entry = self.text("topic") + ":key" * (part == "key")
+        name = self.text(f"{part}_message", self.console.target.protobuf_messages.get(entry, ""))
+        return "" if name == "-" else name
+
+    @cached_property
     def described(self) -> Any:
         request = m.DescribeClusterRequest(
             include_cluster_authorized_operations=True, include_fenced_brokers=True
@@ -129,17 +147,7 @@ class Visit:
         names = set(names)
         if not self.console.target.mechanisms or not names:
             return names
-        request = m.MetadataRequest(
-            topics=[m.MetadataRequestMetadataRequestTopic(name=name) for name in names],
-            allow_auto_topic_creation=False,
-            include_topic_authorized_operations=True,
-        )
-        topics = self.cluster.request_any(ApiKey.METADATA, request).topics
-        return {
-            one.name
-            for one in topics
-            if not one.error_code and one.topic_authorized_operations & 1 << operation
-        }
+        return admin.permitted_topics(self.cluster, names, operation)
 
     def _require_inspection(self) -> None:
         if not self.may_inspect:

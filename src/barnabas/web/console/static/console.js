@@ -59,7 +59,7 @@ addEventListener("DOMContentLoaded", () => {
     target.textContent = isPaused ? "Resume" : "Pause";
     target.classList.toggle("paused", isPaused);
   });
-  // A reset applies the preview, so an edited form needs a new one.
+  // A reset, purge or redrive applies the preview, so an edited form needs a new one.
   byId("preview")?.addEventListener("input", () => byId("apply")?.setAttribute("disabled", ""));
   byId("error")?.scrollIntoView({ block: "nearest" });
   if (byId("pause")) setTimeout(follow, INTERVAL_MS);

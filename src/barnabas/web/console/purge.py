@@ -1,0 +1,38 @@
+"""Purging and deleting a topic. A form carries the previewed topic id and offsets, and the typed name."""
+
+from barnabas.client import purge
+from barnabas.client.selection import user_topic
+from barnabas.web.console.offsets import plan_text, planned, selection
+from barnabas.web.console.visit import InputError, Row, Visit, url
+
+
+def preview_purge(visit: Visit) -> Row:
+    info = user_topic(visit.cluster, visit.text("topic"))
+    if visit.text("from"):
+        raise InputError("A purge always begins with the oldest record.")
+    spans = {key: one for key, one in selection(visit).spans(visit.cluster, info.name).items() if one}
+    rows = [
+        {"partition": key, "first": one[0], "last": one[-1], "count": len(one)} for key, one in spans.items()
+    ]
+    return {
+        "spans": visit.table("spans", rows, "partition"),
+        "count": sum(map(len, spans.values())),
+        "plan": plan_text(info, spans),
+    }
+
+
+def purge_records(visit: Visit) -> str:
+    (topic_id, spans), name = planned(visit), visit.text("topic")
+    ends = {partition: span.stop for partition, span in spans.items()}
+    purge.purge(visit.cluster, name, topic_id, visit.form.get("confirm", ""), ends)
+    return url("/topic", topic=name, purged=1)
+
+
+def preview_delete(visit: Visit) -> Row:
+    info = user_topic(visit.cluster, visit.text("topic"))
+    return {"plan": plan_text(info, {})}
+
+
+def delete(visit: Visit) -> str:
+    purge.delete_topic(visit.cluster, visit.text("topic"), planned(visit)[0], visit.form.get("confirm", ""))
+    return "/topics"
