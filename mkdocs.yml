@@ -42,6 +42,7 @@ nav:
       - docs/guides/quotas.md
       - docs/guides/monitoring.md
       - docs/guides/console.md
+      - docs/guides/resending.md
       - docs/guides/schema-registry.md
       - docs/guides/container.md
       - docs/guides/troubleshooting.md

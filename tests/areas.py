@@ -17,7 +17,7 @@ AREAS = {
     """,
     "durability": "crash damage power_loss",
     "repair": "damage/test_no_false_alarms.py damage/test_real_brokers.py damage/test_second_faults.py",
-    "server": "console golden net registry security server tiered transcripts",
+    "server": "console golden net redrive registry security server tiered transcripts",
     "limits": "server/test_route_loads.py",
     "testing": "testing",
     "bugs": "bugs",

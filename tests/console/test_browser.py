@@ -23,6 +23,7 @@ from harness import security, toolchain
 from harness.console import Visitor, axe_source, console_broker, open_browser
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.redrive.letters import spring_headers, write
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 TIMEOUT_S = 90
@@ -329,3 +330,66 @@ def test_markup_in_schemas_and_decoded_values_stays_text(page):
         page.get_by_role("link", name="Schemas").click()
         expect(page.get_by_role("link", name=MARKUP)).to_be_visible()
         audit(page, "schemas")
+
+
+@pytest.mark.slow
+def test_the_console_resends_redrives_purges_and_deletes(page, tmp_path):
+    (tmp_path / "order.proto").write_text('syntax = "proto3"; package shop; message Order { string id = 1; }')
+    config = {"console.protobuf.paths": str(tmp_path)}
+    with KafkaBroker(console=True, topics={"orders": 2, "orders-dlt": 1}, config=config) as kafka:
+        own = [(MARKUP, MARKUP.encode()), ("bytes", b"\xff\r\n"), ("bytes", None)]
+        write(kafka, "orders", [(f"\n{MARKUP}".encode(), b"\n\1a", own)], 1)
+        page.goto(f"{kafka.console_url}records?topic=orders")
+        page.get_by_label("Value message").select_option("shop.Order")
+        follow(page, "button", "Show")
+        expect(column(page, "Records", 5)).to_contain_text('{"id":"a"}')
+        audit(page, "protobuf")
+        follow(page, "link", "0")
+        audit(page, "protobuf-record")
+        follow(page, "link", "Edit and resend")
+        submit(page, "Send record", value='{"name": 1}')
+        expect(page.get_by_role("alert")).to_contain_text('no field named "name"')
+        submit(page, "Send record", value='{"id": "b"}')
+        expect(page.get_by_role("status")).to_contain_text("partition 1 at offset 1")
+        audit(page, "resend")
+        first, second = kafka.records("orders")
+        assert (second.key, second.value, second.headers) == (first.key, b"\n\1b", first.headers)
+
+        error = ("kafka_dlt-exception-message", MARKUP.encode())
+        letters = [(None, b"v", [error, *spring_headers("orders", 0, number)]) for number in range(20_000)]
+        write(kafka, "orders-dlt", [(None, b"v", spring_headers("gone")), (None, b"v", []), *letters])
+        page.goto(f"{kafka.console_url}redrive?topic=orders-dlt")
+        expect(card(page, "Cannot be sent")).to_contain_text("topic gone does not exist")
+        audit(page, "redrive")
+        page.get_by_label("Partition", exact=True).fill("0")
+        expect(page.locator("#apply")).to_be_disabled()
+        follow(page, "button", "Preview")
+        with kafka.faults.delay("Produce", 5, topic="orders"):
+            with page.expect_navigation():
+                page.locator("#apply").click()
+            expect(card(page, "Progress")).to_contain_text(re.compile("running.*998 sent", re.DOTALL))
+            audit(page, "redrive-running")
+            follow(page, "button", "Stop")
+            expect(card(page, "Progress")).to_contain_text("stopped")
+        follow(page, "link", "Preview the rest")
+        expect(page.locator("main")).to_contain_text("an earlier redrive sent them")
+        with page.expect_navigation():
+            page.locator("#apply").click()
+        expect(card(page, "Progress")).to_contain_text("finished")
+        audit(page, "redrive-finished")
+        assert len(kafka.records("orders")) == 20_002
+
+        follow(page, "link", "Purge")
+        submit(page, "Preview", before="100")
+        page.set_viewport_size({"width": 390, "height": 800})
+        audit(page, "purge")
+        page.set_viewport_size({"width": 1280, "height": 720})
+        submit(page, "Purge records", confirm="orders-dlt")
+        expect(column(page, "Partitions", 5)).to_have_text(["100"])
+        follow(page, "link", "Delete")
+        page.get_by_label("Type the topic's name").fill("orders")
+        page.get_by_role("button", name="Delete topic").click()
+        expect(page.locator("[name=confirm]:invalid")).to_be_focused()
+        audit(page, "delete")
+        submit(page, "Delete topic", confirm="orders-dlt")
+        expect(column(page, "Topic list", 1)).to_have_text(["orders"])

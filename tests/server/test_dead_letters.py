@@ -4,6 +4,7 @@ import json
 import random
 import tracemalloc
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -39,6 +40,7 @@ from harness.share import (
 )
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
+from tests.redrive.letters import redrive, run
 from tests.scenarios.share.suite import prepare
 from tests.security.secured import Secured
 from tests.support.recording_client import RecordingClient
@@ -164,6 +166,28 @@ def test_rejected_and_exhausted_records_arrive_with_kafkas_headers(either, copie
         ]
         assert (record.key, record.value) == ((b"key", b"%d" % offset) if copies else (None, None))
         assert record.timestamp > 0
+
+
+def test_a_redrive_takes_values_and_headers_from_the_origin(either):
+    kafka = SimpleNamespace(bootstrap_servers=either.bootstrap)
+    with connect(either) as wire:
+        for name, copies in (("redriven-bare", False), ("redriven-copy", True)):
+            wire.make_topic(f"dlq.{name}", **ENABLED)
+            member = jobs(wire, name, [b"0", b"1", b"2"], copies=copies)
+            take(wire, member)
+            settle(wire, member, (0, 2, REJECT))
+            letters(wire, f"dlq.{name}", 3)
+            assert run(kafka, f"topics purge {name} --before-offset 1 --confirm {name}").exit_code == 0
+            report = redrive(kafka, f"dlq.{name}", code=int(not copies))
+            shown = run(kafka, f"consume {name} --offset 3 --exit-at-end -f", "{key} {value} {headers}\n")
+            lines = [f"key {n} own=header,barnabas.redrive.letter=dlq.{name}:0:{n}" for n in range(3)]
+            if copies:
+                assert report["lost_headers"] == 1
+                assert shown.stdout.splitlines() == [lines[0].replace("own=header,", ""), *lines[1:]]
+            else:
+                assert report["failed"] == {"it has no value, and its origin has no committed record": 1}
+                assert shown.stdout.splitlines() == lines[1:]
+            assert redrive(kafka, f"dlq.{name} --dry-run", code=int(not copies))["sent"] == {}
 
 
 def test_a_missing_queue_is_created(either):

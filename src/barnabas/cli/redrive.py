@@ -22,7 +22,7 @@ from barnabas.cli.progress import draw
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.errors import ClientError
-from barnabas.client.redrive import Redrive, Tally, twice_text
+from barnabas.client.redrive import Redrive, Tally, twice_texts
 from barnabas.client.selection import Selection
 
 
@@ -120,8 +120,8 @@ def _run(redrive: Redrive, *, is_preview: bool, names_letters: bool) -> Tally:
 def _report_interruption(redrive: Redrive, *, again: bool) -> None:
     sent = counted(redrive.tally.sent.total(), "letter")
     print_notice(f"stopped after {sent}; to continue, repeat the command{' without --again' * again}")
-    for partition, span in [*redrive.tally.twice.items(), *filter(None, [redrive.in_flight])]:
-        print_notice(twice_text(partition, span))
+    for line in twice_texts(*redrive.tally.twice.items(), redrive.in_flight):
+        print_notice(line)
 
 
 def _report(tally: Tally, output: str, *, is_preview: bool) -> None:
@@ -143,5 +143,5 @@ def _report(tally: Tally, output: str, *, is_preview: bool) -> None:
             print_table([number, Column(heading=heading)], [(n, text) for text, n in counter.most_common()])
     if not tally.sent:
         print_line("There is nothing to send.")
-    for line in (*tally.notes(), *(twice_text(*one) for one in tally.twice.items())):
+    for line in (*tally.notes(), *twice_texts(*tally.twice.items())):
         print_line(line)

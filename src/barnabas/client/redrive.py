@@ -84,8 +84,12 @@ class Tally:
         return [f"{text}: {count:,}." for text, count in counts.items() if count]
 
 
-def twice_text(partition: int, span: range) -> str:
-    return f"The letters of partition {partition} at offsets {span[0]} to {span[-1]} may be sent twice."
+def twice_texts(*spans: tuple[int, range] | None) -> list[str]:
+    """Return a warning for each partition and span of offsets."""
+    return [
+        f"The letters of partition {partition} at offsets {span[0]} to {span[-1]} may be sent twice."
+        for partition, span in filter(None, spans)
+    ]
 
 
 class Redrive:
@@ -145,6 +149,15 @@ class Redrive:
                     self.tally.offsets = passed + records[-1].offset + 1 - span.start
                     yield items
             self.tally.offsets = passed + len(span)
+
+    def unsure_spans(self) -> list[tuple[int, range]]:
+        """Return each partition's selected offsets that are recorded as unsure, without reading a letter."""
+        found = []
+        for partition, span in self._spans.items():
+            routes = self._store.load(partition).unsure.routes.values()
+            parts = (range(max(low, span.start), min(high, span.stop)) for one in routes for low, high in one)
+            found += [(partition, one) for one in dict.fromkeys(parts) if one]
+        return found
 
     def _forget_sent(self) -> None:
         """Mark the selected letters as not sent, so that a redrive without `again` can continue this one."""
@@ -264,7 +277,8 @@ class Redrive:
             self._store.check_alone()
             self._store.save(partition, span.stop, progress)
             self.in_flight = None
-        marked.update((one.route, span.stop) for one in items if one.destination in self._obstacles)
+        known = (one for one in items if one.destination in self._obstacles)  # which bounds `marked`
+        marked.update((one.route, span.stop) for one in known)
 
     def _deliver(self, items: Sequence[Item]) -> None:
         batches: dict[tuple[str, int], list[Item]] = {}
@@ -312,7 +326,7 @@ def _merge(item: Item, original: ConsumedRecord | None, *, is_denied: bool) -> N
     """
     letter = item.letter
     if original is None:
-        reason = "reading its origin is not authorized" if is_denied else "its origin no longer has it"
+        reason = "reading its origin is not authorized" if is_denied else "its origin has no committed record"
     elif letter.key not in (None, original.key):
         reason = "the record at its origin has another key"
     elif original.timestamp_ms > item.record.timestamp_ms + _CLOCK_SKEW_MS:  # the topic was recreated

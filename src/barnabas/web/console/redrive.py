@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 
 from barnabas.client.cluster import Cluster, Retry
-from barnabas.client.redrive import Redrive, Tally, twice_text
+from barnabas.client.redrive import Redrive, twice_texts
 from barnabas.web.console.access import UserCluster
 from barnabas.web.console.offsets import plan_text, planned, selection
 from barnabas.web.console.redrive_jobs import LETTERS_SHOWN, Job, letter_row
@@ -23,11 +23,6 @@ def _redrive(visit: Visit, cluster: Cluster, spans: Mapping[int, range]) -> Redr
     return Redrive(cluster, visit.text("topic"), spans, to=to, origin=origin, again=again, group=group)
 
 
-def _summary(tally: Tally, in_flight: tuple[int, range] | None = None) -> Row:
-    twice = [*tally.twice.items(), *filter(None, [in_flight])]
-    return {"tally": tally, "twice": [twice_text(*one) for one in twice]}
-
-
 def preview(visit: Visit) -> Row:
     cluster, deadline_s = visit.cluster, time.monotonic() + _PREVIEW_S
     info = cluster.topic(visit.text("topic"))
@@ -41,7 +36,12 @@ def preview(visit: Visit) -> Row:
                 rows.append(letter_row(one))
         if time.monotonic() > deadline_s:
             break
-    return _summary(redrive.tally) | {
+    tally = redrive.tally
+    return {
+        "tally": tally,
+        "twice": twice_texts(
+            *(redrive.unsure_spans() if tally.offsets < redrive.offsets else tally.twice.items())
+        ),
         "letters": letters,
         "failures": failures,
         "offsets": redrive.offsets,
@@ -80,7 +80,8 @@ def _job(visit: Visit) -> Job:
 def progress(visit: Visit) -> Row:
     job = _job(visit)
     state = job.state  # first, because the thread sets it last
-    return _summary(job.tally, job.in_flight) | {"job": job, "state": state, "failures": job.failures}
+    twice = twice_texts(*job.tally.twice.items(), job.in_flight)
+    return {"job": job, "state": state, "tally": job.tally, "twice": twice, "failures": job.failures}
 
 
 def stop(visit: Visit) -> str:

@@ -21,8 +21,13 @@ def _editable(decoder: RecordDecoder, name: str, data: bytes | None) -> tuple[ed
     try:
         found = decoder.editable(name, data)
     except DataError as error:
-        return editing.as_plain(data), f"The {name} is not decoded: {error}"
-    return found, f"The {name} is encoded with its schema again." if found.form == "json" else ""
+        return editing.as_plain(data), f"The {name} is not decoded: {str(error).rstrip('.')}."
+    return (
+        found,
+        f"The {name} is shown as JSON, and is encoded with its schema when it is sent."
+        if found.form == "json"
+        else "",
+    )
 
 
 def _escaped(data: bytes, reserved: str) -> str:
@@ -51,7 +56,7 @@ def parse_headers(text: str) -> Headers:
 
 
 def form(visit: Visit) -> Row:
-    record, decoder, notes = chosen_record(visit), RecordDecoder(visit), []
+    record, decoder, notes = chosen_record(visit), RecordDecoder(visit), list[str]()
     fields = {"to": record.topic, "headers": headers_text(record.headers)}
     for name in _PARTS:
         old, note = _editable(decoder, name, getattr(record, name))
@@ -62,7 +67,7 @@ def form(visit: Visit) -> Row:
 
 
 def _edited(visit: Visit, decoder: RecordDecoder, name: str, data: bytes | None) -> bytes | None:
-    old, text = _editable(decoder, name, data)[0], visit.text(name)
+    (old, note), text = _editable(decoder, name, data), visit.text(name)
     chosen = visit.choice(f"{name}_format", "unchanged", "text", "json", "hex", "null")
     if chosen in ("unchanged", "null"):
         if text not in ("", old and old.text):
@@ -72,6 +77,8 @@ def _edited(visit: Visit, decoder: RecordDecoder, name: str, data: bytes | None)
         if old is not None and chosen == old.form:
             return old.edited(text)
         if chosen == "json":
+            if note:
+                raise InputError(f"{note} Choose Text to store JSON without a schema.")
             json.loads(text)
         return editing.from_hex(text) if chosen == "hex" else text.encode()
     except (ValueError, RecursionError) as error:
