@@ -19,6 +19,7 @@ from barnabas.client.redrive import LETTER_HEADER, Redrive
 from barnabas.client.redrive_progress import Ranges
 from barnabas.protocol.compression import Codec
 from barnabas.testing import KafkaCluster
+from barnabas.web.console.redrive_jobs import Job, Jobs
 from harness.waiting import wait_until
 from tests.redrive.letters import client, contents, redrive, run, spring_headers, text_headers, write
 
@@ -214,6 +215,28 @@ def test_too_many_scattered_failures_are_counted_instead_of_remembered(kafka, to
     assert (report["sent"], report["forgotten"] + sum(report["failed"].values())) == ({}, 600)
 
 
+def test_the_progress_of_many_origins_fits_or_is_refused_before_sending(kafka, topic):
+    other, dlq = topic(), topic()
+    names = [f"shop.{random.Random(number).randbytes(4).hex()}.events.v1" for number in range(1000)]
+    write(kafka, dlq, [numbered(name, [0])[0] for name in names[:150] * 8 + names])
+    assert redrive(kafka, f"{dlq} --to {other} --before-offset 1200")["sent"] == {other: 1200}
+    assert "raise offset.metadata.max.bytes" in run(kafka, f"redrive {dlq} --to {other} --yes").stderr
+    report = redrive(kafka, f"{dlq} --to {other} --dry-run")
+    assert (report["sent_before"], report["maybe_twice"]) == (len(kafka.records(other)), [])
+
+
+def test_a_consoles_job_is_its_owners_and_stops_with_the_session(kafka, topic, monkeypatch):
+    monkeypatch.setattr(engine, "CHUNK_LETTERS", 2)
+    origin, dlq, jobs, job = topic(), topic(), Jobs(), Job("ann", 6)
+    write(kafka, dlq, numbered(origin, range(6)))
+    jobs.add(dlq, job)
+    assert (jobs.find(dlq, "ann"), jobs.find(dlq, "")) == (job, None)
+    with pytest.raises(ClientError, match="already running"):
+        jobs.add(dlq, Job("", 6))
+    job.run(cluster := client(kafka), Redrive(cluster, dlq, {0: range(6)}), lambda: False)
+    assert (job.state, job.in_flight, values(kafka, origin)) == ("stopped", None, [0, 1])
+
+
 def test_letters_that_come_straight_back_wait_for_the_next_redrive(kafka, topic, monkeypatch):
     monkeypatch.setattr(engine, "CHUNK_LETTERS", 2)
     origin, dlq = topic(), topic()
@@ -275,10 +298,10 @@ def test_an_applications_group_is_not_overwritten_and_a_recreated_topic_starts_a
         kafka.create_topic(dlq)
 
 
+@pytest.mark.slow
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("count", [2500, pytest.param(100_000, marks=pytest.mark.slow)])
-def test_after_kill_9_exactly_the_announced_letters_arrive_twice(kafka, topic, count):
-    origin, dlq = topic(), topic()
+def test_after_kill_9_exactly_the_announced_letters_arrive_twice(kafka, topic):
+    origin, dlq, count = topic(), topic(), 100_000
     write(kafka, dlq, numbered(origin, range(count)))
     redrive(kafka, f"{dlq} --before-offset 1200")
     command = [sys.executable, "-m", "barnabas", "redrive", dlq, "--yes", "-b", kafka.bootstrap_servers]

@@ -5,8 +5,10 @@ each route, which is an origin topic with an optional other destination. They th
 letters of a missing topic alternate with others.
 """
 
+import base64
 import json
 import secrets
+import zlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Final
@@ -16,8 +18,9 @@ from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, ClientError
 
-_ROOMY_CHARS: Final = 2000
-"""Half of the default `offset.metadata.max.bytes`."""
+_HOLES_MAX: Final = 100
+_PLAIN_CHARS_MAX: Final = 1000
+"""Longer JSON is compressed, because `offset.metadata.max.bytes` is 4,096 by default."""
 
 
 @dataclass(slots=True)
@@ -63,7 +66,7 @@ class PartitionProgress:
         holes = [offset for offset in failed if not self.sent.has(route, offset)]
         self.sent.add(route, span.start, span.stop)
         for at, offset in enumerate(holes):
-            if len(str(self.sent.routes)) > _ROOMY_CHARS:
+            if sum(len(pairs) - 1 for pairs in self.sent.routes.values()) >= _HOLES_MAX:
                 self.forgotten += len(holes) - at
                 break
             self.sent.remove(route, offset, offset + 1)
@@ -95,13 +98,22 @@ class ProgressStore:
         if partition not in self._stored:
             return PartitionProgress()
         try:
-            document = json.loads(self._stored[partition])
+            text = self._stored[partition]
+            document = json.loads(text if text.startswith("{") else zlib.decompress(base64.b85decode(text)))
             sent, unsure = (
                 Ranges({route: [(int(a), int(b)) for a, b in pairs] for route, pairs in routes.items()})
                 for routes in (document["sent"], document["unsure"])
             )
             return PartitionProgress(sent, unsure, int(document["forgotten"]))
-        except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, RecursionError):
+        except (
+            ValueError,
+            LookupError,
+            TypeError,
+            AttributeError,
+            ArithmeticError,
+            RecursionError,
+            zlib.error,
+        ):
             raise ClientError(
                 f"group {self._group} has offsets that no redrive committed; choose another group"
             ) from None
@@ -119,6 +131,8 @@ class ProgressStore:
             "forgotten": progress.forgotten,
         }
         text = json.dumps(document, separators=(",", ":"))
+        if len(text) > _PLAIN_CHARS_MAX:
+            text = base64.b85encode(zlib.compress(text.encode())).decode()
         try:
             groups.commit_offsets(
                 self._cluster, self._group, {(self._topic, partition): position}, metadata=text
