@@ -104,6 +104,11 @@ _CACHE_HINT = (
 @click.option(
     "--strict", is_flag=True, help="Use Kafka's defaults, waits and errors where tests get lenient ones."
 )
+@click.option(
+    "--kafka-version",
+    metavar="RELEASE",
+    help="Offer only the APIs, versions and features of a Kafka release, such as 3.6.",
+)
 @click.option("--console", is_flag=True, help="Serve the web console, and print its address.")
 @click.option("--schema-registry", is_flag=True, help="Serve a schema registry at SCHEMA_REGISTRY_URL.")
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")

@@ -223,6 +223,9 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
     web = [f"{key}={address}" for key, address in addresses if address is not None]
     unsafe = ["unsafe.accept.data.loss=true"] if options.accept_data_loss else []
     strict = ["compatibility.strict=true"] if options.strict else []
+    release = (
+        [] if options.kafka_version is None else [f"compatibility.kafka.version={options.kafka_version}"]
+    )
     try:
         container = (
             None
@@ -235,7 +238,7 @@ def settings_of(options: ServeOptions, scratch: str | None) -> "Settings":
         return load_settings(
             files=[] if options.config is None else [options.config],
             environ=os.environ,
-            overrides=[*web, *unsafe, *strict, *options.overrides],
+            overrides=[*web, *unsafe, *strict, *release, *options.overrides],
             listen=None
             if options.listen is None
             else address_text(*bind_address("--listen", options.listen)),

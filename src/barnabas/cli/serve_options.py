@@ -25,6 +25,7 @@ class ServeOptions:
         seed: path of a TOML file with topics, records and users to create at startup.
         container_listener: HOST[:PORT] to advertise for an additional listener on all interfaces.
         strict: sets `compatibility.strict`.
+        kafka_version: sets `compatibility.kafka.version`.
         accept_data_loss: sets `unsafe.accept.data.loss`.
     """
 
@@ -42,6 +43,7 @@ class ServeOptions:
     strict: bool = False
     container_listener: str | None = None
     schema_registry: str | None = None
+    kafka_version: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,6 +121,13 @@ SERVE_OPTIONS = (
         field="strict",
         metavar=None,
         help="Give clients Kafka's waits and errors where Barnabas is more lenient (compatibility.strict).",
+    ),
+    OptionSpec(
+        flag="--kafka-version",
+        field="kafka_version",
+        metavar="RELEASE",
+        help="Offer clients only the APIs, versions and features of a Kafka release, such as 3.6 "
+        "(compatibility.kafka.version).",
     ),
     OptionSpec(
         flag="--topic",

@@ -757,6 +757,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Read-ahead for a consumer that reads uncached records sequentially; 0 disables it."),
     ("cold.read.threads", INT, "4", LOW, "0..64", "own", APPLIED,
      "Worker threads for reads that miss the page cache; with 0 they block the event loop."),
+    ("compatibility.kafka.version", STRING, None, LOW, "", "own", APPLIED,
+     "A Kafka release, such as 3.6, whose APIs and features clients get. Set by `--kafka-version`."),
     ("compatibility.strict", BOOLEAN, "false", LOW, "", "own", APPLIED,
      "Whether clients get Kafka's waits and errors where Barnabas is more lenient. Set by `--strict`."),
     ("connections.parked.fetch", STRING, "complete", LOW, "in complete,mute", "own", APPLIED,

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from barnabas.config import derived
 from barnabas.config.broker_checks import connections_per_ip, static_problems
@@ -41,6 +41,9 @@ from barnabas.config.sources import (
 from barnabas.config.status import Effect, Status
 from barnabas.config.tiered_checks import store_problem
 from barnabas.config.value_types import ConfigValue, value_text
+
+if TYPE_CHECKING:
+    from barnabas.protocol.releases import KafkaRelease
 
 _log = logging.getLogger("barnabas.server.settings")
 
@@ -209,6 +212,15 @@ class Settings:
         return self.boolean("compatibility.strict")
 
     @property
+    def kafka_release(self) -> KafkaRelease | None:
+        """The release of `compatibility.kafka.version`, or None. Raises ValueError for an unknown one."""
+        if (text := self.text("compatibility.kafka.version")) is None:
+            return None
+        from barnabas.protocol.releases import find_release  # noqa: PLC0415 - rarely needed
+
+        return find_release(text)
+
+    @property
     def log_dirs(self) -> list[str]:
         """The --data-dir path, else `log.dirs`, else `log.dir`, without duplicates."""
         if self._data_dir is not None:
@@ -337,6 +349,7 @@ def load_settings(
     _check_listeners(settings, provided)
     _check_supported(settings)
     _check_groups(settings)
+    _check_release(settings)
     _check_statuses(settings.statuses(), values)
     for problem in static_problems(settings.static_values):
         _log.warning("check the configuration: %s", problem)
@@ -438,6 +451,21 @@ def _check_supported(settings: Settings) -> None:
     codec = settings.integer("offsets.topic.compression.codec")
     if not 0 <= codec <= _CODEC_MAX:
         raise SettingsError(f"offsets.topic.compression.codec is {codec}, codecs are 0 to {_CODEC_MAX}")
+
+
+def _check_release(settings: Settings) -> None:
+    key = "compatibility.kafka.version"
+    try:
+        if settings.kafka_release is None:
+            return
+    except ValueError as error:
+        raise SettingsError(f"{key}: {error}") from None
+    if settings.is_controller_only:
+        _log.warning("%s limits only brokers, not this controller's listener", key)
+    elif settings.is_clustered and len(settings.listeners) == 1:
+        raise SettingsError(
+            f"{key} needs a listener for clients besides the inter-broker listener, which it cannot limit"
+        )
 
 
 def _check_groups(settings: Settings) -> None:

@@ -54,6 +54,7 @@ class Dispatcher:
         "_routes",
         "_seats",
         "_served",
+        "_served_unlimited",
         "_steps",
         "services",
     )
@@ -80,6 +81,8 @@ class Dispatcher:
         self._steps = steps
         self._complete_parked_fetches = complete_parked_fetches
         self._served: dict[tuple[int, int], ServedVersion] = {}
+        # Versions beyond `services.release` stay out of `_served`, so a hit there needs no further check.
+        self._served_unlimited: dict[tuple[int, int], ServedVersion] = {}
         self._seats: dict[int, Seats] = {}
 
     def connection_opened(self, connection: "ClientConnection") -> None:  # noqa: ARG002
@@ -100,7 +103,7 @@ class Dispatcher:
         received_us = services.clock.monotonic_us()
         header = frames.decode_request_header(frame)
         api_key, api_version, _, _, body_offset = header
-        served = self._served.get((api_key, api_version)) or self._served_version(api_key, api_version)
+        served = self._served.get((api_key, api_version)) or self._served_to(connection, api_key, api_version)
         context = self._make_context(services, connection, served, header, received_us)
         if served.decode is None:
             context.api_version = 0
@@ -126,10 +129,20 @@ class Dispatcher:
         """Return the request duration histograms of each API version, or only of those of `api_key`."""
         return [
             replace(one.times.statistics(), from_followers=one is not served)
-            for key, served in sorted(self._served.items())
+            for key, served in sorted((self._served | self._served_unlimited).items())
             for one in (served, served.followers)
             if one is not None and api_key in (None, key[0])
         ]
+
+    def _served_to(self, connection: "ClientConnection", api_key: int, api_version: int) -> ServedVersion:
+        """As `_served_version`, but a version beyond the connection's Kafka release is not supported."""
+        release = self.services.release_for(connection)
+        if release is not None and not release.offers(api_key, api_version):
+            if api_key == ApiKey.API_VERSIONS:
+                api_version = -1
+            elif route := self._routes.get(api_key):
+                raise ProtocolError(f"Kafka {release.name} does not offer {route.spec.name} v{api_version}")
+        return self._served_version(api_key, api_version)
 
     def _served_version(self, api_key: int, api_version: int) -> ServedVersion:
         """Return the route, decoder and counters of an API version, creating them on first use.
@@ -144,12 +157,13 @@ class Dispatcher:
             if api_key != ApiKey.API_VERSIONS:
                 raise ProtocolError(f"{route.spec.name} v{api_version} is not served")
             api_version = -1  # one entry for all 65,536 possible versions
-        served = self._served.get((api_key, api_version))
+        release = self.services.release
+        is_limited = release is not None and api_version >= 0 and not release.offers(api_key, api_version)
+        known = self._served_unlimited if is_limited else self._served
+        served = known.get((api_key, api_version))
         if served is None:
             seats = self._seats.setdefault(api_key, Seats(self.services.clock.monotonic_us))
-            served = self._served[api_key, api_version] = ServedVersion(
-                route, api_version, self._steps, seats
-            )
+            served = known[api_key, api_version] = ServedVersion(route, api_version, self._steps, seats)
         return served
 
     def request_waiting(self, connection: "ClientConnection", frame: memoryview) -> None:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from barnabas.handlers.routes import Handle
     from barnabas.metadata.image import Endpoint, MetadataImage
     from barnabas.net.contracts import ClientConnection
+    from barnabas.protocol.releases import KafkaRelease
     from barnabas.quotas.clients import ClientQuotas
     from barnabas.replica.replica_manager import ReplicaManager
     from barnabas.security.authorizer import Authorizer
@@ -59,6 +60,8 @@ class Services:
         peers, replication: None on a standalone broker.
         advertised: the address to report to clients, by listener name.
         advertised_apis: the versions that ApiVersions reports, by API key.
+        release: the Kafka release that clients are limited to, if any.
+        unlimited_listeners: those on which all API versions are served despite `release`.
         fetches: if omitted, `replicas` must serve fetches itself.
         authorizer: None allows everything.
         quotas, metering: None until a client quota is set. A controller does no metering.
@@ -82,6 +85,8 @@ class Services:
     fetch_sessions: FetchSessionCache
     settings: HandlerSettings
     advertised_apis: Mapping[int, range]
+    release: KafkaRelease | None = None
+    unlimited_listeners: frozenset[str] = frozenset()
     fetches: FetchService = None  # type: ignore[assignment]
     advertised: dict[str, Endpoint] = field(default_factory=dict)
     request_log: RequestLog = field(default_factory=RequestLog)
@@ -103,6 +108,17 @@ class Services:
 
     def __post_init__(self) -> None:
         self.fetches = self.fetches or cast("FetchService", self.replicas)
+
+    def release_for(self, connection: ClientConnection) -> KafkaRelease | None:
+        """Return the Kafka release whose API versions a connection is limited to, or None."""
+        if self.release is None or connection.listener_name in self.unlimited_listeners:
+            return None
+        return self.release
+
+    def feature_level(self, name: str) -> int:
+        """Return a feature's finalized level, capped at the default level of `release`."""
+        level = self.image.features.get(name, 0)
+        return level if self.release is None else self.release.capped_level(name, level)
 
     def connection_gone(self, connection: ClientConnection) -> None:
         """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""

@@ -477,6 +477,8 @@ class Broker:
             ),
             settings=configs.handler_settings(self._dynamic.current()),
             advertised_apis={key: route.advertised for key, route in ROUTES.items()},
+            release=settings.kafka_release,
+            unlimited_listeners=self._unlimited_listeners(),
             advertised=advertised,
             request_log=self._request_log,
             make_groups=coordinators.make_groups,
@@ -504,6 +506,10 @@ class Broker:
         self._listen_locally()
         self._schedule_periodic_tasks()
         coordinators.load_soon()
+
+    def _unlimited_listeners(self) -> frozenset[str]:
+        """Return the listeners exempt from `compatibility.kafka.version`: brokers need new versions."""
+        return frozenset([self._cluster.peers.connector.listener] if self._cluster else ())
 
     def _unreserved_producer_ids(self) -> set[int]:
         next_id, logs = self._controller.image.next_producer_id, self._logs.registry.logs.values()

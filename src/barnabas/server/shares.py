@@ -125,7 +125,7 @@ def _prune(replicas: ReplicaManager, number: int, offset: int) -> None:
 
 def _config_of(services: Services, group_id: str) -> ShareGroupConfig:
     share = services.groups.config_of(group_id).share
-    if share.dead_letter_topic and services.image.features.get("share.version", 0) < 2:
+    if share.dead_letter_topic and services.feature_level("share.version") < 2:
         return replace(share, dead_letter_topic="")
     return share
 

@@ -6,6 +6,7 @@ Behaviour
 - An unsupported version gets a version 0 response with UNSUPPORTED_VERSION and the API list (KIP-511), so
   that the client can choose a lower one. The response header is always version 0 (P5).
 - An invalid client software name or version gets INVALID_REQUEST (KIP-511).
+- With `compatibility.kafka.version`, the APIs and features are limited to those of that release.
 Versions
 - 1 throttle time; 3 client software, features (KIP-584); 4 features whose minimum is 0 (KAFKA-17011);
   5 a client may name the cluster and node that it expects (KIP-1242)
@@ -91,27 +92,33 @@ def _is_misrouted(context: RequestContext, request: messages.ApiVersionsRequest)
 
 def _served_apis(context: RequestContext) -> messages.ApiVersionsResponse:
     context.connection.version_requests = getattr(context.connection, "version_requests", 0) + 1
+    apis = context.services.advertised_apis
+    if release := context.services.release_for(context.connection):
+        apis = release.limit_apis(apis)
     return messages.ApiVersionsResponse(
         api_keys=[
             messages.ApiVersionsResponseApiVersion(
                 api_key=key, min_version=versions.start, max_version=versions.stop - 1
             )
-            for key, versions in context.services.advertised_apis.items()
+            for key, versions in apis.items()
         ]
     )
 
 
 def _add_features(response: messages.ApiVersionsResponse, context: RequestContext, version: int) -> None:
     services = context.services
+    release = services.release_for(context.connection)
     response.supported_features = [
         messages.ApiVersionsResponseSupportedFeatureKey(name=name, min_version=low, max_version=high)
-        for name, (low, high) in SUPPORTED_FEATURES.items()
+        for name, (low, high) in (release.supported_features if release else SUPPORTED_FEATURES).items()
         if low > 0 or version >= _FIRST_WITH_MINIMUM_ZERO
     ]
     quorum = (
         services.replication.controller.observer if services.replication else services.controller.log.quorum
     )
     levels = {**services.image.features, KRAFT_VERSION: quorum.kraft_version}
+    if release:
+        levels = {name: release.capped_level(name, level) for name, level in levels.items()}
     response.finalized_features = [
         messages.ApiVersionsResponseFinalizedFeatureKey(
             name=name, min_version_level=level, max_version_level=level

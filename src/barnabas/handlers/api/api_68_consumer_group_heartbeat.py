@@ -37,7 +37,7 @@ def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequ
 
 def check_enabled(services: Services) -> None:
     """Raise UNSUPPORTED_VERSION unless the settings and group.version enable KIP-848 consumer groups."""
-    if not services.settings.consumer_groups_enable or not services.image.features.get(_GROUP_VERSION):
+    if not services.settings.consumer_groups_enable or not services.feature_level(_GROUP_VERSION):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
 
 

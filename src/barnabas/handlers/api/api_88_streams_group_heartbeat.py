@@ -83,7 +83,7 @@ def _respond(context: RequestContext, result: HeartbeatResult) -> None:
 
 def check_enabled(services: Services) -> None:
     """Raise UNSUPPORTED_VERSION unless the settings and streams.version enable streams groups."""
-    if not services.settings.streams_groups_enable or not services.image.features.get("streams.version"):
+    if not services.settings.streams_groups_enable or not services.feature_level("streams.version"):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
 
 

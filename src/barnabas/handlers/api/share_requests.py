@@ -27,7 +27,7 @@ SessionRequest = messages.ShareFetchRequest | messages.ShareAcknowledgeRequest
 
 def share_groups(context: RequestContext) -> ShareGroups:
     """Return the broker's share group components, or raise UNSUPPORTED_VERSION if `share.version` is 0."""
-    if not context.services.image.features.get("share.version"):
+    if not context.services.feature_level("share.version"):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
     return context.services.shares
 
