@@ -186,6 +186,25 @@ class ApacheKafka:
         self.stop()
 
 
+class EarlierKafka(ApacheKafka):
+    """An Apache Kafka process of another release, such as "3.6.2", in KRaft mode."""
+
+    def __init__(self, directory: Path, version: str) -> None:
+        super().__init__(directory)
+        jars = toolchain.release_jars(version, "kafka_2.13")
+        self._java = [toolchain.java_command(), "-Xmx512m", *toolchain.JVM_FLAGS, "-cp", f"{jars}/*"]
+        self._java.append(f"{SIMPLE_LOGGER}.defaultLogLevel=warn")
+        self._overrides["controller.quorum.voters"] = f"{self.node_id}@127.0.0.1:{self.controller_port}"
+
+    def format(self, *arguments: str) -> None:
+        self.write_properties()
+        options = ["-t", "oraclekafkaoracle0000w", "-c", str(self.properties_path), *arguments]
+        subprocess.run([*self._java, STORAGE, "format", *options], check=True, timeout=START_TIMEOUT_S)
+
+    def command(self) -> list[str]:
+        return [*self._java, "kafka.Kafka", str(self.properties_path)]
+
+
 def is_serving(port: int) -> bool:
     """Whether a broker on 127.0.0.1 returns a Metadata response that lists a broker."""
     # Metadata v1, no topics: api key 3, version 1, correlation id 7, no client id, empty array.

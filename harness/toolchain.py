@@ -16,6 +16,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NoReturn
@@ -103,6 +104,20 @@ def java_version(java: str) -> str:
 def kafka_jars() -> Path:
     """Return the folder of Apache Kafka's jars, fetched once by Maven. Raises ToolchainMissingError."""
     return _jars("kafka-jars", POM)
+
+
+def release_jars(version: str, *artifacts: str) -> Path:
+    """Return the folder of some of Apache Kafka's artifacts in any release, with their dependencies."""
+    others = "".join(
+        f"<dependency><groupId>org.apache.kafka</groupId><artifactId>{one}</artifactId>"
+        f"<version>{version}</version></dependency>"
+        for one in artifacts
+    )
+    text = re.sub(r"(?s)<dependency>.*kafka\.version}</version>\s*</dependency>", others, POM.read_text())
+    with tempfile.TemporaryDirectory() as folder:
+        pom = Path(folder, f"{artifacts[0]}-{version}.pom.xml")
+        pom.write_text(text)
+        return _jars(f"{artifacts[0]}-{version}", pom)
 
 
 def _jars(name: str, pom: Path) -> Path:

@@ -203,7 +203,7 @@ func (b *Broker) Reset(t testing.TB) {
 	b.must(t, "reset", nil, nil)
 }
 
-// Recover resumes and restarts all nodes, and removes all faults. Data stays.
+// Recover resumes and restarts all nodes, removes all faults and undoes RestartWith. Data stays.
 func (b *Broker) Recover(t testing.TB) {
 	t.Helper()
 	b.must(t, "recover", nil, nil)

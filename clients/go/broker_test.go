@@ -209,6 +209,17 @@ func TestOptionsAreAppliedOrRefused(t *testing.T) {
 	contains(t, outputOf(func(t testing.TB) { kafka.ProduceRecord(t, "b", Record{Partition: 1}) }), "ToPartition")
 }
 
+func TestKafkaVersionMetricsAndChangedSettings(t *testing.T) {
+	t.Parallel()
+	kafka := Start(t, WithKafkaVersion("3.6"))
+	contains(t, kafka.Report(t), "limited to Kafka 3.6")
+	kafka.RestartWith(t, Params{"num.partitions": 2})
+	kafka.Produce(t, "a", "x", "y")
+	equal(t, kafka.Metric(t, "kafka_log_log_logendoffset", map[string]string{"topic": "a"}), 2.0)
+	equal(t, kafka.Metric(t, "kafka_log_log_numlogsegments", nil), 2.0)
+	equal(t, kafka.Metrics(t)["kafka_server_replicamanager_partitioncount"], 2.0)
+}
+
 func TestAServerThatExitsWhileIdleIsNoticed(t *testing.T) {
 	t.Parallel()
 	exiting, _ := startServer("true")

@@ -46,9 +46,34 @@ func (g target) Stop(t testing.TB) {
 }
 
 // Restart starts the broker again with the same port and data, after a clean shutdown if it is running.
+// A cluster restarts its nodes one at a time.
 func (g target) Restart(t testing.TB) {
 	t.Helper()
 	g.must(t, "restart", nil, nil)
+}
+
+// RestartWith is Restart with changes to the settings, which last until Recover or Reset.
+func (g target) RestartWith(t testing.TB, config map[string]any) {
+	t.Helper()
+	var result struct{ Warnings []string }
+	g.must(t, "restart", Params{"config": config}, &result)
+	for _, warning := range result.Warnings {
+		t.Logf("barnabas: warning: %s", warning)
+	}
+}
+
+// Metrics returns the metrics by series, such as name{topic="a"}. A cluster adds up its running nodes.
+func (g target) Metrics(t testing.TB) (values map[string]float64) {
+	t.Helper()
+	g.must(t, "metrics", nil, &values)
+	return values
+}
+
+// Metric returns the sum of a metric's series that have these labels, which may be nil.
+func (g target) Metric(t testing.TB, name string, labels map[string]string) (value float64) {
+	t.Helper()
+	g.must(t, "metric", Params{"name": name, "labels": labels}, &value)
+	return value
 }
 
 // Pause freezes the broker with its connections open.

@@ -75,6 +75,9 @@ func WithSeed(path string) Option {
 // WithStrict uses Kafka's defaults, waits and errors where test brokers are more lenient.
 func WithStrict() Option { return WithArgument("strict", true) }
 
+// WithKafkaVersion offers only the APIs, versions and features of a Kafka release, such as "3.6".
+func WithKafkaVersion(release string) Option { return WithArgument("kafka_version", release) }
+
 // WithSchemaRegistry serves a schema registry at [Broker.SchemaRegistryURL].
 func WithSchemaRegistry() Option { return WithArgument("schema_registry", true) }
 

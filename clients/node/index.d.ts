@@ -53,6 +53,8 @@ export interface BrokerOptions {
   containerListener?: string;
   /** Uses Kafka's defaults, waits and errors where test brokers are more lenient. */
   strict?: boolean;
+  /** A Kafka release, such as "3.6". Only its APIs, versions and features are offered. */
+  kafkaVersion?: string;
   console?: boolean;
   schemaRegistry?: boolean;
 }
@@ -108,13 +110,20 @@ export interface Controls {
   kill(): Promise<void>;
   /** Shuts it down cleanly. */
   stop(): Promise<void>;
-  /** Starts it again with the same port and data, after a clean shutdown if it is running. */
-  restart(): Promise<void>;
+  /**
+   * Starts it again with the same port and data, after a clean shutdown if it is running. A cluster restarts
+   * its nodes one at a time. `config` changes settings until `recover()` or `reset()`.
+   */
+  restart(options?: { config?: Config }): Promise<void>;
   /** Freezes it with its connections open. */
   pause(): Promise<void>;
   resume(): Promise<void>;
   /** What it has logged, across restarts. A cluster gives the logs of all its nodes. */
   log(): Promise<string>;
+  /** The metrics by series, such as `name{topic="a"}`. A cluster adds up its running nodes. */
+  metrics(): Promise<Record<string, number>>;
+  /** The sum of a metric's series that have these labels, or 0 if there are none. */
+  metric(name: string, labels?: Record<string, string | number>): Promise<number>;
   /** Those of a cluster apply to all its running nodes. */
   readonly faults: Faults;
   /** Calls any method of the test server, with the server's names and JSON values. */
@@ -161,7 +170,7 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
   leader(topic: string, partition?: number): Promise<BrokerNode>;
   /** Returns to the topics, records and users of the startup, with no groups or faults. */
   reset(): Promise<void>;
-  /** Resumes and restarts all nodes, and removes all faults. Data stays. */
+  /** Resumes and restarts all nodes, removes all faults and undoes changed settings. Data stays. */
   recover(): Promise<void>;
   /** Describes topics, group lag, faults, recent errors and the latest fetches. */
   report(): Promise<string>;

@@ -100,6 +100,11 @@ const toRecord = (record) => ({
   headers: record.headers.map((/** @type {any} */ [name, data]) => [name, decode(data)]),
 });
 
+/** @param {string[]} warnings */
+function warn(warnings) {
+  for (const warning of warnings) process.emitWarning(warning, "BarnabasWarning");
+}
+
 /** @param {Call} call @param {object} handles @returns {Call} */
 const bind = (call, handles) => (method, params) => call(method, { ...handles, ...params });
 
@@ -120,10 +125,14 @@ function controls(callBroker, node) {
     call,
     kill: () => call("kill"),
     stop: () => call("stop"),
-    restart: () => call("restart"),
+    async restart(options) {
+      warn((await call("restart", toParams(options)))?.warnings ?? []);
+    },
     pause: () => call("pause"),
     resume: () => call("resume"),
     log: () => call("log"),
+    metrics: () => call("metrics"),
+    metric: async (name, labels) => call("metric", toParams({ name, labels })),
     faults: {
       dropRequest: (api, filter) => addRule("drop_request", { api }, filter),
       dropResponse: (api, filter) => addRule("drop_response", { api }, filter),
@@ -224,7 +233,7 @@ async function start(options) {
     "start",
     toParams({ ...rest, topics: declared, seed: seed && resolve(seed) }),
   );
-  for (const warning of started.warnings) process.emitWarning(warning, "BarnabasWarning");
+  warn(started.warnings);
   const call = bind(callServer, { broker: started.broker });
 
   /** @type {api.BrokerNode[]} */

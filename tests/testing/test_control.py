@@ -124,13 +124,24 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
 
     for down, up in (("kill", "restart"), ("pause", "resume"), ("stop", "recover")):
         assert (call(down), call("is_running"), call(up), call("is_running")) == (None, False, None, True)
+    assert call("restart", config={"num.partitions": 2}) == {"warnings": []}
+    (warning,) = call("restart", config={"num.io.threads": 2}, node_id=1)["warnings"]
+    assert warning.startswith("num.io.threads has no effect")
+    end = "kafka_log_log_logendoffset"
+    assert (
+        call("metric", name=end, labels={"topic": "a"})
+        == call("metrics")[f'{end}{{partition="1",topic="a"}}']
+    )
     assert "INFO" in call("log")
     call("delete_topic", name="empty")
     call("reset")
     assert call("records", topic="a", missing_ok=True) == []
     call("close")
     assert not os.path.exists(started["brokers"][0]["data_dir"])
+    check_covers_the_api_and_is_documented(called)
 
+
+def check_covers_the_api_and_is_documented(called):
     owners = {
         KafkaBroker: "",
         KafkaCluster: "",

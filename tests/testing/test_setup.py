@@ -229,6 +229,89 @@ def test_wait_for_cleanup_returns_after_due_retention_and_compaction_have_run():
             assert [b"".join(one.value for one in kafka.records(name)) for name in configs] == expected
 
 
+@pytest.mark.parametrize(("compacts", "kept"), [(True, 1), (False, 3)])
+def test_wait_for_cleanup_compacts_internal_topics_unless_the_cleaner_is_off(compacts, kept):
+    config = {"log.roll.hours": 1, "log.cleaner.backoff.ms": 10**9, "log.cleaner.enable": compacts}
+    with KafkaBroker(topics="a", config=config) as kafka:
+        with closing(Consumer(kafka.confluent_config | {"group.id": "g"})) as consumer:
+            for offset in range(3):
+                consumer.commit(offsets=[TopicPartition("a", 0, offset)], asynchronous=False)
+        kafka.faults.advance_clock(7200)
+        kafka.wait_for_cleanup(timeout=100)
+        assert len(kafka.records("__consumer_offsets")) == kept
+        kafka.restart()
+        assert kafka.committed_offsets("g") == {"a": {0: 2}}
+
+
+def test_changed_settings_add_up_and_last_until_recover():
+    with KafkaBroker(topics={"a": {"records": ["x"]}}) as kafka:
+        kafka.restart(config={"num.partitions": 3})
+        with pytest.warns(UserWarning, match="num.io.threads has no effect"):
+            kafka.restart(config={"auto.create.topics.enable": False, "num.io.threads": 1})
+        kafka.kill()
+        kafka.restart()
+        kafka.create_topic("wide")
+        with pytest.raises(ClientError):
+            kafka.produce("missing", "x")
+        kafka.recover()
+        kafka.produce("narrow", "x")
+        assert [partition_count(kafka, name) for name in ("wide", "narrow")] == [3, 1]
+        assert contents(kafka, "a") == [(0, 0, None, b"x")]
+
+
+def partition_count(kafka, topic):
+    return kafka.metric("kafka_log_log_numlogsegments", {"topic": topic})
+
+
+def test_a_restart_with_bad_settings_leaves_the_broker_running_with_its_previous_ones():
+    with KafkaBroker() as kafka:
+        kafka.restart(config={"num.partitions": 2})
+        for key in ("listeners", "node.id", "super.users"):
+            with pytest.raises(ValueError, match=f"{key} cannot be"):
+                kafka.restart(config={key: "1"})
+        with pytest.raises(StartupError, match=r"num\.partitions"):
+            kafka.restart(config={"num.partitions": "many"})
+        kafka.create_topic("a")
+        assert partition_count(kafka, "a") == 2
+
+
+@pytest.mark.slow
+def test_a_cluster_restarts_its_brokers_and_its_controller_with_changed_settings():
+    with KafkaCluster(2, topics={"a": {"records": ["x"]}}) as cluster:
+        cluster.brokers[1].kill()
+        cluster.restart(config={"num.partitions": 3})
+        cluster.create_topic("wide", replication_factor=1)
+        cluster.brokers[1].restart(config={"broker.rack": "east"})
+        with Wire(cluster.brokers[1].port) as wire:
+            brokers = wire.ask(m.MetadataRequest(topics=[]), 12).brokers
+        assert {one.node_id: one.rack for one in brokers} == {1: None, 2: "east"}
+        cluster.recover()
+        cluster.create_topic("narrow", replication_factor=1)
+        cluster.wait_until_in_sync()
+        assert [partition_count(cluster, name) for name in ("wide", "narrow", "a")] == [3, 1, 2]
+        assert [partition_count(node, "a") for node in cluster.brokers] == [1, 1]
+        assert cluster.metrics()['kafka_log_log_logendoffset{partition="0",topic="a"}'] == 2
+
+
+def test_a_metric_adds_up_the_series_with_the_given_labels():
+    name = "kafka_server_brokertopicmetrics_messagesin_total"
+    with KafkaBroker(
+        topics={"a": {"records": ["1", "2"]}, "b": {"partitions": 2, "records": ["3"]}}
+    ) as kafka:
+        assert [kafka.metric(name, {"topic": topic}) for topic in "abc"] == [2, 1, 0]
+        assert kafka.metric(name) == kafka.metrics()[name] == kafka.metric("kafka_log_log_logendoffset") == 3
+        assert kafka.metric("kafka_log_log_logendoffset", {"topic": "b", "partition": 0}) == 1
+        assert kafka.metric("kafka_network_requestmetrics_totaltimems_count", {"request": "Produce"}) == 2
+        assert kafka.metric("kafka_consumergroup_lag", {"consumergroup": "none"}) == 0
+        with pytest.raises(ValueError, match=f"did you mean {name}"):
+            kafka.metric(name.removesuffix("_total"))
+        with pytest.raises(ValueError, match="no label 'topics'; use topic"):
+            kafka.metric(name, {"topics": "a"})
+        kafka.stop()
+        with pytest.raises(RuntimeError, match="running"):
+            kafka.metrics()
+
+
 def test_a_new_broker_sees_environment_variables_set_after_an_earlier_one_started(broker, monkeypatch):
     monkeypatch.setenv("PARTITIONS", "3")
     providers = {

@@ -29,7 +29,7 @@ def command() -> None:
             set_blocking(fd)
     except OSError:
         raise click.UsageError("standard input and output must be open") from None
-    warnings.simplefilter("ignore", UserWarning)  # `start` returns them
+    warnings.simplefilter("ignore", UserWarning)  # `start` and `restart` return them
     control = Control(SharedTrial.join())
     try:
         with open(take_input(), "rb") as requests:

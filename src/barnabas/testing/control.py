@@ -147,8 +147,10 @@ class Control:
         started: _Started = _take("broker", params, self._started)
         if method == "close" and not params:
             self._started.pop(handle, None)
-        member = getattr(started.owner(method, params), method.rpartition(".")[2])
-        return self._to_json(_invoke(method, member, params), started)
+        owner: Any = started.owner(method, params)
+        changes_settings = method == "restart" and params.get("config") is not None
+        result = _invoke(method, getattr(owner, method.rpartition(".")[2]), params)
+        return {"warnings": owner._warnings} if changes_settings else self._to_json(result, started)
 
     def _start(self, options: dict[str, Any]) -> object:
         kafka = KafkaCluster(**options) if "brokers" in options else KafkaBroker(**options)

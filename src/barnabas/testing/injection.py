@@ -76,6 +76,7 @@ class FaultBroker(Broker):
         self._is_restarting = False
         self._dispatcher.reactor = self._reactor
         self._dispatcher.compact = lambda: self._cleaning.check_now()  # noqa: PLW0108 - set at startup
+        self._dispatcher.compacts = settings.boolean("log.cleaner.enable")
         self._dispatcher.restart = self._restart if may_restart else None
 
     @property
@@ -92,6 +93,9 @@ class FaultBroker(Broker):
         """Before startup, take over an exploration's rules, counts and history from an earlier process."""
         self._dispatcher.resume_trial(rules, requests)
         self._dispatcher.record(history)
+
+    def _unlimited_listeners(self) -> frozenset[str]:
+        return super()._unlimited_listeners() | {INTERNAL_LISTENER}
 
     def _restart(self) -> None:
         if not self._is_restarting:
@@ -125,11 +129,12 @@ class FaultDispatcher(Dispatcher):
 
     Attributes:
         cuts: the state of each `rebalance_mid_batch` rule, by the id of that object.
-        reactor, compact, restart: set by `FaultBroker`.
+        reactor, compact, compacts, restart: set by `FaultBroker`.
     """
 
     reactor: Reactor
     compact: Callable[[], None]
+    compacts: bool
     restart: Callable[[], None] | None = None
 
     def __init__(self, **options: Any) -> None:
@@ -204,7 +209,7 @@ class FaultDispatcher(Dispatcher):
             case [("clear_traffic", True)]:
                 self.recent.clear()
             case [("clean_logs", True)]:
-                pending = list(pending_cleanup(self.services))
+                pending = list(pending_cleanup(self.services, compacts=self.compacts))
                 self.compact()
                 return {"pending": pending}
             case [_, *_]:
@@ -375,8 +380,10 @@ class FaultDispatcher(Dispatcher):
     ) -> tuple[FaultRule | None, Any]:
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
-        self._served_version(key, header.api_version)  # an API that is not served has no name to count
+        served = self._served_to(connection, key, header.api_version)  # an unknown API has no name to count
         self._requests[key] += 1
+        if served.decode is None:
+            return None, None
         # Clients refresh the metadata of every topic that they ever used.
         is_noted = key in RECORD_APIS or (key != ApiKey.METADATA and len(frame) <= INSPECTED_BYTES_MAX)
         if not (rules or is_noted) or (request := self._decoded(header, frame)) is None:

@@ -7,11 +7,12 @@ import os
 import re
 import threading
 import warnings
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
 from functools import cached_property, partial
 from itertools import count as counter
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal, Self, TypedDict, Unpack
 
@@ -22,6 +23,7 @@ from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
+from barnabas.protocol.releases import find_release
 from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
@@ -29,16 +31,19 @@ from barnabas.testing.arguments import Data, Headers
 from barnabas.testing.exploration import shared_trial
 from barnabas.testing.exploration.history import matches
 from barnabas.testing.faults import Faults
-from barnabas.testing.node import Node, _reserve_port
+from barnabas.testing.node import ControllerNode, Node, _reserve_port, no_effect_warnings, warn_of_ignored
 from barnabas.testing.node_settings import (
     DEFAULTS,
     HOST,
     INTERNAL_LISTENER,
     PASSWORD,
     RESERVED,
+    RESERVED_PER_NODE,
     USERNAME,
     Login,
     Security,
+    broker_settings,
+    changed_settings,
 )
 from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, in_thread, now_s, sleep, wait_while
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
@@ -49,7 +54,6 @@ if TYPE_CHECKING:
 _CONTROLLER_ID: Final = 1000
 _BROKERS_MAX: Final = 32
 _LOG_DIRS_MAX: Final = 32
-_RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
 _AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 
@@ -71,6 +75,7 @@ class Options(TypedDict, total=False):
         security: the protocol of the client listener; PLAINTEXT, or SASL_PLAINTEXT if there are users.
         sasl_mechanism: PLAIN by default.
         strict: use Apache Kafka's defaults, waits and errors where test brokers are more lenient.
+        kafka_version: offer only the APIs, versions and features of this Kafka release, such as "3.6".
         console: serve the web console at `console_url`; needs the `web` extra.
         schema_registry: serve a schema registry at `schema_registry_url`; needs the `registry` extra.
     """
@@ -87,6 +92,7 @@ class Options(TypedDict, total=False):
     security: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]
     sasl_mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]
     strict: bool
+    kafka_version: str
     console: bool
     schema_registry: bool
 
@@ -95,13 +101,16 @@ class _OutageError(RuntimeError):
     """No broker is running."""
 
 
-def _broker_settings(name: str, given: object, reserved: Collection[str]) -> dict[str, Any]:
-    config = arguments.configs(name, given)
-    keys = {key.partition("=")[0].strip() for key in config}  # as the broker reads its overrides
-    if refused := keys.intersection(reserved):
-        hint = "; use the log_dirs argument" if min(refused) in ("log.dir", "log.dirs") else ""
-        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker{hint}")
-    return config
+def _release_name(given: object) -> str:
+    text = arguments.text("kafka_version", given)
+    try:
+        return find_release(text).name
+    except ValueError as error:
+        raise ValueError(f"kafka_version: {error}") from None
+
+
+def _is_set(config: Mapping[str, object], key: str, text: str) -> bool:
+    return str(config.get(key)).strip().lower() == text
 
 
 class _Kafka:
@@ -113,14 +122,16 @@ class _Kafka:
         if unknown := options.keys() - Options.__annotations__:
             raise TypeError(f"unknown argument {min(unknown)!r}; use {', '.join(Options.__annotations__)}")
         self._seed = load_seed(options.get("seed"), options.get("topics", ()), options.get("users"))
-        self._config = _broker_settings("config", options.get("config"), RESERVED)
+        self._config = broker_settings("config", options.get("config"), RESERVED)
         if arguments.flag("strict", options.get("strict")):
             self._config.setdefault("compatibility.strict", True)
-        self._defaults = {} if self._is_set("compatibility.strict", "true") else DEFAULTS
+        if (release := options.get("kafka_version")) is not None:
+            self._config.setdefault("compatibility.kafka.version", _release_name(release))
+        self._defaults = {} if _is_set(self._config, "compatibility.strict", "true") else DEFAULTS
         self._first_id = self._take_node_id()
         self._own_configs = self._read_own_configs(options.get("broker_config"))
-        self._controller_config = _broker_settings(
-            "controller_config", options.get("controller_config"), _RESERVED_PER_NODE
+        self._controller_config = broker_settings(
+            "controller_config", options.get("controller_config"), RESERVED_PER_NODE
         )
         if self._controller_config and not isinstance(self, KafkaCluster):
             raise ValueError("controller_config needs a cluster; a standalone broker takes it all in config")
@@ -151,9 +162,6 @@ class _Kafka:
         self._on_report: Callable[[str], None] | None = None
         self.faults = Faults(lambda: self.brokers)
 
-    def _is_set(self, key: str, text: str) -> bool:
-        return str(self._config.get(key)).strip().lower() == text
-
     def _take_node_id(self) -> int:
         given = str(self._config.pop("node.id", self._config.pop("broker.id", 1)))
         return arguments.integer("node.id", int(given) if given.isdecimal() else given)
@@ -167,7 +175,7 @@ class _Kafka:
         for key, config in (given or {}).items():
             if str(key) not in ids:
                 raise ValueError(f"broker_config has the unknown node id {key!r}; use {', '.join(ids)}")
-            found[ids[str(key)]] = _broker_settings(f"broker_config[{key}]", config, _RESERVED_PER_NODE)
+            found[ids[str(key)]] = broker_settings(f"broker_config[{key}]", config, RESERVED_PER_NODE)
         return found
 
     def _configure_access(self) -> None:
@@ -196,7 +204,7 @@ class _Kafka:
             self._owner, self._used = os.getpid(), inspection.Used()
             given = set(self._config).union(self._controller_config, *self._own_configs.values())
             ignored = self._start_nodes(root, cleanup)
-            self._warnings = [f"{key} has no effect: {why}" for key, why in ignored.items() if key in given]
+            self._warnings = no_effect_warnings(ignored, given)
             if self._container:
                 self._warnings.append("the container listener is open to the network")
             for text in self._warnings:
@@ -251,13 +259,19 @@ class _Kafka:
         self._apply_seed()
 
     def recover(self) -> None:
-        """Resume or restart every paused or stopped broker, and remove the fault rules. Data stays."""
+        """Resume or restart every broker that is down or has changed settings, and remove the fault rules.
+
+        The settings are the declared ones again. Data stays.
+        """
         for node in self.brokers:
             node.resume()
         self.faults.clear()
         for node in self.brokers:
             if not node.is_running:
-                node.restart()
+                node._restart({})
+        for node in self.brokers:  # after the others, so that replicas can take over
+            if node._changes:
+                node._restart({})
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
         """Start the processes; return each ignored setting with the reason."""
@@ -495,7 +509,8 @@ class _Kafka:
         is_widened = any(
             rule["action"] == "add_partitions" and matches(rule["topic"], topic) for rule in state["rules"]
         )
-        may_create = not self._is_set("auto.create.topics.enable", "false")
+        config = {**self._config, **self._running()[0]._changes}
+        may_create = not _is_set(config, "auto.create.topics.enable", "false")
         with self._client() as client:
             known = client.topic(topic, create=may_create)
             self._wait_on_each(partial(inspection.missing_topic, topic))
@@ -574,6 +589,19 @@ class _Kafka:
             arguments.seconds("timeout", timeout),
         )
 
+    def metrics(self) -> dict[str, float]:
+        """Return the metrics by series, such as `name{topic="a"}`, added up over the running brokers.
+
+        Needs the `web` extra.
+        """
+        from barnabas.testing import metrics  # noqa: PLC0415 - needs an extra
+
+        return metrics.by_series(one for node in self._running() for one in node._samples())
+
+    def metric(self, name: str, labels: Mapping[str, object] | None = None) -> float:
+        """Return the sum of a metric's series that have these labels, over the running brokers."""
+        return sum(node.metric(name, labels) for node in self._running())
+
     async def wait_for_records_async(
         self, topic: str, count: int = 1, *, timeout: float = TIMEOUT_S
     ) -> list[ConsumedRecord]:
@@ -612,9 +640,10 @@ class KafkaBroker(_Kafka):
         """Shut the broker down cleanly. Its data stays for `restart`."""
         self.brokers[0].stop()
 
-    def restart(self) -> None:
-        """Restart with the same port and data, after a clean shutdown if still running."""
-        self.brokers[0].restart()
+    def restart(self, config: Mapping[str, object] | None = None) -> None:
+        """Restart with the same port and data, and with changes to its settings. See `Node.restart`."""
+        changes, (node,) = changed_settings(config), self.brokers
+        self._warnings = warn_of_ignored(node._restart({**node._changes, **changes}), changes)
 
     def pause(self) -> AbstractContextManager[object]:
         """Freeze the broker, connections open, until `resume` or the end of a `with` block."""
@@ -642,7 +671,7 @@ class KafkaCluster(_Kafka):
         shared: dict[str, object] = {f"{name}.replication.factor": min(3, self._size) for name in topics}
         shared |= {f"{name}.min.isr": 1 if self._defaults else min(2, self._size) for name in topics[2:]}
         controller_id = max(_CONTROLLER_ID, self._first_id + self._size)
-        controller = self._controller = Node(controller_id, root, cleanup, lambda _: None)
+        controller = self._controller = ControllerNode(controller_id, root, cleanup, lambda _: None)
         address = f"{HOST}:{controller.port}"
         role = {"process.roles": "controller", "listeners": f"CONTROLLER://{address}"}
         controller._config = {**self._defaults, **shared, **self._config, **self._controller_config, **role}
@@ -661,6 +690,23 @@ class KafkaCluster(_Kafka):
         return {key: why for key, why in ignored.items() if key in unused} | {
             key: why for key, why in not_applied.items() if key in self._controller_config
         }
+
+    def restart(self, config: Mapping[str, object] | None = None) -> None:
+        """Restart the brokers one at a time, and then the controller if there are settings to change."""
+        changes = changed_settings(config)
+        ignored: dict[str, str] = {}
+        for node in sorted(self.brokers, key=attrgetter("is_running")):
+            ignored |= node._restart({**node._changes, **changes})
+            if all(one.is_running for one in self._nodes):
+                self.wait_until_in_sync()
+        unused = self._controller._restart({**self._controller._changes, **changes}) if changes else {}
+        self._warnings = warn_of_ignored(ignored, changes.keys() & unused.keys())
+
+    def recover(self) -> None:
+        """As for a broker. The controller's settings are also the declared ones again."""
+        super().recover()
+        if self._controller._changes:
+            self._controller._restart({})
 
     @property
     def controller_address(self) -> str:

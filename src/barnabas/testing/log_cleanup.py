@@ -5,19 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from barnabas.handlers.services import Services
-from barnabas.handlers.topics import is_internal
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner.selection import measure
 from barnabas.storage.retention import RetentionRules, expired_by_size, expired_by_time
 
 
-def pending_cleanup(services: Services) -> Iterator[str]:
+def pending_cleanup(services: Services, *, compacts: bool = True) -> Iterator[str]:
     """Start due retention and roll compacted logs' old segments; yield a message per log with work left."""
     logs, now_ms = services.logs, services.clock.wall_ms()
     rules = RetentionRules(now_ms=now_ms, trusts_future=logs.registry.config.trusts_future_timestamps)
     for key, log in list(logs.registry.logs.items()):
         high_watermark = logs.registry.retention_high_watermark(key)
-        if high_watermark is None or is_internal(key[0]):
+        if high_watermark is None:
             continue
         if log.cleaning is not None:
             yield f"{log.name} is being compacted"
@@ -27,7 +26,7 @@ def pending_cleanup(services: Services) -> Iterator[str]:
             logs.retention.check_soon(key)
             logs.retention.run_step()
             yield f"{log.name} has expired segments"
-        elif log.config.compact:
+        elif log.config.compact and compacts:
             _roll_if_old(log, now_ms)
             found = measure(log, logs.registry.checkpoints.cleaner_offsets.get(key), high_watermark, now_ms)
             if found.is_due(log.config.min_cleanable_dirty_ratio):

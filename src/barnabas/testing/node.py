@@ -5,17 +5,21 @@ from __future__ import annotations
 import os
 import threading
 import time
+import warnings
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.system.sockets import is_free, reserve_port
 from barnabas.testing.faults import Faults
-from barnabas.testing.node_settings import HOST, config_texts
+from barnabas.testing.node_settings import HOST, changed_settings, config_texts
 from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, now_s, wait_while
+
+if TYPE_CHECKING:
+    from prometheus_client.samples import Sample
 
 _ENDED_RULES_MAX: Final = 30
 
@@ -32,6 +36,18 @@ def _reserve_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
         return reserve_port(cleanup, host, port)
     except OSError as error:
         raise StartupError(f"cannot listen on port {port}: {error.strerror}") from None
+
+
+def no_effect_warnings(ignored: Mapping[str, str], given: Collection[str]) -> list[str]:
+    return [f"{key} has no effect: {why}" for key, why in ignored.items() if key in given]
+
+
+def warn_of_ignored(ignored: Mapping[str, str], given: Collection[str]) -> list[str]:
+    """Warn the caller's caller of the given settings that have no effect, and return the warnings."""
+    texts = no_effect_warnings(ignored, given)
+    for text in texts:
+        warnings.warn(text, stacklevel=3)
+    return texts
 
 
 class Node:
@@ -53,6 +69,8 @@ class Node:
         self.log_dirs = [self.data_dir]
         self.faults = Faults(lambda: [self])
         self._config: Mapping[str, object] = {}
+        self._changes: Mapping[str, object] = {}
+        self._warnings: list[str] = []
         self._log_path = root / f"{node_id}.log"
         self._on_change = on_change
         self._process: NodeProcess | None = None
@@ -71,7 +89,9 @@ class Node:
 
     def __repr__(self) -> str:
         state = "running" if self.is_running else "paused" if self._is_paused else "stopped"
-        return f"<broker {self.node_id} at {HOST}:{self.port}, {state}>"
+        release = {**self._config, **self._changes}.get("compatibility.kafka.version")
+        limit = f", limited to Kafka {release}" if release else ""
+        return f"<broker {self.node_id} at {HOST}:{self.port}, {state}{limit}>"
 
     @property
     def is_running(self) -> bool:
@@ -113,14 +133,55 @@ class Node:
             self._end(cleanly=True)
             self._on_change(self)
 
-    def restart(self) -> None:
-        """Restart the broker, after a clean shutdown if still running."""
+    def restart(self, config: Mapping[str, object] | None = None) -> None:
+        """Restart the broker, after a clean shutdown if still running.
+
+        Args:
+            config: settings to change, until `recover` or `reset`. If the broker refuses them, it starts
+                with its previous ones, and this raises StartupError.
+        """
+        changes = changed_settings(config)
+        self._warnings = warn_of_ignored(self._restart({**self._changes, **changes}), changes)
+
+    def _restart(self, changes: Mapping[str, object]) -> dict[str, str]:
+        """Restart with these changes to the declared settings; return why settings are ignored."""
         with self._lock:
             if self._process is not None:
-                self.stop()
-            self._launch()
-            self._wait_until_started()
+                self._shut_down()
+            previous, self._changes = self._changes, changes
+            try:
+                self._launch()
+                ignored = self._wait_until_started()
+            except StartupError:
+                if changes != previous:
+                    self._end()
+                    self._changes = previous
+                    self._restart(previous)
+                raise
             self._on_change(self)
+            return ignored
+
+    def _shut_down(self) -> None:
+        self.stop()
+
+    def metrics(self) -> dict[str, float]:
+        """Return the broker's metrics by series, such as `name{topic="a"}`. Needs the `web` extra."""
+        from barnabas.testing import metrics  # noqa: PLC0415 - needs an extra
+
+        return metrics.by_series(self._samples())
+
+    def metric(self, name: str, labels: Mapping[str, object] | None = None) -> float:
+        """Return the sum of a metric's series that have these labels, or 0 if there are none."""
+        from barnabas.testing import metrics  # noqa: PLC0415 - needs an extra
+
+        return metrics.total(self._samples(), name, labels)
+
+    def _samples(self) -> list[Sample]:
+        from barnabas.testing import metrics  # noqa: PLC0415 - needs an extra
+
+        if (process := self._process) is None or not self.is_running:
+            raise RuntimeError(f"broker {self.node_id} is not running")
+        return metrics.read(socket_path(str(self.data_dir)), process.pid)
 
     def pause(self) -> AbstractContextManager[object]:
         """Freeze the broker with SIGSTOP, connections open, until `resume` or the end of a `with` block."""
@@ -153,7 +214,7 @@ class Node:
             )
         )
         self._log_path.touch()
-        config = {**self._config, "node.id": self.node_id}
+        config = {**self._config, **self._changes, "node.id": self.node_id}
         if len(self.log_dirs) > 1:
             if "," in str(self.data_dir):
                 raise StartupError(f"log_dirs needs a TMPDIR without a comma, unlike {self.data_dir}")
@@ -268,3 +329,10 @@ class Node:
         elif seconds < 0:
             raise ValueError("seconds must not be negative")
         self._clock_shift_ms += round(seconds * 1000)
+
+
+class ControllerNode(Node):
+    """The controller of a test cluster, which has no admin commands."""
+
+    def _shut_down(self) -> None:
+        self._end(cleanly=True)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from barnabas.system.extras import install_hint
+from barnabas.testing import arguments
 
 HOST: Final = "127.0.0.1"
 INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
@@ -41,6 +42,26 @@ RESERVED: Final = frozenset((
     "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
     "schema.registry.listener",
 ))  # fmt: skip
+RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
+_ACCESS_KEYS: Final = ("authorizer.class.name", "super.users")
+"""They are adjusted at startup so that the internal listener keeps its access."""
+
+
+def broker_settings(name: str, given: object, reserved: Collection[str]) -> dict[str, Any]:
+    config = arguments.configs(name, given)
+    keys = {key.partition("=")[0].strip() for key in config}  # as the broker reads its overrides
+    if refused := keys.intersection(reserved):
+        hint = "; use the log_dirs argument" if min(refused) in ("log.dir", "log.dirs") else ""
+        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker{hint}")
+    return config
+
+
+def changed_settings(given: object) -> dict[str, Any]:
+    """Validate the `config` argument of `restart`."""
+    config = broker_settings("config", given, RESERVED_PER_NODE)
+    if refused := config.keys() & _ACCESS_KEYS:
+        raise ValueError(f"config: {min(refused)} cannot be changed by a restart; give it at startup")
+    return config
 
 
 def _login_module(mechanism: str) -> str:

@@ -27,7 +27,7 @@ class Scraper:
 
     def __init__(self, broker_socket: str, broker_pid: int) -> None:
         self._broker_socket = broker_socket
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._recent = RecentTimes()
         self._recent_flushes = RecentTimes()
         self._process = ProcessCollector(pid=lambda: broker_pid, registry=None)
@@ -40,15 +40,19 @@ class Scraper:
         """
         encoder, content_type = choose_encoder(accept)
         with self._lock:
+            registry = CollectorRegistry(auto_describe=False)
+            registry.register(_FixedCollector(self.collect()))
+            return content_type, encoder(registry)
+
+    def collect(self) -> list[Metric]:
+        """Return all metrics. Raises NoBrokerError or CommandError."""
+        with self._lock:
             statistics = ask(self._broker_socket, "statistics", timeout_s=RESPONSE_TIMEOUT_S)
             times, recent = self._recent.update(statistics["now_us"], statistics["requests"])
             flushes = self._recent_flushes.update(
                 statistics["now_us"], flushes_as_requests(statistics["flushes"]["times"])
             )
-            registry = CollectorRegistry(auto_describe=False)
-            registry.register(_FixedCollector(self._process.collect()))
-            registry.register(_FixedCollector(families(statistics, times, recent, flushes)))
-            return content_type, encoder(registry)
+            return [*self._process.collect(), *families(statistics, times, recent, flushes)]
 
     def health(self) -> dict[str, Any]:
         """Return the broker's health, without waiting for scrapes. Raises NoBrokerError or CommandError."""

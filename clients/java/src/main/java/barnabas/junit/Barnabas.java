@@ -65,6 +65,9 @@ public @interface Barnabas {
   /** Whether to use Kafka's defaults, waits and errors where test brokers are more lenient. */
   boolean strict() default false;
 
+  /** A Kafka release, such as "3.6". Only its APIs, versions and features are offered. */
+  String kafkaVersion() default "";
+
   /** Whether to serve a schema registry. */
   boolean schemaRegistry() default false;
 

@@ -1,6 +1,7 @@
 package barnabas.junit;
 
 import com.google.gson.JsonElement;
+import com.google.gson.reflect.TypeToken;
 import java.nio.file.Path;
 import java.util.HashMap;
 import java.util.List;
@@ -33,9 +34,34 @@ public class Node {
     send("stop", Map.of());
   }
 
-  /** Starts it again with the same port and data, after a clean shutdown if it is running. */
+  /**
+   * Starts it again with the same port and data, after a clean shutdown if it is running. A cluster
+   * restarts its nodes one at a time.
+   */
   public void restart() {
     send("restart", Map.of());
+  }
+
+  /** Restarts it with changes to its settings, which last until {@link TestBroker#recover} or a reset. */
+  public void restart(Map<String, ?> config) {
+    JsonElement warnings = send("restart", Map.of("config", config)).getAsJsonObject().get("warnings");
+    TestServer.stream(warnings).forEach(warning -> Output.warn(warning.getAsString()));
+  }
+
+  /** Returns its metrics by series, such as <code>name{topic="a"}</code>. A cluster adds up its nodes. */
+  public Map<String, Double> metrics() {
+    var type = new TypeToken<Map<String, Double>>() {}.getType();
+    return TestServer.JSON.fromJson(send("metrics", Map.of()), type);
+  }
+
+  /** Returns the sum of a metric's series. */
+  public double metric(String name) {
+    return metric(name, Map.of());
+  }
+
+  /** Returns the sum of a metric's series that have these labels, or 0 if there are none. */
+  public double metric(String name, Map<String, ?> labels) {
+    return send("metric", Map.of("name", name, "labels", labels)).getAsDouble();
   }
 
   /** Freezes it with its connections open. */

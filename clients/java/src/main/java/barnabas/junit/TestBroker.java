@@ -192,7 +192,7 @@ public final class TestBroker extends Node implements AutoCloseable {
     send("reset", Map.of());
   }
 
-  /** Resumes and restarts all nodes, and removes all faults. Data stays. */
+  /** Resumes and restarts all nodes, removes all faults and undoes changed settings. Data stays. */
   public void recover() {
     send("recover", Map.of());
   }
@@ -280,6 +280,11 @@ public final class TestBroker extends Node implements AutoCloseable {
     /** Uses Kafka's defaults, waits and errors where test brokers are more lenient. */
     public Builder strict() {
       return argument("strict", true);
+    }
+
+    /** Offers only the APIs, versions and features of a Kafka release, such as "3.6". */
+    public Builder kafkaVersion(String release) {
+      return argument("kafka_version", release);
     }
 
     /** Serves a schema registry. */

@@ -123,6 +123,17 @@ class TestBrokerTest {
   }
 
   @Test
+  @Barnabas(kafkaVersion = "3.6")
+  void kafkaVersionMetricsAndChangedSettings(TestBroker kafka) {
+    assertContains(kafka.report(), "limited to Kafka 3.6");
+    kafka.restart(Map.of("num.partitions", 2));
+    kafka.produce("b", "x", "y");
+    assertEquals(2, kafka.metric("kafka_log_log_logendoffset", Map.of("topic", "b", "partition", 0)));
+    assertEquals(2, kafka.metric("kafka_log_log_numlogsegments"));
+    assertEquals(2.0, kafka.metrics().get("kafka_server_replicamanager_partitioncount"));
+  }
+
+  @Test
   void anArgumentIsMergedWithTheOtherOptions() {
     var builder = TestBroker.builder().topic("a", 1, 1).argument("topics", List.of("b")).topic("c", 1);
     builder.config("num.partitions", 2).argument("config", Map.of("log.retention.ms", -1));

@@ -1,0 +1,162 @@
+"""`kafka_version` and `--kafka-version`. tests/interop/test_release_oracle.py compares them with Kafka."""
+
+import os
+import sys
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer, Producer
+
+from barnabas.client import configs
+from barnabas.client.share_consumer import Acknowledge, ShareConsumer
+from barnabas.config.settings import load_settings
+from barnabas.config.sources import SettingsError
+from barnabas.handlers.api.api_18_api_versions import SUPPORTED_FEATURES
+from barnabas.handlers.routes import ROUTES
+from barnabas.metadata.image import ConfigResourceType
+from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.releases import RELEASES, find_release
+from barnabas.testing import KafkaBroker, KafkaCluster
+from harness.broker import BarnabasBroker
+from harness.wire import Wire, fetch_request
+from tests.support.releases import answer_to, offered, refusal
+from tests.support.user_commands import run
+
+
+@pytest.fixture(scope="module")
+def old():
+    with KafkaBroker(kafka_version="3.6.1", topics={"a": {"records": ["x"]}}) as kafka:
+        yield kafka
+
+
+def test_the_newest_release_limits_nothing():
+    newest = find_release(RELEASES[-1])
+    advertised = {key: route.advertised for key, route in ROUTES.items()}
+    assert newest.limit_apis(advertised) == advertised
+    assert newest.supported_features == SUPPORTED_FEATURES
+
+
+def test_api_versions_has_only_the_apis_and_features_of_the_release(old):
+    versions, supported, finalized = offered(old.brokers[0].port)
+    assert (versions[ApiKey.PRODUCE], versions[ApiKey.FETCH]) == (range(10), range(4, 16))
+    assert ApiKey.CONSUMER_GROUP_HEARTBEAT not in versions
+    assert (supported, finalized) == ({"metadata.version": (1, 14)}, {"metadata.version": 14})
+
+
+def test_a_newer_request_closes_the_connection_even_after_the_helpers_sent_it(old):
+    port = old.brokers[0].port
+    assert len(old.records("a")) == 1
+    with old.faults.error("Fetch", "NOT_LEADER_OR_FOLLOWER") as rule:
+        assert (answer_to(port, m.FetchRequest(), 18), rule.hits) == ("closed", 0)
+    assert answer_to(port, m.FetchRequest(), 16) == "closed"
+    assert answer_to(port, m.FetchRequest(), 15) == 0
+    assert answer_to(port, m.ConsumerGroupHeartbeatRequest(), 0) == "closed"
+    assert answer_to(port, m.ApiVersionsRequest(), 4) == 35
+    assert "Kafka 3.6 does not offer Fetch v18" in old.report()
+    assert old.metric("kafka_network_requestmetrics_requests_total", {"request": "Fetch", "version": 18}) > 0
+
+
+def test_a_consumer_with_the_new_protocol_gets_nothing_and_a_classic_one_works(old):
+    settings = old.confluent_config | {"group.id": "g", "auto.offset.reset": "earliest"}
+    new = Consumer(settings | {"group.protocol": "consumer"})
+    new.subscribe(["a"])
+    assert new.poll(1) is None  # librdkafka reports no error on Apache Kafka 3.6 either
+    assert "running, limited to Kafka 3.6" in old.report()
+    new.close()
+    classic = Consumer(settings)
+    classic.subscribe(["a"])
+    assert classic.poll(60).value() == b"x"
+    classic.close()
+    old.wait_until_consumed("g")
+    old.reset()
+    assert old.committed_offsets("g") == {}
+
+
+def test_a_feature_that_is_off_by_default_fails_its_requests_until_an_upgrade():
+    heartbeats = ((m.ConsumerGroupHeartbeatRequest(), 0), (m.ShareGroupHeartbeatRequest(), 1))
+    with KafkaBroker(kafka_version="3.9", topics={"a": {"records": ["x"]}}) as kafka:
+        port = kafka.brokers[0].port
+        for release, expected in (("3.9", [35, "closed"]), ("4.1", ["on", 35]), ("4.2", ["on", "on"])):
+            kafka.restart(config={"compatibility.kafka.version": release})
+            assert [refusal(port, *one) for one in heartbeats] == expected
+            assert "a-0: start 0, end 1" in kafka.report()
+            kafka.reset()
+
+
+@pytest.mark.parametrize(("release", "letters"), [("4.3", 0), ("4.4", 1)])
+def test_rejected_records_reach_a_dead_letter_queue_only_from_4_4_on(release, letters):
+    queue = {"config": {"errors.deadletterqueue.group.enable": True}}
+    topics = {"a": {"records": ["x"]}, "dlq.a": queue}
+    with KafkaBroker(kafka_version=release, topics=topics) as kafka, kafka._client() as client:
+        settings = {"share.auto.offset.reset": "earliest", "errors.deadletterqueue.topic.name": "dlq.a"}
+        changes = [
+            configs.Alteration(operation=configs.Operation.SET, name=key, value=value)
+            for key, value in settings.items()
+        ]
+        configs.alter(client, configs.Resource(kind=ConfigResourceType.GROUP, name="g"), changes)
+        consumer, received = ShareConsumer(client, "g", "a"), []
+        while not received:
+            consumer.poll(lambda records: received.extend(records) or Acknowledge.REJECT)
+        kafka.wait_until_consumed("g")
+        assert len(kafka.records("dlq.a")) == letters
+
+
+def test_a_cluster_of_the_oldest_release_replicates_transactions_through_a_failover():
+    with KafkaCluster(kafka_version="3.0", topics={"a": 3}) as cluster:
+        producer = Producer(cluster.confluent_config | {"transactional.id": "t"})
+        producer.init_transactions(60)
+        for value in "12":
+            producer.begin_transaction()
+            for partition in range(3):
+                producer.produce("a", value, partition=partition)
+            producer.commit_transaction(60)
+            if value == "1":
+                cluster.leader("a").kill()
+        assert [one.value for one in cluster.wait_for_records("a", 6)] == [b"1", b"2"] * 3
+        cluster.recover()
+        cluster.wait_until_in_sync()
+        for node in cluster.brokers:
+            assert answer_to(node.port, m.FetchRequest(), 13) == "closed"
+            assert answer_to(node.port, m.DescribeQuorumRequest(), 1) == "closed"  # a forwarded API
+
+
+def test_serve_limits_its_listener_and_the_fast_path(tmp_path):
+    broker = BarnabasBroker(tmp_path)
+    plain = broker.command()
+    broker.command = lambda: [*plain, "--kafka-version", "3.0"]
+    with broker:
+        with Wire(broker.port) as wire:
+            wire.make_topic("a")
+            assert wire.produce_values("a", [b"x"]) == 0
+            assert wire.fetch("a", 0).high_watermark == 1
+        assert answer_to(broker.port, fetch_request("a", 0), 13) == "closed"
+        assert offered(broker.port)[1:] == ({}, {})
+
+
+@pytest.mark.slow
+def test_run_limits_its_broker_and_the_commands_work_with_it():
+    script = """
+        barnabas topics create a && echo x | barnabas produce a &&
+        barnabas consume a --group g --from-beginning --exit-at-end && barnabas groups describe g && exit 7
+    """
+    command = [sys.executable, "-m", "barnabas", "run", "--kafka-version", "3.0", "--report"]
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    done = run(*command, "--", "sh", "-c", script, PATH=path)
+    assert (done.returncode, "limited to Kafka 3.0" in done.stdout) == (7, True), done.stdout
+
+
+@pytest.mark.parametrize("given", ["2.8", "4.5", "3", "3.6.x", "", "latest", 3.6])
+def test_an_unknown_release_is_refused(given):
+    with pytest.raises(ValueError, match=r"kafka_version.*(use 3\.0, 3\.1|must be a string)"):
+        KafkaBroker(kafka_version=given)
+
+
+def test_a_setting_that_cannot_apply_is_refused():
+    for text in ("2.8", ""):
+        with pytest.raises(SettingsError, match=f"{text!r} is not a known Kafka release"):
+            load_settings(overrides=[f"compatibility.kafka.version={text}"])
+    member = ["process.roles=broker", "controller.quorum.bootstrap.servers=127.0.0.1:1"]
+    member += ["controller.listener.names=CONTROLLER", "listeners=PLAINTEXT://127.0.0.1:0"]
+    with pytest.raises(SettingsError, match="besides the inter-broker listener"):
+        load_settings(overrides=[*member, "compatibility.kafka.version=3.6"])
