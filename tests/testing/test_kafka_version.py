@@ -3,11 +3,14 @@
 import os
 import sys
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 from confluent_kafka import Consumer, Producer
 
 from barnabas.client import configs
+from barnabas.client.cluster import Cluster
+from barnabas.client.replication import describe_cluster
 from barnabas.client.share_consumer import Acknowledge, ShareConsumer
 from barnabas.config.settings import load_settings
 from barnabas.config.sources import SettingsError
@@ -144,6 +147,32 @@ def test_run_limits_its_broker_and_the_commands_work_with_it():
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = run(*command, "--", "sh", "-c", script, PATH=path)
     assert (done.returncode, "limited to Kafka 3.0" in done.stdout) == (7, True), done.stdout
+
+
+def test_the_cluster_and_its_config_resources_can_be_described_with_older_versions():
+    kinds = (ConfigResourceType.TOPIC, ConfigResourceType.CLIENT_METRICS)
+    with KafkaBroker(kafka_version="3.9", topics="a") as kafka:
+        with Cluster([("127.0.0.1", kafka.brokers[0].port)]) as client:
+            change = configs.Alteration(operation=configs.Operation.SET, name="interval.ms", value="1000")
+            configs.alter(client, configs.Resource(kind=kinds[1], name="m"), [change])
+            assert [(one.kind, one.name) for one in configs.list_resources(client, kinds)] == [
+                (kinds[0], "a"),
+                (kinds[1], "m"),
+            ]
+            assert len(describe_cluster(client).brokers) == 1
+        assert "ApiVersions" not in kafka.report()  # negotiating a lower version is no error
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["3.0", "3.9"])
+def test_the_console_and_the_schema_registry_work(release):
+    with KafkaBroker(kafka_version=release, console=True, schema_registry=True) as kafka:
+        kafka.schemas.register("a-value", {"type": "string"})
+        kafka.produce("a", "x")
+        pages = "topics groups transactions schemas topic?topic=a configs?topic=a records?topic=a"
+        for page in ("", *pages.split()):
+            with urlopen(kafka.console_url + page) as response:
+                assert response.status == 200
 
 
 @pytest.mark.parametrize("given", ["2.8", "4.5", "3", "3.6.x", "", "latest", 3.6])

@@ -11,7 +11,7 @@ from typing import Any
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster
-from barnabas.client.errors import BrokerError, ClientError, UnsupportedByBrokerError
+from barnabas.client.errors import BrokerError, ClientError, InvalidArgumentError, UnsupportedByBrokerError
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.protocol import messages
 
@@ -118,11 +118,18 @@ def list_resources(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> lis
     Raises:
         BrokerError, ClientError: the broker cannot list resources of such a type.
     """
-    request = messages.ListConfigResourcesRequest(resource_types=[int(kind) for kind in kinds])
     try:
-        response = cluster.request_any(LIST_CONFIG_RESOURCES, request)
+        return _listed(cluster, kinds)
     except UnsupportedByBrokerError:
         return [resource for kind in kinds for resource in _resources_from_metadata(cluster, kind)]
+    except InvalidArgumentError:  # version 0, of Kafka 3.7 to 4.0, takes no types and lists client metrics
+        found = [resource for kind in kinds for resource in _resources_from_metadata(cluster, kind)]
+        return found + (_listed(cluster, ()) if ConfigResourceType.CLIENT_METRICS in kinds else [])
+
+
+def _listed(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> list[Resource]:
+    request = messages.ListConfigResourcesRequest(resource_types=[int(kind) for kind in kinds])
+    response = cluster.request_any(LIST_CONFIG_RESOURCES, request)
     if response.error_code:
         raise BrokerError(response.error_code, "config resources")
     return sorted(

@@ -4,6 +4,7 @@ import math
 import socket
 import time
 from collections import deque
+from copy import copy
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import DecodeError, ErrorCode
@@ -32,6 +33,8 @@ Fetches ask for less than 64 MiB, but a single batch may be larger.
 
 API_VERSIONS = 18
 _PRODUCE = 0
+_DESCRIBE_CLUSTER = 60
+_FIRST_WITH_FENCED_BROKERS = 2
 _SOFTWARE_NAME = "barnabas"
 
 _OTHER_PROTOCOL = "a TLS listener (set security.protocol with --command-config), or another service?"
@@ -98,7 +101,11 @@ class Conversation:
 
     def request_frame(self, api_key: int, request: Any, version: int | None = None) -> list[bytes]:
         """Encode a request as [length, header, body], and count it as in flight unless it has acks=0."""
-        return self._frame(api_key, self.version_of(api_key) if version is None else version, request)
+        version = self.version_of(api_key) if version is None else version
+        if api_key == _DESCRIBE_CLUSTER and version < _FIRST_WITH_FENCED_BROKERS:
+            request = copy(request)
+            request.include_fenced_brokers = False  # before Kafka 4.0, only active brokers can be listed
+        return self._frame(api_key, version, request)
 
     def _frame(self, api_key: int, version: int, request: Any) -> list[bytes]:
         correlation_id = self._next_correlation_id

@@ -95,7 +95,7 @@ class FaultContext(RequestContext):
     def _note_and_respond(self, parts: Sequence[Part], response: messages.Message | None) -> None:
         if response is None:
             self._note("a response that was not checked for errors")
-        elif self.connection.is_open:
+        elif self.connection.is_open and self.served.decode:  # negotiating ApiVersions down is no error
             recent, image = self._owner.recent, self.services.image
             recent.note_response(self.client_id, self.spec.name, response, image, self.connection)
         super().respond_parts(parts)
