@@ -112,9 +112,11 @@ export interface Controls {
   stop(): Promise<void>;
   /**
    * Starts it again with the same port and data, after a clean shutdown if it is running. A cluster restarts
-   * its nodes one at a time. `config` changes settings until `recover()` or `reset()`.
+   * its nodes one at a time.
    */
-  restart(options?: { config?: Config }): Promise<void>;
+  restart(): Promise<void>;
+  /** Restarts it with changes to its settings, which last until `recover()` or `reset()`. */
+  restartWith(config: Config): Promise<void>;
   /** Freezes it with its connections open. */
   pause(): Promise<void>;
   resume(): Promise<void>;

@@ -125,8 +125,9 @@ function controls(callBroker, node) {
     call,
     kill: () => call("kill"),
     stop: () => call("stop"),
-    async restart(options) {
-      warn((await call("restart", toParams(options)))?.warnings ?? []);
+    restart: () => call("restart"),
+    async restartWith(config) {
+      warn((await call("restart", toParams({ config: object(config, "config") }))).warnings);
     },
     pause: () => call("pause"),
     resume: () => call("resume"),

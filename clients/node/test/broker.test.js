@@ -104,7 +104,7 @@ test("an option is applied or refused", async (t) => {
 test("a Kafka version, metrics and changed settings", async (t) => {
   const kafka = await startBroker(t, { kafkaVersion: "3.6" });
   assert.match(await kafka.report(), /limited to Kafka 3.6/);
-  await kafka.restart({ config: { "num.partitions": 2 } });
+  await kafka.restartWith({ "num.partitions": 2 });
   await kafka.produce("a", ["x", "y"]);
   assert.equal(await kafka.metric("kafka_log_log_logendoffset", { topic: "a", partition: 0 }), 2);
   assert.equal(await kafka.metric("kafka_log_log_numlogsegments"), 2);

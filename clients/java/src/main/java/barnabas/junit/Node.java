@@ -43,7 +43,7 @@ public class Node {
   }
 
   /** Restarts it with changes to its settings, which last until {@link TestBroker#recover} or a reset. */
-  public void restart(Map<String, ?> config) {
+  public void restartWith(Map<String, ?> config) {
     JsonElement warnings = send("restart", Map.of("config", config)).getAsJsonObject().get("warnings");
     TestServer.stream(warnings).forEach(warning -> Output.warn(warning.getAsString()));
   }

@@ -126,7 +126,7 @@ class TestBrokerTest {
   @Barnabas(kafkaVersion = "3.6")
   void kafkaVersionMetricsAndChangedSettings(TestBroker kafka) {
     assertContains(kafka.report(), "limited to Kafka 3.6");
-    kafka.restart(Map.of("num.partitions", 2));
+    kafka.restartWith(Map.of("num.partitions", 2));
     kafka.produce("b", "x", "y");
     assertEquals(2, kafka.metric("kafka_log_log_logendoffset", Map.of("topic", "b", "partition", 0)));
     assertEquals(2, kafka.metric("kafka_log_log_numlogsegments"));
