@@ -20,7 +20,7 @@ _CREDENTIALS_MAX: Final = 4096
 
 def token_hmac(key: str, token_id: str) -> bytes:
     """Return a token's secret. Its Base64 form is the SCRAM password."""
-    return hmac.digest(key.encode(errors="surrogateescape"), token_id.encode(), "sha512")
+    return hmac.new(key.encode(errors="surrogateescape"), token_id.encode(), "sha512").digest()
 
 
 class TokenLogins:

@@ -60,7 +60,8 @@ class Scram(NamedTuple):
         )
 
     def sign(self, key: bytes, text: str) -> bytes:
-        return hmac.digest(bytes(key), text.encode(), self.hash_name)
+        # `hmac.digest` releases the GIL, and a worker thread would then hold up each of a request's users.
+        return hmac.new(bytes(key), text.encode(), self.hash_name).digest()
 
     def hash(self, data: bytes) -> bytes:
         return hashlib.new(self.hash_name, data).digest()
