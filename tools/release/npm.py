@@ -1,6 +1,7 @@
-"""The npm tarballs: `barnabas-testing`, and an optional package with each platform's bundle."""
+"""The npm tarballs, `barnabas-testing` and an optional package for each bundle, and their upload script."""
 
 import gzip
+import hashlib
 import io
 import json
 import tarfile
@@ -10,7 +11,7 @@ from typing import Any
 from tools.release import libraries
 from tools.release.bundles import Bundle
 from tools.release.libraries import Files
-from tools.release.workspace import FILE_TIME_S
+from tools.release.workspace import FILE_TIME_S, HERE
 
 _NAMES = {"macos": "darwin", "windows": "win32", "x86_64": "x64", "aarch64": "arm64"}
 _FOR_DEVELOPMENT = ("private", "scripts", "prettier", "devDependencies")
@@ -38,7 +39,11 @@ def build(version: str, bundles: Sequence[Bundle]) -> Files:
         built |= _tarball(
             package, {bundle.archive.name: bundle.archive.read_bytes()} | libraries.licenses(bundle)
         )
-    return built | _tarball(main, {name: files[name] for name in main["files"]} | libraries.licenses())
+    built |= _tarball(main, {name: files[name] for name in main["files"]} | libraries.licenses())
+    script = (HERE / "publish.sh.in").read_text()
+    for name in (*main["optionalDependencies"], main["name"]):
+        script += f"publish {name} {semver} {hashlib.sha1(built[f'npm/{name}-{semver}.tgz']).hexdigest()}\n"
+    return built | {"npm/publish.sh": script.encode()}
 
 
 def _tarball(package: dict[str, Any], files: Files) -> Files:
