@@ -1,6 +1,7 @@
 package barnabastest
 
 import (
+	"cmp"
 	_ "embed"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"sync"
 )
 
 const bundleModules = "barnabas.test/bundle-"
@@ -50,16 +52,11 @@ func findProgram() (string, error) {
 	if chosen := os.Getenv("BARNABAS_BIN"); chosen != "" {
 		return chosen, nil
 	}
-	own := thisRelease()
-	sha256 := own.SHA256[platform()]
+	name, sha256, fetch := ownBundle()
 	if sha256 == "" {
 		return "barnabas", nil
 	}
-	name := "barnabas-" + own.Version + "-" + platform()
-	program, err := cachedProgram(name, sha256, func() (string, error) {
-		folder, err := download(bundleModules + platform() + "@v" + own.Semver)
-		return filepath.Join(folder, name+".tar.gz"), err
-	})
+	program, err := cachedProgram(name, sha256, fetch)
 	if errors.Is(err, errDownload) {
 		if installed, missing := exec.LookPath("barnabas"); missing == nil {
 			fmt.Fprintf(os.Stderr, "%v\nbarnabas: the bundle is missing, so the PATH's barnabas runs: %s\n", err, installed)
@@ -67,6 +64,34 @@ func findProgram() (string, error) {
 		}
 	}
 	return program, err
+}
+
+// ownBundle returns this platform's bundle: its name, its checksum if there is one, and what downloads its archive.
+func ownBundle() (string, string, func() (string, error)) {
+	own := thisRelease()
+	name := "barnabas-" + own.Version + "-" + platform()
+	return name, own.SHA256[platform()], sync.OnceValues(func() (string, error) {
+		folder, err := download(bundleModules + platform() + "@v" + own.Semver)
+		return filepath.Join(folder, name+".tar.gz"), err
+	})
+}
+
+// Fetch puts this platform's broker into Go's module cache and unpacks it, so that tests can then run offline.
+// It returns the program's path. `go run barnabas.test/barnabastest/fetch` calls it.
+func Fetch() (string, error) {
+	name, sha256, fetch := ownBundle()
+	if chosen := os.Getenv("BARNABAS_BIN"); chosen != "" || sha256 == "" {
+		program, err := exec.LookPath(cmp.Or(chosen, "barnabas"))
+		if err != nil {
+			return "", fmt.Errorf("barnabas: %w; %s", err, installHint())
+		}
+		return program, nil
+	}
+	// Even if it is unpacked: a build may keep only the module cache.
+	if _, err := fetch(); err != nil {
+		return "", err
+	}
+	return cachedProgram(name, sha256, fetch)
 }
 
 var errDownload = errors.New("barnabas: cannot download the broker")
@@ -89,7 +114,8 @@ func download(module string) (string, error) {
 	if failed := new(exec.ExitError); errors.As(err, &failed) {
 		err = errors.New(found.Error + string(failed.Stderr))
 	}
-	return "", fmt.Errorf("%w with `go mod download %s`: %v; %s", errDownload, module, err, installHint())
+	const offline = "To test offline, first run `go run barnabas.test/barnabastest/fetch`, with the same BARNABAS_CACHE"
+	return "", fmt.Errorf("%w with `go mod download %s`: %v; %s. %s", errDownload, module, err, installHint(), offline)
 }
 
 // repairHint says how to repair a program that is in the cache.
@@ -98,7 +124,8 @@ func repairHint(program string) string {
 	if found == nil {
 		return ""
 	}
-	return "\nIf the bundle is damaged, delete " + found[1] + " to have it unpacked again."
+	return "\nIf the bundle is damaged, delete " + found[1] + " to have it unpacked again. " +
+		"If programs may not run there, set BARNABAS_CACHE to another folder."
 }
 
 // installHint says how to get the program on this platform.

@@ -35,7 +35,8 @@ function findProgram() {
 /** Says how to repair a program that is in the cache. @param {string} program */
 function repairHint(program) {
   const folder = /(.*[/\\]bundles[/\\]barnabas-[^/\\]+)[/\\]bin[/\\]/.exec(program)?.[1];
-  return folder ? `\nIf the bundle is damaged, delete ${folder} to have it unpacked again.` : "";
+  const advice = "If programs may not run there, set BARNABAS_CACHE to another folder.";
+  return folder ? `\nIf the bundle is damaged, delete ${folder} to have it unpacked again. ${advice}` : "";
 }
 
 /** Says how to get the program on this platform. */

@@ -73,6 +73,11 @@ def test_each_bundle_is_a_plain_archive_with_bytecode_and_licences(dist, platfor
         assert PurePosixPath(entry.name).parts[0] == top
     assert len({entry.name.lower() for entry in entries}) == len(entries), "macOS ignores case"
     files = {PurePosixPath(entry.name).relative_to(top): entry for entry in entries if entry.isfile()}
+    listed = files[PurePosixPath("CONTENTS")]
+    *lines, last = raw[listed.offset_data : listed.offset_data + listed.size].decode().splitlines()
+    kinds = {0o755: "x", 0o644: "-"}
+    expected = {f"{kinds[one.mode]} {one.size} {name}" for name, one in files.items() if one is not listed}
+    assert (set(lines), last) == (expected, "end")
     is_windows = platform.startswith("windows")
     assert files[PurePosixPath("bin/barnabas.exe" if is_windows else "bin/barnabas")].mode == 0o755
     if is_windows:  # whose paths have at most 259 characters; the manual leaves 130 to the user

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -90,9 +90,9 @@ def shared(dist):
         yield folder
 
 
-@pytest.fixture(scope="module")
-def registry(shared):
-    """A Verdaccio with the release's packages. It gets all others from this machine's registry."""
+@contextmanager
+def verdaccio(shared):
+    """Yield the URL of an empty registry. It gets other packages than ours from this machine's registry."""
     program = (
         toolchain.installed_node(Path(__file__).parent, "verdaccio").with_name("node_modules")
         / ".bin/verdaccio"
@@ -120,13 +120,23 @@ def registry(shared):
                 120,
                 retry_on=OSError,
             )
-            token = {f"npm_config_//127.0.0.1:{port}/:_authToken": "anonymous", "REGISTRY": url}
-            subprocess.run(
-                ["bash", "-ec", commands("Upload")], cwd=shared, env=os.environ | token, check=True
-            )
             yield url
         finally:
             server.terminate()
+
+
+def upload(folder, url):
+    variables = os.environ | {"REGISTRY": url, f"npm_config_{url[5:]}/:_authToken": "anonymous"}
+    command = ["bash", "-c", commands("Upload")]
+    return subprocess.run(command, cwd=folder, env=variables, capture_output=True, text=True, check=False)
+
+
+@pytest.fixture(scope="module")
+def registry(shared):
+    with verdaccio(shared) as url:
+        done = upload(shared, url)
+        assert done.returncode == 0, done.stderr
+        yield url
 
 
 @pytest.fixture(scope="module")
@@ -255,14 +265,109 @@ def test_a_process_that_is_killed_while_it_unpacks_leaves_nothing_that_the_next_
     assert bundles(cache) == [name]
 
 
-def test_a_damaged_bundle_is_reported_with_the_folder_to_delete(user, start, request):
+def test_a_bundle_with_a_missing_or_short_file_is_unpacked_again(user, start, request):
     cache = new_cache(user, request)
     user.run(*start, BARNABAS_CACHE=str(cache))
     (folder,) = (cache / "bundles").iterdir()
+    for pattern, damage in (
+        ("python/lib/python3.*/site-packages/barnabas/testing/fork_server.py", Path.unlink),
+        ("python/lib/python3.*/site-packages/barnabas/testing/schemas.py", lambda file: os.truncate(file, 9)),
+        ("bin/barnabas", lambda file: file.chmod(0o644)),
+        ("CONTENTS", lambda file: file.write_text(file.read_text().partition("\n")[0] + "\n")),
+    ):
+        (file,) = folder.glob(pattern)
+        content = file.read_bytes()
+        damage(file)
+        user.run(*start, BARNABAS_CACHE=str(cache))
+        assert (file.read_bytes(), bundles(cache)) == (content, [folder.name])
+    (folder / "added").touch()
+    user.run(*start, BARNABAS_CACHE=str(cache))
+    assert (folder / "added").exists(), "a complete bundle was replaced"
+
+
+def test_processes_that_start_together_repair_one_bundle(user, java, go, node, request):
+    cache = new_cache(user, request)
+    user.run(*node, BARNABAS_CACHE=str(cache))
+    (folder,) = (cache / "bundles").iterdir()
     shutil.rmtree(next(folder.glob("python/lib/python3.*/encodings")))
-    assert f"delete {folder} to" in user.run(*start, code=1, BARNABAS_CACHE=str(cache))
-    (folder / "bin/barnabas").chmod(0o644)
-    assert f"delete {folder} to" in user.run(*start, code=1, BARNABAS_CACHE=str(cache))
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(lambda start: user.run(*start, BARNABAS_CACHE=str(cache)), [java, go, node] * 2))
+    assert bundles(cache) == [folder.name]
+
+
+def test_other_damage_is_reported_with_a_command_that_exists_or_the_folder_to_delete(user, start, request):
+    def erase(pattern):
+        (file,) = folder.glob(f"python/lib/python3.*/{pattern}")
+        file.write_bytes(file.read_bytes()[:16].ljust(file.stat().st_size, b"\0"))
+        return user.run(*start, code=1, BARNABAS_CACHE=str(cache))
+
+    cache = new_cache(user, request)
+    user.run(*start, BARNABAS_CACHE=str(cache))
+    (folder,) = (cache / "bundles").iterdir()
+    advice = re.search("`(.*)` shows why", erase("site-packages/barnabas/testing/__pycache__/fork_server.*"))
+    assert "bad marshal data" in user.run(f"! {advice[1]}", user.home)
+    assert f"delete {folder} to" in erase("encodings/__pycache__/__init__.*")
+
+
+@pytest.mark.parametrize("home", ["noexec", "missing", "unset"])
+def test_without_a_usable_home_the_cache_is_a_private_temporary_folder(user, start, request, home):
+    (temporary := new_cache(user, request)).mkdir()
+    temporary.chmod(0o1777)
+    noexec = "mount -t tmpfs -o noexec,mode=1777 none '{}'\n".format
+    prelude = {
+        "noexec": noexec(user.home / ".cache"),
+        "missing": "export HOME=/nonexistent\n",
+        "unset": "unset HOME\n",
+    }[home]
+    variables = {"TMPDIR": str(temporary), "GOMODCACHE": str(user.home / "go/pkg/mod")}
+    command = f"export GOPROXY=off; {start[0][start[0].index('exec ') :]}"
+
+    def run(more="", code=0):
+        return user.run(command, start[1], code=code, prelude=prelude + more, **variables)
+
+    output = run(noexec(temporary), code=1)
+    assert re.search(r"\(noexec\); BARNABAS_CACHE chooses another folder", output), output
+    run()
+    cache = temporary / "barnabas-cache-65534"
+    assert (len(bundles(cache)), cache.stat().st_mode & 0o777) == (1, 0o700)
+    for owner, mode in ((65534, 0o777), (0, 0o700)):
+        os.chown(cache, owner, -1)
+        cache.chmod(mode)
+        assert "is not this user's private folder; BARNABAS_CACHE" in run(code=1)
+
+
+def test_go_tests_run_offline_after_the_step_that_fetches_the_broker(user, go, request):
+    folder, root = shutil.copytree(go[1], user.home / "offline"), new_cache(user, request)
+    subprocess.run(["chown", "-R", "65534:65534", folder], check=True)
+    caches = {"GOMODCACHE": str(root / "modules"), "BARNABAS_CACHE": str(root / "barnabas")}
+    proxy, offline = commands("Go").splitlines()[0], "GOPROXY=off go test -count=1 ./..."
+    output = user.run(f"{proxy}; go mod download; {offline}", folder, code=1, **caches)
+    assert "first run `go run barnabas.test/barnabastest/fetch`" in output
+    user.run("GOPROXY=off go run barnabas.test/barnabastest/fetch", folder, code=1, **caches)
+    user.run(f"{proxy}; mv orders_test.go aside; {commands('Testing offline')}", folder, **caches)
+    shutil.rmtree(root / "barnabas")
+    user.run(f"mv aside orders_test.go; {offline}", folder, **caches)
+    shutil.rmtree(root / "barnabas")
+    user.run(f"{proxy}; go mod vendor; {commands('Testing offline')}", folder, **caches)
+    shutil.rmtree(root / "modules")
+    user.run(offline, folder, **caches)
+
+
+def test_the_upload_stops_at_a_failure_and_can_be_repeated(shared, tmp_path):
+    dist = shutil.copytree(shared / "dist/npm", tmp_path / "dist/npm")
+    with verdaccio(tmp_path) as url:
+        (bundle,) = dist.glob(f"*-{PLATFORM}-*")
+        bundle.rename(tmp_path / "aside")
+        assert upload(tmp_path, url).returncode != 0
+        assert not (tmp_path / "verdaccio/barnabas-testing").exists()
+        (tmp_path / "aside").rename(bundle)
+        assert upload(tmp_path, url).returncode == 0
+        again = upload(tmp_path, url)
+        assert (again.returncode, again.stdout.count("is already there")) == (0, len([*dist.glob("*.tgz")]))
+        script = dist / "publish.sh"
+        script.write_text(re.sub(r"[0-9a-f]{40}", "0" * 40, script.read_text()))
+        other = upload(tmp_path, url)
+        assert (other.returncode, "has another build" in other.stderr) == (1, True)
 
 
 def test_without_its_bundle_a_library_warns_that_it_uses_the_path(user, start, shared, request):

@@ -1,7 +1,8 @@
 """A platform's bundle: its runtime and its wheel in one archive.
 
 The Java, Go and Node.js libraries unpack it with little code, and rely on this: one top folder with the
-archive's name that holds bin/barnabas (.exe), only regular files and directories, and plain ustar headers.
+archive's name that holds bin/barnabas (.exe), only regular files and directories, plain ustar headers,
+and the list of its files in CONTENTS.
 """
 
 import gzip
@@ -39,13 +40,22 @@ def build(target: Target, source: Source, wheel: Path) -> Bundle:
         runtime.compile_bytecode(tree / runtime.site_packages(target) / "barnabas", tree)
         shutil.copy(source.tree / "LICENSE", tree)
         binaries.check(tree, target, BUNDLE_SYSTEM_MIN)
-        write_archive(tree, folder / f"{name}.tar.gz", {target.launcher, runtime.interpreter(target)})
+        programs = {target.launcher, runtime.interpreter(target)}
+        write_contents(tree, programs)
+        write_archive(tree, folder / f"{name}.tar.gz", programs)
         shutil.rmtree(tree)
 
     archive = cached(f"bundle-{target.name}", [base, wheel], fill) / f"{name}.tar.gz"
     if archive.stat().st_size > SIZE_BYTES_MAX:
         raise ReleaseError(f"{archive.name} has {archive.stat().st_size:,} bytes, over {SIZE_BYTES_MAX:,}")
     return Bundle(target, archive, base / "licenses")
+
+
+def write_contents(tree: Path, programs: set[str]) -> None:
+    """List a folder's files in the format of docs/internals/bundle-cache.md."""
+    sizes = {str(path.relative_to(tree)): path.stat().st_size for path in tree.rglob("*") if path.is_file()}
+    lines = [f"{'x' if name in programs else '-'} {size} {name}\n" for name, size in sorted(sizes.items())]
+    (tree / "CONTENTS").write_text("".join(lines) + "end\n", encoding="utf-8")
 
 
 def write_archive(tree: Path, output: Path, programs: set[str]) -> None:

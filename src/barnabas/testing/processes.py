@@ -5,6 +5,7 @@ from __future__ import annotations
 import atexit
 import json
 import os
+import shlex
 import socket
 import tempfile
 import threading
@@ -16,6 +17,7 @@ from typing import Any, Final, TypeVar
 
 from barnabas.system import processes
 from barnabas.system.child_process import Process, start_module
+from barnabas.system.interpreter import IS_BUNDLE, python_command
 from barnabas.system.sockets import NO_SIGPIPE, channel_pair, is_connected, pass_socket
 
 Result = TypeVar("Result")
@@ -126,7 +128,9 @@ class _ForkServer:
             try:
                 self._root = _receive(channel)["root"]
             except StartupError as error:  # the client libraries hide its standard error
-                raise StartupError(f"{error}; `barnabas run true` shows why") from None
+                # The user of a library's bundle has no barnabas on the PATH.
+                program = [*python_command(), "-m", "barnabas"] if IS_BUNDLE else ["barnabas"]
+                raise StartupError(f"{error}; `{shlex.join(program)} run true` shows why") from None
         return self._channel
 
     def make_directory(self) -> str:

@@ -39,7 +39,7 @@ final class Program {
       return "barnabas";
     }
     String sha256 = RELEASE.getAsJsonObject("sha256").get(platform).getAsString();
-    return new BundleCache(BundleCache.userFolder(), name, sha256).program(archive).toString();
+    return BundleCache.program(name, sha256, archive).toString();
   }
 
   /** Says how to repair a program that is in the cache. */
@@ -48,7 +48,8 @@ final class Program {
         .matcher(program)
         .results()
         .findFirst()
-        .map(found -> "\nIf the bundle is damaged, delete " + found.group(1) + " to have it unpacked again.");
+        .map(found -> "\nIf the bundle is damaged, delete " + found.group(1) + " to have it unpacked again.")
+        .map(hint -> hint + " If programs may not run there, set BARNABAS_CACHE to another folder.");
   }
 
   /** Says how to get the program on this platform. */

@@ -1,0 +1,7 @@
+//go:build !unix
+
+package barnabastest
+
+import "os"
+
+func isOwn(os.FileInfo) bool { return false }
