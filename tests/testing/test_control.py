@@ -167,6 +167,7 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
         ("pause", {}, -32602, "in a cluster, call pause on a node"),
         ("start", {"controller_config": {"num.partitions": 2}}, -32602, "controller_config needs a cluster"),
         ("start", {"config": {"log.dirs": "a,b"}}, -32602, "use the log_dirs argument"),
+        ("start", {"config": {"listeners": "PLAINTEXT://:9092"}}, -32602, "port for a fixed port"),
         ("start", {"log_dirs": 0}, -32602, "log_dirs must be from 1"),
         ("kill", {"node_id": 3}, -32602, "node_id 3 is unknown"),
         ("records", {}, -32602, "needs the argument 'topic'"),

@@ -7,7 +7,7 @@ import os
 import re
 import threading
 import warnings
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
 from functools import cached_property, partial
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 _CONTROLLER_ID: Final = 1000
 _BROKERS_MAX: Final = 32
 _LOG_DIRS_MAX: Final = 32
-_RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
+_RESERVED_PER_NODE: Final = RESERVED | dict.fromkeys(("node.id", "broker.id"), "set the first id in config")
 _AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 
@@ -95,12 +95,11 @@ class _OutageError(RuntimeError):
     """No broker is running."""
 
 
-def _broker_settings(name: str, given: object, reserved: Collection[str]) -> dict[str, Any]:
+def _broker_settings(name: str, given: object, reserved: Mapping[str, str]) -> dict[str, Any]:
     config = arguments.configs(name, given)
     keys = {key.partition("=")[0].strip() for key in config}  # as the broker reads its overrides
     if refused := keys.intersection(reserved):
-        hint = "; use the log_dirs argument" if min(refused) in ("log.dir", "log.dirs") else ""
-        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker{hint}")
+        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker; {reserved[min(refused)]}")
     return config
 
 

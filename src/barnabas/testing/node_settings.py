@@ -35,12 +35,30 @@ DEFAULTS: Final = {
     "log.retention.hours": -1,
     "log.message.timestamp.after.max.ms": 2**63 - 1,
 }
-RESERVED: Final = frozenset((
-    "listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name",
-    "process.roles", "log.dir", "log.dirs", "metadata.log.dir", "metrics.listener", "console.listener",
-    "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
-    "schema.registry.listener",
-))  # fmt: skip
+RESERVED: Final = {
+    **dict.fromkeys(
+        ("listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name"),
+        "remove it, and use the argument port for a fixed port, security for TLS or SASL, "
+        "or container_listener for containers",
+    ),
+    **dict.fromkeys(
+        ("log.dir", "log.dirs", "metadata.log.dir"),
+        "remove it, since the data is temporary; for several directories, use the log_dirs argument",
+    ),
+    **dict.fromkeys(
+        (
+            "process.roles",
+            "controller.listener.names",
+            "controller.quorum.voters",
+            "controller.quorum.bootstrap.servers",
+        ),
+        "remove it; a cluster gets its own controller",
+    ),
+    "metrics.listener": "remove it",
+    "console.listener": "use the console argument",
+    "schema.registry.listener": "use the schema_registry argument",
+}
+"""The settings that a test broker chooses itself, each with advice for a user who sets it."""
 
 
 def _login_module(mechanism: str) -> str:

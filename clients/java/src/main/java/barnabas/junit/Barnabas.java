@@ -24,7 +24,9 @@ import org.junit.jupiter.api.extension.ExtendWith;
  * keeps the one that it has; outages and faults end with each test, and data stays.
  *
  * <p>On a Spring test, it sets the context's Kafka properties and offers the broker as a bean. That
- * broker lives as long as the context, and is also the one of parameters and instance fields.
+ * broker lives as long as the context, and is also the one of parameters and instance fields. Topics,
+ * settings and the seed's path may then have placeholders. Without a context, a class that takes an {@code
+ * EmbeddedKafkaBroker} parameter has one broker for all its tests.
  *
  * <p>A class adds its annotation to those of its superclasses and enclosing classes. An annotation
  * on a method replaces them all. A test fails if none of its brokers can have its options.
@@ -52,6 +54,9 @@ public @interface Barnabas {
 
   /** Settings of a cluster's controller, each as KEY=VALUE. */
   String[] controllerConfig() default {};
+
+  /** The first broker's port; the others count up. By default each gets a free one. */
+  int port() default 0;
 
   /** How many log directories each broker has. The default is one. */
   int logDirs() default 0;

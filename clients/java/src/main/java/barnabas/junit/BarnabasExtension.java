@@ -40,7 +40,7 @@ import org.opentest4j.TestAbortedException;
  * Implements {@link Barnabas}, with nothing newer than JUnit 5.8.
  *
  * <p>A test's own broker is fresh and ends with it. All others are shared: those of static fields,
- * of fields that the test set itself, and of a Spring context.
+ * of fields that the test set itself, of a Spring context, and a {@link ClassBroker}.
  */
 final class BarnabasExtension
     implements BeforeAllCallback,
@@ -56,8 +56,8 @@ final class BarnabasExtension
   private static final ExtensionContext.Namespace NAMESPACE =
       ExtensionContext.Namespace.create(BarnabasExtension.class);
 
-  /** Keeps JUnit from closing a stored broker, which is Spring's to close. */
-  private record OfSpring(TestBroker broker) {}
+  /** Keeps JUnit from closing a stored broker, which is Spring's or the class's to close. */
+  private record Borrowed(TestBroker broker) {}
 
   @Override
   public void beforeAll(ExtensionContext context) {
@@ -68,7 +68,19 @@ final class BarnabasExtension
         }
       }
     }
+    prepareClass(context);
+  }
+
+  private static void prepareClass(ExtensionContext context) {
     Fields.injectStatic(context);
+    if (ClassBroker.isNeeded(context)) {
+      ClassBroker.of(context);
+    }
+  }
+
+  /** Returns whether parameters and instance fields get a broker that outlives the test. */
+  private static boolean hasCommonBroker(ExtensionContext context) {
+    return SpringTests.contextOwnsBroker(context) || ClassBroker.isNeeded(context);
   }
 
   // With one instance per class, the constructor runs and Spring loads its context before beforeAll.
@@ -76,7 +88,7 @@ final class BarnabasExtension
   public <T> T interceptTestClassConstructor(
       Invocation<T> invocation, ReflectiveInvocationContext<Constructor<T>> call, ExtensionContext context)
       throws Throwable {
-    Fields.injectStatic(context);
+    prepareClass(context);
     return invocation.proceed();
   }
 
@@ -102,7 +114,7 @@ final class BarnabasExtension
   }
 
   private static void injectInstanceFields(ExtensionContext context) {
-    if (SpringTests.contextOwnsBroker(context)) {
+    if (hasCommonBroker(context)) {
       provided(context);
     }
     eachInstanceField(
@@ -128,8 +140,8 @@ final class BarnabasExtension
     Options options = Options.of(context);
     Method test = context.getRequiredTestMethod();
     boolean isOnMethod = !Options.annotations(test).isEmpty();
-    boolean isSpring = SpringTests.contextOwnsBroker(context);
-    if (!isSpring && (own(context) != null || takesBroker(test))) {
+    boolean isCommon = hasCommonBroker(context);
+    if (!isCommon && (own(context) != null || takesBroker(test))) {
       Set<String> replaced = new TreeSet<>(Options.of(Options.classes(context)).given().keySet());
       replaced.removeAll(options.given().keySet());
       replaced.removeAll(Set.of("topics", "waitTimeoutSeconds"));
@@ -144,8 +156,8 @@ final class BarnabasExtension
     }
     if (isOnMethod || shared.stream().anyMatch(one -> one.options != null)) {
       String remedy =
-          isSpring
-              ? "Spring's context has one broker, so move the annotation to a class"
+          isCommon
+              ? "its class or Spring context has one broker, so move the annotation to a class"
               : "a shared broker keeps its options, so add a TestBroker parameter";
       throw Options.refusal("cannot apply %s to %s: %s", options, test.getName(), remedy);
     }
@@ -172,15 +184,24 @@ final class BarnabasExtension
     if (parameter.getDeclaringExecutable() instanceof Constructor) {
       Fields.injectStatic(context); // the last call before Spring loads its context for the parameter
     }
-    return parameter.getParameter().getType() == TestBroker.class
-        && !SpringTests.resolves(parameter, context);
+    Class<?> type = parameter.getParameter().getType();
+    boolean isEmbedded =
+        type.getName().equals(ClassBroker.SPRING_TYPE) && !SpringTests.hasSpringsBroker(Options.classes(context));
+    return (type == TestBroker.class || isEmbedded) && !SpringTests.resolves(parameter, context);
   }
 
   @Override
   public Object resolveParameter(ParameterContext parameter, ExtensionContext context) {
+    Class<?> type = parameter.getParameter().getType();
+    if (type != TestBroker.class) {
+      if (!type.isInterface()) {
+        throw new ParameterResolutionException("An EmbeddedKafkaBroker needs spring-kafka-test 3.1 or later");
+      }
+      return ClassBroker.isNeeded(context) ? ClassBroker.asSpringType(context) : SpringCustomizer.bean(type, context);
+    }
     boolean isInTest =
         context.getTestMethod().isPresent() && parameter.getDeclaringExecutable() instanceof Method;
-    if (!isInTest && !SpringTests.contextOwnsBroker(context)) {
+    if (!isInTest && !hasCommonBroker(context)) {
       throw new ParameterResolutionException(
           "A constructor, @BeforeAll or @AfterAll cannot take a TestBroker; use a static field");
     }
@@ -262,9 +283,9 @@ final class BarnabasExtension
   /** Returns the broker for a parameter or an instance field, and starts it if need be. */
   private static TestBroker provided(ExtensionContext context) {
     ExtensionContext.Store store = context.getStore(NAMESPACE);
-    if (SpringTests.contextOwnsBroker(context)) {
-      TestBroker broker = SpringCustomizer.broker(context);
-      store.put(OfSpring.class, new OfSpring(broker));
+    if (hasCommonBroker(context)) {
+      TestBroker broker = ClassBroker.isNeeded(context) ? ClassBroker.of(context) : SpringCustomizer.broker(context);
+      store.put(Borrowed.class, new Borrowed(broker));
       return broker;
     }
     TestBroker own =
@@ -279,7 +300,7 @@ final class BarnabasExtension
 
   private static Set<TestBroker> shared(ExtensionContext context) {
     Set<TestBroker> brokers = new LinkedHashSet<>();
-    if (context.getStore(NAMESPACE).get(OfSpring.class) instanceof OfSpring stored) {
+    if (context.getStore(NAMESPACE).get(Borrowed.class) instanceof Borrowed stored) {
       brokers.add(stored.broker);
     }
     for (Class<?> type : Options.classes(context)) {

@@ -16,7 +16,7 @@ final class Fields {
 
   /** JUnit closes what its store holds: through CloseableResource before 5.13. */
   @SuppressWarnings("deprecation")
-  private record Held(TestBroker broker, Runnable end)
+  record Held(TestBroker broker, Runnable end)
       implements AutoCloseable, ExtensionContext.Store.CloseableResource {
     @Override
     public void close() {

@@ -13,6 +13,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.function.UnaryOperator;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.junit.jupiter.api.extension.ExtensionConfigurationException;
@@ -23,12 +24,14 @@ import org.junit.platform.commons.support.ReflectionSupport;
  * The attributes of one or more {@link Barnabas} annotations that differ from their defaults.
  *
  * <p>Annotations are merged from the farthest to the nearest: lists are joined, and a nearer value
- * overrides a farther one.
+ * overrides a farther one. The nearest {@link EmbeddedKafka} counts as one attribute.
  */
 record Options(Map<String, Object> given) {
+  private static final List<Class<? extends Annotation>> KINDS = List.of(Barnabas.class, EmbeddedKafka.class);
+
   /** Returns the options of a test's method if it has an annotation, and else of its classes. */
   static Options of(ExtensionContext context) {
-    List<Barnabas> own = context.getTestMethod().map(Options::annotations).orElse(List.of());
+    List<Annotation> own = context.getTestMethod().map(Options::annotations).orElse(List.of());
     return own.isEmpty() ? of(classes(context)) : merge(own);
   }
 
@@ -44,13 +47,13 @@ record Options(Map<String, Object> given) {
   }
 
   /** Returns the inherited, composed and direct annotations of a class or method, in that order. */
-  static List<Barnabas> annotations(AnnotatedElement element) {
-    List<Barnabas> found = new ArrayList<>();
+  static List<Annotation> annotations(AnnotatedElement element) {
+    List<Annotation> found = new ArrayList<>();
     collect(element, found, new HashSet<>());
     return found;
   }
 
-  private static void collect(AnnotatedElement element, List<Barnabas> found, Set<Object> visited) {
+  private static void collect(AnnotatedElement element, List<Annotation> found, Set<Object> visited) {
     if (element == null || !visited.add(element)) {
       return;
     }
@@ -61,9 +64,8 @@ record Options(Map<String, Object> given) {
     for (Annotation composed : element.getDeclaredAnnotations()) {
       collect(composed.annotationType(), found, visited);
     }
-    Barnabas direct = element.getDeclaredAnnotation(Barnabas.class);
-    if (direct != null) {
-      found.add(direct);
+    for (var kind : KINDS) {
+      found.addAll(List.of(element.getDeclaredAnnotationsByType(kind)));
     }
     if (!found.isEmpty() && element instanceof Class<?> type && type.isAnnotation()) {
       refuseAliases(type);
@@ -73,15 +75,20 @@ record Options(Map<String, Object> given) {
   private static void refuseAliases(Class<?> composed) {
     for (Method attribute : composed.getDeclaredMethods()) {
       String annotations = Arrays.toString(attribute.getDeclaredAnnotations());
-      if (annotations.contains(".AliasFor(") && annotations.contains(Barnabas.class.getName() + ".")) {
+      if (annotations.contains(".AliasFor(")
+          && KINDS.stream().anyMatch(kind -> annotations.contains(kind.getName() + "."))) {
         throw refusal("@AliasFor on %s is not supported; add a @Barnabas to the test's class", attribute);
       }
     }
   }
 
-  private static Options merge(List<Barnabas> annotations) {
+  private static Options merge(List<Annotation> annotations) {
     Map<String, Object> given = new TreeMap<>();
-    for (Barnabas annotation : annotations) {
+    for (Annotation found : annotations) {
+      if (!(found instanceof Barnabas annotation)) {
+        given.put("embedded", found);
+        continue;
+      }
       if (!annotation.inherit()) {
         given.clear();
       }
@@ -106,6 +113,35 @@ record Options(Map<String, Object> given) {
     return (List<?>) given.getOrDefault(attribute, List.of());
   }
 
+  /** Returns the annotation, or null. */
+  EmbeddedKafka embedded() {
+    return (EmbeddedKafka) given.get("embedded");
+  }
+
+  static String resolveTopic(String topic, UnaryOperator<String> resolver) {
+    String resolved = resolver.apply(topic);
+    if (resolved.contains("${")) {
+      throw refusal(
+          "cannot resolve the topic %s: that needs a Spring context with the property, and no static TestBroker",
+          topic);
+    }
+    return resolved;
+  }
+
+  /** Returns these options with their placeholders resolved. */
+  private Options resolve(UnaryOperator<String> resolver) {
+    Map<String, Object> resolved = new TreeMap<>(given);
+    resolved.put("topics", list("topics").stream().map(one -> resolveTopic((String) one, resolver)).toList());
+    resolved.computeIfPresent("seed", (attribute, path) -> resolver.apply((String) path));
+    // Spring would take a provider's ${file:path:key} for a property with a default.
+    if (!toString().contains("config.providers")) {
+      for (String attribute : List.of("config", "brokerConfig", "controllerConfig")) {
+        resolved.put(attribute, list(attribute).stream().map(one -> resolver.apply((String) one)).toList());
+      }
+    }
+    return new Options(resolved);
+  }
+
   private List<Matcher> parse(String attribute, String pattern, String form) {
     List<Matcher> parsed = new ArrayList<>();
     for (Object text : list(attribute)) {
@@ -119,7 +155,19 @@ record Options(Map<String, Object> given) {
   }
 
   TestBroker start() {
+    return start(UnaryOperator.identity());
+  }
+
+  TestBroker start(UnaryOperator<String> resolver) {
     TestBroker.Builder builder = TestBroker.builder();
+    if (embedded() != null) {
+      EmbeddedOptions.apply(embedded(), resolver, builder);
+    }
+    resolve(resolver).applyTo(builder);
+    return builder.start(this);
+  }
+
+  private void applyTo(TestBroker.Builder builder) {
     for (Matcher parts : parse("topics", "([^:]+)(?::(\\d{1,9}))?", "NAME or NAME:PARTITIONS")) {
       builder.topic(parts.group(1), parts.group(2) == null ? -1 : Integer.parseInt(parts.group(2)));
     }
@@ -138,7 +186,7 @@ record Options(Map<String, Object> given) {
     given.forEach(
         (attribute, value) -> {
           switch (attribute) {
-            case "topics", "config", "brokerConfig", "controllerConfig" -> {}
+            case "embedded", "topics", "config", "brokerConfig", "controllerConfig" -> {}
             case "partitions" -> builder.config("num.partitions", value);
             case "logDirs" -> builder.logDirs((int) value);
             case "seed" -> builder.seed(Path.of((String) value));
@@ -147,7 +195,6 @@ record Options(Map<String, Object> given) {
             default -> builder.argument(attribute, value);
           }
         });
-    return builder.start(this);
   }
 
   static ExtensionConfigurationException refusal(String format, Object... arguments) {

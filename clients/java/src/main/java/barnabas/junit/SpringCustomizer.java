@@ -37,7 +37,6 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
       Pattern.compile("(?i)spring\\.(kafka|cloud\\.stream\\.kafka)\\..*(bootstrap.?servers|binder\\.brokers)]?");
   private static final String INLINED = TestPropertySourceUtils.INLINED_PROPERTIES_PROPERTY_SOURCE_NAME;
   private static final String DYNAMIC = "Dynamic Test Properties";
-  private static final String EMBEDDED_BROKER = "org.springframework.kafka.test.EmbeddedKafkaBroker";
   private static final String EMBEDDED_KAFKA = "org.springframework.kafka.test.context.EmbeddedKafka";
   private static final String LINK = "barnabas.link";
 
@@ -71,6 +70,10 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
     return SpringExtension.getApplicationContext(context).getBean(LINK, Link.class).broker;
   }
 
+  static Object bean(Class<?> type, ExtensionContext context) {
+    return SpringExtension.getApplicationContext(context).getBean(type);
+  }
+
   static boolean autowires(ParameterContext parameter, ExtensionContext context) {
     return new SpringExtension().supportsParameter(parameter, context);
   }
@@ -81,13 +84,15 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
     TestBroker broker =
         parent != null && parent.containsBean(LINK) ? parent.getBean(LINK, Link.class).broker : null;
     if (broker == null || !options.equals(broker.options)) {
-      broker = field == null ? options.start() : Fields.read(field, null);
+      broker = field == null ? options.start(context.getEnvironment()::resolvePlaceholders) : Fields.read(field, null);
       if (broker == null) {
         return; // the test sets the field later
       }
       if (field == null) {
         // Spring destroys in reverse order, so the application's clients close first.
-        ((DefaultSingletonBeanRegistry) context.getBeanFactory()).registerDisposableBean(LINK, broker::close);
+        var beans = (DefaultSingletonBeanRegistry) context.getBeanFactory();
+        beans.registerDisposableBean(LINK, broker::close);
+        beans.registerDisposableBean(LINK + ".properties", EmbeddedOptions.publish(broker)::run);
       }
       Link link = new Link(broker);
       context.getBeanFactory().registerSingleton(LINK, link);
@@ -101,10 +106,10 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
       beans.registerSingleton("barnabasTestBroker", broker);
     }
     ClassLoader loader = SpringCustomizer.class.getClassLoader();
-    if (ClassUtils.isPresent(EMBEDDED_BROKER, loader)) {
-      Class<?> type = ClassUtils.resolveClassName(EMBEDDED_BROKER, loader); // a class before 3.1
+    if (ClassUtils.isPresent(ClassBroker.SPRING_TYPE, loader)) {
+      Class<?> type = ClassUtils.resolveClassName(ClassBroker.SPRING_TYPE, loader); // a class before 3.1
       if (type.isInterface() && beans.getBeanNamesForType(type, true, false).length == 0) {
-        beans.registerSingleton("embeddedKafka", new SpringEmbeddedKafka(broker));
+        beans.registerSingleton("embeddedKafka", SpringEmbeddedKafka.of(broker));
       }
     }
   }
@@ -124,8 +129,7 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
     if (field == null && sources.get(INLINED) instanceof EnumerablePropertySource<?> inlined) {
       for (String key : inlined.getPropertyNames()) {
         String servers = String.valueOf(inlined.getProperty(key));
-        if (ADDRESS_KEY.matcher(key).matches()
-            && !environment.resolvePlaceholders(servers).equals(broker.bootstrapServers())) {
+        if (ADDRESS_KEY.matcher(key).matches() && !areOf(broker, environment.resolvePlaceholders(servers))) {
           broker.close();
           throw Options.refusal("it sets %s, but the test's properties set it to %s; remove that", key, servers);
         }
@@ -133,8 +137,16 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
     }
   }
 
-  private static Map<String, Object> properties(TestBroker broker) {
+  private static boolean areOf(TestBroker broker, String servers) {
+    String plain = servers.replace("PLAINTEXT://", "").replace("localhost:", "127.0.0.1:");
+    return List.of(broker.bootstrapServers().split(",")).containsAll(List.of(plain.split("\\s*,\\s*", -1)));
+  }
+
+  private Map<String, Object> properties(TestBroker broker) {
     Map<String, Object> properties = new HashMap<>();
+    if (options.embedded() != null) {
+      properties.put(EmbeddedOptions.addressProperty(options.embedded()), broker.bootstrapServers());
+    }
     properties.put("barnabas.bootstrap-servers", broker.bootstrapServers());
     properties.put("spring.embedded.kafka.brokers", broker.bootstrapServers());
     properties.put("spring.cloud.stream.kafka.binder.brokers", "${" + SERVERS + "}");

@@ -27,11 +27,20 @@ final class SpringEmbeddedKafka implements EmbeddedKafkaBroker {
 
   private final TestBroker broker;
   private final Set<String> topics;
-  private volatile int adminTimeoutSeconds = 30;
+  private final int partitions;
+  private volatile int adminTimeoutSeconds;
 
-  SpringEmbeddedKafka(TestBroker broker) {
+  private SpringEmbeddedKafka(TestBroker broker) {
     this.broker = broker;
     topics = new ConcurrentSkipListSet<>(broker.declaredTopics);
+    EmbeddedKafka given = broker.options == null ? null : broker.options.embedded();
+    partitions = given == null ? broker.defaultPartitions : given.partitions();
+    adminTimeoutSeconds = given == null ? 30 : given.adminTimeout();
+  }
+
+  /** Returns an Object, so that callers load without spring-kafka-test. */
+  static Object of(TestBroker broker) {
+    return new SpringEmbeddedKafka(broker);
   }
 
   @Override
@@ -46,7 +55,7 @@ final class SpringEmbeddedKafka implements EmbeddedKafkaBroker {
 
   @Override
   public int getPartitionsPerTopic() {
-    return broker.defaultPartitions;
+    return partitions;
   }
 
   @Override
@@ -57,7 +66,7 @@ final class SpringEmbeddedKafka implements EmbeddedKafkaBroker {
 
   @Override
   public EmbeddedKafkaBroker kafkaPorts(int... ports) {
-    throw isRunning("use TestBroker.builder().argument(\"port\", ...) in a static field");
+    throw isRunning("use @Barnabas(port = ...)");
   }
 
   @Override

@@ -1,6 +1,7 @@
 package barnabas.junit;
 
 import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -16,6 +17,8 @@ import org.junit.platform.commons.support.AnnotationSupport;
 final class SpringTests {
   private static final String EXTENSION =
       "org/springframework/test/context/junit/jupiter/SpringExtension.class";
+  private static final String EMBEDDED_EXTENSION =
+      "org/springframework/kafka/test/condition/EmbeddedKafkaCondition.class";
   private static final Map<Class<?>, Boolean> CONTEXT_OWNS_BROKER = new ConcurrentHashMap<>();
 
   private SpringTests() {}
@@ -26,9 +29,18 @@ final class SpringTests {
 
   /** Returns whether Spring runs a class, also before Spring has seen it. */
   static boolean isSpringTest(Class<?> type) {
+    return hasExtension(type, EXTENSION);
+  }
+
+  /** Returns whether a test has Spring's own EmbeddedKafka annotation, which resolves its parameters. */
+  static boolean hasSpringsBroker(List<Class<?>> classes) {
+    return classes.stream().anyMatch(type -> hasExtension(type, EMBEDDED_EXTENSION));
+  }
+
+  private static boolean hasExtension(Class<?> type, String resource) {
     return AnnotationSupport.findRepeatableAnnotations(type, ExtendWith.class).stream()
         .flatMap(annotation -> Arrays.stream(annotation.value()))
-        .anyMatch(extension -> EXTENSION.equals(extension.getName().replace('.', '/') + ".class"));
+        .anyMatch(extension -> resource.equals(extension.getName().replace('.', '/') + ".class"));
   }
 
   static boolean contextOwnsBroker(ExtensionContext context) {
