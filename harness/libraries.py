@@ -20,6 +20,7 @@ _MAVEN = (
 FROM_CLONE = {
     "java/pom.xml": _MAVEN,
     "spring-boot/pom.xml": _MAVEN,
+    "quarkus/pom.xml": _MAVEN,
     "go/go.mod": (r"\Z", "\nreplace barnabas.test/barnabastest => ../../clients/go\n"),
     "node/package.json": (r'(?<="barnabas-testing": ")[^"]*', "file:../../clients/node"),
 }

@@ -14,6 +14,7 @@ from tools.release.libraries import semver
     [
         ("examples/java/pom.xml", r"barnabas-junit</artifactId>\s*<version>", str),
         ("examples/spring-boot/pom.xml", r"barnabas-junit</artifactId>\s*<version>", str),
+        ("examples/quarkus/pom.xml", r"barnabas-junit</artifactId>\s*<version>", str),
         ("examples/java/build.gradle", "barnabas-junit:", str),
         ("docs/guides/testing-java.md", r"barnabas-junit(?::|</artifactId>\s*<version>)", str),
         ("examples/go/go.mod", "barnabastest v", semver),
