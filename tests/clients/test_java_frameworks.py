@@ -91,7 +91,8 @@ def test_tests_for_embedded_kafka_pass_with_springs_annotation_and_with_ours(clo
 
     def run(command, count):
         passed = f"Tests run: {count + 3 * (boot < '4')}, Failures: 0, Errors: 0, Skipped: 0\n"
-        assert passed in (output := clone.shell(command, project)), output
+        output = clone.shell(command, project)
+        assert passed in output, output
         return output
 
     def replace(old, new):

@@ -101,6 +101,11 @@ def test_this_platform_builds_one_wheel_and_one_bundle(tmp_path):
     assert len(list(tmp_path.glob("*.whl"))) == len(list(tmp_path.glob(f"barnabas-{VERSION}-*.tar.gz"))) == 1
 
 
+def test_shellcheck_accepts_the_upload_script():
+    shellcheck = toolchain.conda_program("shellcheck", "shellcheck")
+    subprocess.run([shellcheck, ROOT / "tools/release/publish.sh.in"], check=True)
+
+
 def test_actionlint_accepts_the_workflows():
     workflows = sorted((ROOT / ".github/workflows").glob("*.yml"))
     assert workflows

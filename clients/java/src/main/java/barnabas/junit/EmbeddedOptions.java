@@ -39,7 +39,7 @@ final class EmbeddedOptions {
     Map<String, String> config = properties(given, resolver);
     for (String key : List.of("log.dir", "log.dirs", "metadata.log.dir")) {
       if (config.remove(key) != null) {
-        Output.warn(key + " has no effect: the data is temporary, and in TestBroker.logDirs()");
+        Output.warn(key + " has no effect: the data is in the temporary directories of TestBroker.logDirs()");
       }
     }
     int listenerPort = takeListenerPort(config);
