@@ -336,12 +336,11 @@ def test_without_a_usable_home_the_cache_is_a_private_temporary_folder(user, sta
         assert "is not this user's private folder; BARNABAS_CACHE" in run(code=1)
 
 
-def test_go_tests_run_offline_after_the_step_that_fetches_the_broker(user, go, request):
-    folder, root = shutil.copytree(go[1], user.home / "offline"), new_cache(user, request)
-    subprocess.run(["chown", "-R", "65534:65534", folder], check=True)
-    caches = {"GOMODCACHE": str(root / "modules"), "BARNABAS_CACHE": str(root / "barnabas")}
+def test_go_tests_run_offline_after_the_step_that_fetches_the_broker(user, request):
+    folder, root = user.project("go", "offline"), new_cache(user, request)
+    caches = {"GOPATH": str(root / "modules"), "BARNABAS_CACHE": str(root / "barnabas")}
     proxy, offline = commands("Go").splitlines()[0], "GOPROXY=off go test -count=1 ./..."
-    output = user.run(f"{proxy}; go mod download; {offline}", folder, code=1, **caches)
+    output = user.run(f"{proxy}; go mod tidy; go mod download; {offline}", folder, code=1, **caches)
     assert "first run `go run barnabas.test/barnabastest/fetch`" in output
     user.run("GOPROXY=off go run barnabas.test/barnabastest/fetch", folder, code=1, **caches)
     user.run(f"{proxy}; mv orders_test.go aside; {commands('Testing offline')}", folder, **caches)
