@@ -131,6 +131,7 @@ func install(archive, checksum, name, folder string) error {
 	if err := os.WriteFile(probe, nil, 0o700); err != nil {
 		return err
 	}
+	defer os.Remove(probe) // under Wine, RemoveAll can delete only an empty directory
 	if !canRun(probe) {
 		return errors.New("its file system cannot run programs (noexec)")
 	}
