@@ -73,6 +73,11 @@ def test_each_bundle_is_a_plain_archive_with_bytecode_and_licences(dist, platfor
         assert PurePosixPath(entry.name).parts[0] == top
     assert len({entry.name.lower() for entry in entries}) == len(entries), "macOS ignores case"
     files = {PurePosixPath(entry.name).relative_to(top): entry for entry in entries if entry.isfile()}
+    listed = files[PurePosixPath("CONTENTS")]
+    *lines, last = raw[listed.offset_data : listed.offset_data + listed.size].decode().splitlines()
+    kinds = {0o755: "x", 0o644: "-"}
+    expected = {f"{kinds[one.mode]} {one.size} {name}" for name, one in files.items() if one is not listed}
+    assert (set(lines), last) == (expected, "end")
     is_windows = platform.startswith("windows")
     assert files[PurePosixPath("bin/barnabas.exe" if is_windows else "bin/barnabas")].mode == 0o755
     if is_windows:  # whose paths have at most 259 characters; the manual leaves 130 to the user
@@ -94,6 +99,11 @@ def test_each_bundle_is_a_plain_archive_with_bytecode_and_licences(dist, platfor
 def test_this_platform_builds_one_wheel_and_one_bundle(tmp_path):
     build(tmp_path, "--this-platform")
     assert len(list(tmp_path.glob("*.whl"))) == len(list(tmp_path.glob(f"barnabas-{VERSION}-*.tar.gz"))) == 1
+
+
+def test_shellcheck_accepts_the_upload_script():
+    shellcheck = toolchain.conda_program("shellcheck", "shellcheck")
+    subprocess.run([shellcheck, ROOT / "tools/release/publish.sh.in"], check=True)
 
 
 def test_actionlint_accepts_the_workflows():

@@ -36,12 +36,31 @@ DEFAULTS: Final = {
     "log.retention.hours": -1,
     "log.message.timestamp.after.max.ms": 2**63 - 1,
 }
-RESERVED: Final = frozenset((
-    "listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name",
-    "process.roles", "log.dir", "log.dirs", "metadata.log.dir", "metrics.listener", "console.listener",
-    "controller.listener.names", "controller.quorum.voters", "controller.quorum.bootstrap.servers",
-    "schema.registry.listener",
-))  # fmt: skip
+_ADVICE: Final = {
+    **dict.fromkeys(
+        ("listeners", "advertised.listeners", "listener.security.protocol.map", "inter.broker.listener.name"),
+        "remove it, and use the argument port for a fixed port, security for TLS or SASL, "
+        "or container_listener for containers",
+    ),
+    **dict.fromkeys(
+        ("log.dir", "log.dirs", "metadata.log.dir"),
+        "remove it, since the data is temporary; for several directories, use the log_dirs argument",
+    ),
+    **dict.fromkeys(
+        (
+            "process.roles",
+            "controller.listener.names",
+            "controller.quorum.voters",
+            "controller.quorum.bootstrap.servers",
+        ),
+        "remove it; a cluster gets its own controller",
+    ),
+    "metrics.listener": "remove it, and read metrics with the metric method",
+    "console.listener": "use the console argument",
+    "schema.registry.listener": "use the schema_registry argument",
+}
+"""The settings that a test broker chooses itself, each with advice for a user who sets it."""
+RESERVED: Final = frozenset(_ADVICE)
 RESERVED_PER_NODE: Final = RESERVED | {"node.id", "broker.id"}
 _ACCESS_KEYS: Final = ("authorizer.class.name", "super.users")
 """They are adjusted at startup so that the internal listener keeps its access."""
@@ -51,8 +70,8 @@ def broker_settings(name: str, given: object, reserved: Collection[str]) -> dict
     config = arguments.configs(name, given)
     keys = {key.partition("=")[0].strip() for key in config}  # as the broker reads its overrides
     if refused := keys.intersection(reserved):
-        hint = "; use the log_dirs argument" if min(refused) in ("log.dir", "log.dirs") else ""
-        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker{hint}")
+        advice = _ADVICE.get(min(refused), "set the first id in config")
+        raise ValueError(f"{name}: {min(refused)} cannot be set on a test broker; {advice}")
     return config
 
 
