@@ -3,19 +3,22 @@
 import errno
 import random
 from contextlib import contextmanager
+from unittest import mock
 
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.runtime import appender
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
+from barnabas.replica.partition import Partition
 from barnabas.storage.log_config import LogConfig
 from harness.threaded_broker import ThreadedBroker
 from harness.wire import Wire
 from tests.support.replica_setup import Broker
-from tests.support.runtime_setup import OFFSETS_TOPIC, OFFSETS_TOPIC_ID, ToyCoordinator, entry
+from tests.support.runtime_setup import OFFSETS_TOPIC, OFFSETS_TOPIC_ID, ToyCoordinator, ToyShard, entry
 
 
 class Sharing(ToyCoordinator):
@@ -126,6 +129,75 @@ def test_a_failed_shared_write_fails_every_operation_and_leaves_no_trace(is_inte
     toy.fail_writes(0)
     assert (toy.put("a", "3").reply, toy.runtime.statistics().loads) == ("3", 2)
     assert toy.reloaded().values == {"first": "0", "a": "3"}
+
+
+@pytest.mark.parametrize("number", [errno.EMFILE, errno.ENOMEM, None])
+def test_a_shortage_that_also_fails_the_load_ends_with_its_cause(number):
+    toy = Sharing()
+
+    def fail(_what, path):
+        if path.endswith(".log"):
+            raise OSError(number, "injected") if number else MemoryError
+
+    toy.broker.logs.disk.on_operation = fail
+    with toy.together():
+        answer = toy.put("a", "1")
+    with mock.patch.object(Partition, "give_way") as give_way:
+        toy.broker.settle()
+        toy.broker.pass_ms(2000)
+    assert not give_way.called, "a cluster would take the replica offline"
+    assert (answer.error, toy.read("first").error) == ("NOT_COORDINATOR", "NOT_COORDINATOR")
+    toy.broker.logs.disk.on_operation = None
+    toy.broker.pass_ms(2000)
+    assert toy.shard("").events == ["0:first=0", "loaded"], "it is loaded without a request"
+    assert toy.put("a", "2").reply == "2"
+
+
+def test_a_load_skips_no_record_for_lack_of_memory():
+    toy = Sharing()
+    toy.fail_writes(errno.ENOMEM)
+    with toy.together():
+        toy.put("a", "1")
+    with mock.patch.object(ToyShard, "replay", side_effect=MemoryError):
+        assert toy.read("first").error == "NOT_COORDINATOR"
+    toy.broker.pass_ms(2000)
+    assert toy.read("first").reply == "0"
+
+
+def test_a_batch_that_cannot_be_built_fails_its_operations_and_no_others():
+    toy = Sharing()
+    toy.broker.replay(toy.broker.partition_record(1, OFFSETS_TOPIC_ID))
+    toy.runtime.set_topic(bytes(15) + b"1", 2)
+    assert [toy.runtime.partition_of(key) for key in "ba"] == [0, 1]
+    toy.put("a", "0")
+    effects = [MemoryError, mock.DEFAULT]
+    with (
+        mock.patch.object(appender, "build_batch", wraps=appender.build_batch, side_effect=effects),
+        toy.together(),
+    ):
+        written, lost = toy.put("b", "1"), toy.put("a", "1")
+    assert (written.reply, lost.error, toy.read("a").reply) == ("1", "NOT_COORDINATOR", "0")
+
+
+def test_a_marker_that_cannot_be_replayed_holds_up_no_later_request():
+    toy, errors = Sharing(), []
+    toy.shard("").replay_transaction_end = mock.Mock(side_effect=KeyError)
+    end = TransactionEnd(producer_id=7, producer_epoch=0, coordinator_epoch=0, committed=True)
+    toy.runtime.end_transaction(0, end, errors.append)
+    assert ([error.code for error in errors], toy.read("first").reply) == (
+        [ErrorCode.UNKNOWN_SERVER_ERROR],
+        "0",
+    )
+
+
+def test_a_callback_that_raises_does_not_interrupt_the_discarding_of_a_shard():
+    toy = Sharing()
+    discarded = toy.shard("")
+    toy.fail_writes(errno.EMFILE)
+    with toy.together():
+        toy.runtime.write("", lambda *_: Outcome(records=[entry("a", "1")]), print, lambda _: 1 / 0)
+        answer = toy.put("b", "2")
+    assert (answer.error, discarded.events[-1]) == ("NOT_COORDINATOR", "unloaded")
 
 
 def test_a_disk_error_in_a_shared_write_acknowledges_nothing():

@@ -197,15 +197,16 @@ class Appender:
         if not shared.encoded:  # the first operation did not fit
             hosted.uncommitted.pop()
             return
-        batch = build_batch(shared.encoded, self._clock.wall_ms(), self._config.codec, None)
         result = None
         try:
             if hosted.is_current(hosted.partition):
+                batch = build_batch(shared.encoded, self._clock.wall_ms(), self._config.codec, None)
                 result = self._write(hosted, BuiltBatch(batch))
-        finally:
-            if result is None or result.error_code:
-                self._discard(hosted)
-        if result is not None and not result.error_code:
+        except Exception:  # the other shards' batches must still be written
+            _log.exception("%s: internal error in an append", hosted)
+        if result is None or result.error_code:
+            self._discard(hosted)
+        else:
             self._await_commit(hosted, result, shared.follows)
 
     def _append(
@@ -227,7 +228,12 @@ class Appender:
             return
         follows = [ended]
         hosted.uncommitted.append(follows)
-        if failed := replay(result.base_offset):
+        try:
+            failed = replay(result.base_offset)
+        except Exception:  # later requests wait for `follows`
+            _log.exception("%s: the batch at offset %d could not be replayed", hosted, result.base_offset)
+            failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
+        if failed:
             follows[0] = lambda error: ended(error or failed)
         self._await_commit(hosted, result, follows)
         self._report()
@@ -312,11 +318,7 @@ def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None
         pending.popleft()
     else:
         hosted.uncommitted = deque(waiting for waiting in pending if waiting is not appended)
-    for follows in appended:
-        try:
-            follows(error)
-        except Exception:  # the other requests still get their responses
-            _log.exception("%s: internal error in a callback after a commit", hosted)
+    hosted.call_back(appended, error)
 
 
 def _batch_ranges(encoded: Sequence[tuple[bytes, bytes | None]], batch_bytes_max: int) -> list[range]:

@@ -8,6 +8,7 @@ any -- lost, deleted, the broker stops --------> CLOSED
 
 from __future__ import annotations
 
+import logging
 from collections import deque
 from collections.abc import Callable, Mapping
 from enum import Enum
@@ -20,6 +21,8 @@ from barnabas.coordinator.runtime.shard_timers import ShardTimers
 from barnabas.coordinator.runtime.state_size import StateSize
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
+
+_log = logging.getLogger(__name__)
 
 ShardT = TypeVar("ShardT", bound=Shard)
 
@@ -117,6 +120,14 @@ class HostedShard(Generic[ShardT]):
         else:
             follows(None)
 
+    def call_back(self, appended: list[Committed], error: ApiError | None) -> None:
+        """Call the callbacks of an append that is committed or has failed."""
+        for follows in appended:
+            try:
+                follows(error)
+            except Exception:  # the other requests still get their responses
+                _log.exception("%s: internal error in a callback after a commit", self)
+
     def close(self) -> None:
         """Cancel the shard's timers, release its memory, and fail pending requests with NOT_COORDINATOR."""
         if self.state is ShardState.CLOSED:
@@ -128,8 +139,7 @@ class HostedShard(Generic[ShardT]):
         self.size.close()
         gone = ApiError(ErrorCode.NOT_COORDINATOR)
         while self.uncommitted:
-            for follows in self.uncommitted.popleft():
-                follows(gone)
+            self.call_back(self.uncommitted.popleft(), gone)
         if was_active:
             self.shard.unloaded()
 

@@ -228,6 +228,8 @@ class LogLoader:
             self.unknown_count += 1
         except DecodeError as error:
             self._log_corruption(record.offset, error)
+        except MemoryError:
+            raise  # the record is sound, and the load is repeated
         except Exception:
             # An internal error. Live replay also skips the record, so both reach the same state.
             _log.exception("%s: the record at offset %d could not be replayed", self._log.name, record.offset)

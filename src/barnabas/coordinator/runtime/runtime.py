@@ -33,11 +33,12 @@ from barnabas.coordinator.runtime.outcome import Outcome, Reply, Timers
 from barnabas.coordinator.runtime.partition_for import partition_for
 from barnabas.coordinator.runtime.record_codec import RecordCodec
 from barnabas.coordinator.runtime.shard import Shard
-from barnabas.coordinator.runtime.shard_timers import ShardTimers
+from barnabas.coordinator.runtime.shard_timers import RETRY_DELAY_MS, ShardTimers
 from barnabas.coordinator.runtime.state_size import StateLimit, StateSize
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.system.cold_reads import ColdReads
+from barnabas.system.descriptors import SHORTAGES
 from barnabas.timing.timer_wheel import TimerWheel
 
 _log = logging.getLogger(__name__)
@@ -417,9 +418,13 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     def _discard(self, hosted: HostedShard[ShardT]) -> None:
         """Replace a shard that has replayed records which could not be written."""
+        if hosted.state is _ACTIVE:
+            self._throttle.warning(_log, "%s is loaded again, because an append failed", hosted)
+            self._reload(hosted)
+
+    def _reload(self, hosted: HostedShard[ShardT]) -> None:
         number = hosted.partition.partition
         if self._hosted.get(number) is hosted:
-            self._throttle.warning(_log, "%s is loaded again, because an append failed", hosted)
             self._unload(number)
             with suppress(ApiError):  # it is offline, or has another leader
                 self._hosted_at(number)
@@ -449,12 +454,16 @@ class CoordinatorRuntime(Generic[ShardT]):
         try:
             progress = hosted.loader.load(until_us)
         except Exception as error:
+            self._loading.popleft()
+            hosted.become(ShardState.FAILED)
+            if _is_shortage(error):
+                self._throttle.warning(_log, "%s cannot be loaded now, and is retried: %r", hosted, error)
+                self._wheel.add(self._clock.monotonic_ms() + RETRY_DELAY_MS, partial(self._reload, hosted))
+                return True
             if isinstance(error, ApiError):
                 _log.error("%s cannot be loaded, its groups have no coordinator: %s", hosted, error)
             else:
                 _log.exception("%s cannot be loaded, its groups have no coordinator", hosted)
-            self._loading.popleft()
-            hosted.become(ShardState.FAILED)
             if isinstance(error, ApiError) and error.code is ErrorCode.CORRUPT_MESSAGE:
                 hosted.partition.log.report_damage(f"its coordinator cannot be loaded: {error}")
             else:
@@ -526,6 +535,11 @@ class CoordinatorRuntime(Generic[ShardT]):
             sum(hosted.loader.record_count for hosted in self._hosted.values()),
             (now_us - self._load_began_us) // 1000,
         )
+
+
+def _is_shortage(error: Exception) -> bool:
+    """Whether a load failed for lack of memory or descriptors, which says nothing about the log."""
+    return isinstance(error, MemoryError) or getattr(error.__cause__, "errno", None) in SHORTAGES
 
 
 def _ignore(_response: object) -> None:

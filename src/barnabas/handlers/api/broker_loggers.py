@@ -42,6 +42,7 @@ MODULES: Final = (
     "barnabas.coordinator.consumer.resolution",
     "barnabas.coordinator.consumer.update",
     "barnabas.coordinator.groups.coordinator",
+    "barnabas.coordinator.runtime.hosted_shard",
     "barnabas.coordinator.runtime.internal_topic",
     "barnabas.coordinator.runtime.log_loader",
     "barnabas.coordinator.offsets.cleanup",
