@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.coordinator.transactions.markers import MarkerWriter
 from barnabas.coordinator.transactions.state import TransactionState
 from barnabas.replica.produce import AppendPartitionResult
 from tests.support.transaction_setup import OFFSETS, P0, P1, TIMEOUT_MS, Transactions, producer
@@ -61,6 +63,23 @@ def test_end_txn_is_atomic_across_a_crash_at_any_append(appends: int, version: i
     assert transactions.state() is (S.COMPLETE_COMMIT if commit else S.COMPLETE_ABORT)
     # A client that got no response retries.
     assert transactions.end(who, commit=commit, version=version).reply == producer(who.producer_id, epoch)
+
+
+def test_a_shard_that_is_loaded_again_in_its_epoch_does_not_overtake_its_own_markers() -> None:
+    """No coordinator epoch fences the earlier markers, so they would end the producer's next transaction."""
+    transactions = Transactions()
+    who = transactions.begun(P0, version=0)
+    transactions.produce(who)
+    with mock.patch.object(MarkerWriter, "write_to_leaders", autospec=True) as slow:
+        transactions.end(who, version=0)
+    runtime = transactions.coordinator._runtime
+    runtime._discard(runtime._hosted[runtime.partition_of("t")])
+    transactions.broker.pass_ms(2_000)
+    assert transactions.add(who, version=0).error == "CONCURRENT_TRANSACTIONS"
+    MarkerWriter.write_to_leaders(*slow.call_args.args)
+    transactions.broker.pass_ms(2_000)
+    assert transactions.state() is S.COMPLETE_COMMIT
+    assert transactions.add(who, version=0).error is None
 
 
 def test_a_duplicate_marker_after_a_restart_is_harmless() -> None:

@@ -87,6 +87,7 @@ class TransactionCoordinator:
         self._config = config
         self._was_clean = was_clean
         self._pending_aborts = 0  # lost transactions whose marker could not be written yet
+        self._ending: set[tuple[int, int]] = set()  # producer id and coordinator epoch of markers in flight
         self._has_scanned_for_lost = was_clean
         self._clock = clock
         self._wheel = wheel
@@ -403,9 +404,20 @@ class TransactionCoordinator:
             coordinator_epoch=0 if leader is None else leader.leader_epoch,
             committed=decided.state is TransactionState.PREPARE_COMMIT,
         )
+        key = end.producer_id, end.coordinator_epoch
+        if key in self._ending:
+            # The shard was loaded again in the same epoch, which does not fence its earlier markers. If these
+            # were overtaken, they could end the producer's next transaction.
+            done(decided.partitions)
+            return
+        self._ending.add(key)
+
+        def written(left: frozenset[TopicPartition]) -> None:
+            self._ending.remove(key)
+            done(left)
 
         def write() -> None:
-            self._markers.write_to_leaders(end, decided.partitions, done, decided.client_version)
+            self._markers.write_to_leaders(end, decided.partitions, written, decided.client_version)
 
         if delay_ms := self._config.marker_delay_ms:
             self._wheel.add(self._clock.monotonic_ms() + delay_ms, write)
