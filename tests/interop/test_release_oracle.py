@@ -13,7 +13,7 @@ from harness.jvm import java
 from harness.kafka import EarlierKafka
 from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.support.releases import answer_to, offered, refusal
+from tests.support.offered_apis import answer_to, offered, refusal
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]
 

@@ -23,7 +23,7 @@ from barnabas.protocol.releases import RELEASES, find_release
 from barnabas.testing import KafkaBroker, KafkaCluster
 from harness.broker import BarnabasBroker
 from harness.wire import Wire, fetch_request
-from tests.support.releases import answer_to, offered, refusal
+from tests.support.offered_apis import answer_to, offered, refusal
 from tests.support.user_commands import run
 
 
