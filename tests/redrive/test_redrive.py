@@ -16,7 +16,7 @@ from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
 from barnabas.client.redrive import LETTER_HEADER, Redrive
-from barnabas.client.redrive_progress import Ranges
+from barnabas.client.redrive_progress import PartitionProgress, ProgressStore, Ranges, default_group
 from barnabas.protocol.compression import Codec
 from barnabas.testing import KafkaCluster
 from barnabas.web.console.redrive_jobs import Job, Jobs
@@ -206,13 +206,55 @@ def test_a_refused_letter_does_not_hold_up_the_others_and_is_tried_again(kafka, 
     assert [int(one.key) for one in kafka.records(origin)] == [0, 1, 3, 5, 6, 7, 4]
 
 
-def test_too_many_scattered_failures_are_counted_instead_of_remembered(kafka, topic):
+def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, monkeypatch):
+    monkeypatch.setattr(engine, "_CLOCK_SKEW_MS", 10**9)  # the origin is written last
+    origin, source, dlq = topic(), topic(), topic()
+    letters = [(None, b"%d" % n if n % 2 else None, text_headers(source, 0, n)) for n in range(3000)]
+    write(kafka, dlq, letters)
+    report = redrive(kafka, f"{dlq} --to {origin}", code=1)
+    assert (report["sent"], report["unrecorded"]) == ({origin: 1500}, 500)
+    write(kafka, source, numbered(source, range(3000)))
+    report = redrive(kafka, f"{dlq} --to {origin}")
+    assert report["maybe_twice"] == [{"partition": 0, "first_offset": 2000, "last_offset": 2999}]
+    assert Counter(values(kafka, origin)) == Counter([*range(3000), *range(2001, 3000, 2)])
+    assert redrive(kafka, f"{dlq} --to {origin}")["sent_before"] == 3000
+
+
+def test_the_most_gaps_fit_the_default_metadata_size(kafka, topic):
+    dlq, progress = topic(), PartitionProgress()
+    assert progress.mark_sent("a", range(10**6), random.Random(1).sample(range(10**6), 1000))
+    with client(kafka) as cluster:
+        ProgressStore(cluster, dlq, dlq).save(0, 0, progress)
+        assert ProgressStore(cluster, dlq, dlq).load(0) == progress
+
+
+def test_the_progress_of_a_deleted_topic_hides_no_letter_of_its_successor(kafka, topic):
+    origin, dlq, progress = topic(), topic(), PartitionProgress()
+    progress.mark_sent(origin, range(5), [])
+    with client(kafka) as cluster:
+        store = ProgressStore(cluster, dlq, default_group(dlq))
+        kafka.delete_topic(dlq)
+        kafka.create_topic(dlq)
+        cluster.forget_topic(dlq)
+        store.save(0, 5, progress)
+    write(kafka, dlq, numbered(origin, range(3)))
+    assert redrive(kafka, dlq)["sent"] == {origin: 3}
+
+
+def test_a_topic_that_is_recreated_during_the_question_is_not_sent(kafka, topic, monkeypatch):
     origin, dlq = topic(), topic()
-    write(kafka, dlq, [(None, b"0" if n % 2 else None, text_headers(origin, 0, 9999)) for n in range(1200)])
-    assert redrive(kafka, dlq, code=1)["sent"] == {origin: 600}
-    report = redrive(kafka, dlq, code=1)
-    assert report["forgotten"] > 0
-    assert (report["sent"], report["forgotten"] + sum(report["failed"].values())) == ({}, 600)
+
+    def confirm(*_, **__):
+        kafka.delete_topic(dlq)
+        kafka.create_topic(dlq)
+        write(kafka, dlq, numbered(origin, [1]))
+        return True
+
+    write(kafka, dlq, numbered(origin, [0]))
+    monkeypatch.setattr("click.testing._NamedTextIOWrapper.isatty", lambda _: True)
+    monkeypatch.setattr("click.confirm", confirm)
+    assert "recreated since the preview" in run(kafka, f"redrive {dlq}").stderr
+    assert values(kafka, origin) == []
 
 
 def test_the_progress_of_many_origins_fits_or_is_refused_before_sending(kafka, topic):

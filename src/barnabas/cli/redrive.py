@@ -82,6 +82,7 @@ def command(
     context = click.get_current_context()
     context.with_resource(termination_as_interrupt())
     with connect(bootstrap_server, timeout) as cluster:
+        topic_id = cluster.topic(topic).topic_id
         spans = Selection(**bounds).spans(cluster, topic, read_committed=True)
         begin = partial(Redrive, cluster, topic, spans, to=to, origin=origin, again=again, group=group)
         if dry_run or not yes:
@@ -92,6 +93,9 @@ def command(
             if not click.confirm(f"Send {counted(tally.sent.total(), 'letter')}?", err=True):
                 raise CommandFailed("nothing was sent")
             cluster.close()  # the question may outlast an idle connection
+            cluster.forget_topic(topic)
+            if cluster.topic(topic).topic_id != topic_id:
+                raise CommandFailed(f"{topic} was recreated since the preview; nothing was sent")
         redrive = begin()
         try:
             tally = _run(redrive, is_preview=False, names_letters=True)
@@ -126,7 +130,7 @@ def _report_interruption(redrive: Redrive, *, again: bool) -> None:
 
 def _report(tally: Tally, output: str, *, is_preview: bool) -> None:
     if output == "json":
-        counts = ("sent_before", "from_origin", "lost_headers", "returned", "forgotten")
+        counts = ("sent_before", "from_origin", "lost_headers", "returned", "unrecorded")
         twice = [
             {"partition": partition, "first_offset": span[0], "last_offset": span[-1]}
             for partition, span in tally.twice.items()

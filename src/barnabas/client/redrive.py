@@ -59,6 +59,7 @@ class Tally:
         offsets: how many of the selected offsets were passed.
         sent: destination -> letters.
         failed: problem -> letters.
+        unrecorded: letters that were sent, but are recorded as unsure for lack of room.
         twice: partition -> the span of the sent letters that an interrupted redrive may have sent too.
     """
 
@@ -69,14 +70,14 @@ class Tally:
     from_origin: int = 0
     lost_headers: int = 0
     returned: int = 0
-    forgotten: int = 0
+    unrecorded: int = 0
     twice: dict[int, range] = field(default_factory=dict)
 
     def notes(self) -> list[str]:
         """Return sentences about whatever is unusual."""
         counts = {
             "Left out because an earlier redrive sent them": self.sent_before,
-            "Failed in earlier redrives, but count as sent because there were too many": self.forgotten,
+            "Sent between too many failures to record, so the next redrive sends them again": self.unrecorded,
             "Without a value, and read from their origin": self.from_origin,
             "Without the record's own headers, because the origin cannot supply them": self.lost_headers,
             "Came back after an earlier redrive": self.returned,
@@ -133,7 +134,6 @@ class Redrive:
             self._forget_sent()
         for partition, span in self._spans.items():
             progress, passed = self._store.load(partition), self.tally.offsets
-            self.tally.forgotten += 0 if self._again else progress.forgotten
             marked: dict[str, int] = {}
             for records in self._chunks(partition, span):
                 pending = [self._items(records, progress)]
@@ -168,7 +168,6 @@ class Redrive:
                     origin, _, to = route.partition(">")
                     if to == self._to and self._origin in ("", origin):
                         progress.sent.remove(route, span.start, span.stop)
-                progress.forgotten *= bool(progress.sent.routes)
                 self._store.save(partition, span.start, progress)
 
     def _chunks(self, partition: int, span: range) -> Iterator[list[ConsumedRecord]]:
@@ -272,8 +271,10 @@ class Redrive:
             for route in routes:
                 progress.unsure.remove(route, span.start, span.stop)
                 own = [one for one in items if one.route == route]
-                if len(failed := [one.record.offset for one in own if one.problem]) < len(own):
-                    progress.mark_sent(route, range(marked.get(route, start), span.stop), failed)
+                failed = [one.record.offset for one in own if one.problem]
+                done = range(marked.get(route, start), span.stop)
+                if len(failed) < len(own) and not progress.mark_sent(route, done, failed):
+                    self.tally.unrecorded += len(own) - len(failed)
             self._store.check_alone()
             self._store.save(partition, span.stop, progress)
             self.in_flight = None

@@ -9,16 +9,19 @@ import base64
 import json
 import secrets
 import zlib
-from collections.abc import Iterable
+from bisect import bisect_left
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import accumulate, chain, pairwise
 from typing import Final
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.uuids import uuid_text
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, ClientError
 
-_HOLES_MAX: Final = 100
+_HOLES_MAX: Final = 1000
 _PLAIN_CHARS_MAX: Final = 1000
 """Longer JSON is compressed, because `offset.metadata.max.bytes` is 4,096 by default."""
 
@@ -29,8 +32,14 @@ class Ranges:
 
     routes: dict[str, list[tuple[int, int]]] = field(default_factory=dict)
 
+    @property
+    def gaps(self) -> int:
+        return sum(len(pairs) - 1 for pairs in self.routes.values())
+
     def has(self, route: str, offset: int) -> bool:
-        return any(start <= offset < stop for start, stop in self.routes.get(route, ()))
+        pairs = self.routes.get(route, [])
+        after = bisect_left(pairs, (offset + 1,))
+        return after > 0 and offset < pairs[after - 1][1]
 
     def add(self, route: str, start: int, stop: int) -> None:
         apart = []
@@ -47,6 +56,18 @@ class Ranges:
         if left := [(low, high) for low, high in parts if low < high]:
             self.routes[route] = left
 
+    def steps(self) -> dict[str, list[int]]:
+        """Return each route's bounds as distances from the previous one, which compress well."""
+        return {
+            route: [high - low for low, high in pairwise(chain([0], *pairs))]
+            for route, pairs in self.routes.items()
+        }
+
+    @classmethod
+    def from_steps(cls, steps: Mapping[str, Iterable[int]]) -> "Ranges":
+        bounds = {route: list(accumulate(map(int, one))) for route, one in steps.items()}
+        return cls({route: list(zip(one[::2], one[1::2], strict=True)) for route, one in bounds.items()})
+
 
 @dataclass(slots=True)
 class PartitionProgress:
@@ -54,22 +75,27 @@ class PartitionProgress:
 
     Attributes:
         unsure: letters whose sending began, but was not recorded as finished.
-        forgotten: how many failed letters are within `sent`, for lack of room.
     """
 
     sent: Ranges = field(default_factory=Ranges)
     unsure: Ranges = field(default_factory=Ranges)
-    forgotten: int = 0
 
-    def mark_sent(self, route: str, span: range, failed: Iterable[int]) -> None:
-        """Record that a route's letters in `span` were sent, except the `failed` offsets."""
-        holes = [offset for offset in failed if not self.sent.has(route, offset)]
-        self.sent.add(route, span.start, span.stop)
-        for at, offset in enumerate(holes):
-            if sum(len(pairs) - 1 for pairs in self.sent.routes.values()) >= _HOLES_MAX:
-                self.forgotten += len(holes) - at
-                break
-            self.sent.remove(route, offset, offset + 1)
+    def mark_sent(self, route: str, span: range, failed: Iterable[int]) -> bool:
+        """Record that a route's letters in `span` were sent, except the `failed` offsets.
+
+        If there is no room for those gaps, record the span as unsure instead and return False. A letter that
+        wrongly counts as sent would be lost when its topic is purged.
+        """
+        trial = Ranges(dict(self.sent.routes))
+        trial.add(route, span.start, span.stop)
+        for offset in failed:
+            trial.remove(route, offset, offset + 1)
+        if trial.gaps > max(_HOLES_MAX, self.sent.gaps):
+            self.unsure.add(route, span.start, span.stop)
+            return False
+        self.sent = trial
+        self.unsure.remove(route, span.start, span.stop)
+        return True
 
 
 def default_group(topic: str) -> str:
@@ -81,6 +107,7 @@ class ProgressStore:
 
     def __init__(self, cluster: Cluster, topic: str, group: str) -> None:
         self._cluster, self._topic, self._group = cluster, topic, group
+        self._topic_id = uuid_text(cluster.topic(topic).topic_id)
         self._writer = secrets.token_hex(4)
         self._stored = self._fetch()
 
@@ -100,11 +127,9 @@ class ProgressStore:
         try:
             text = self._stored[partition]
             document = json.loads(text if text.startswith("{") else zlib.decompress(base64.b85decode(text)))
-            sent, unsure = (
-                Ranges({route: [(int(a), int(b)) for a, b in pairs] for route, pairs in routes.items()})
-                for routes in (document["sent"], document["unsure"])
-            )
-            return PartitionProgress(sent, unsure, int(document["forgotten"]))
+            if document["topic_id"] != self._topic_id:  # a commit can arrive after its topic was recreated
+                return PartitionProgress()
+            return PartitionProgress(*(Ranges.from_steps(document[name]) for name in ("sent", "unsure")))
         except (
             ValueError,
             LookupError,
@@ -126,9 +151,9 @@ class ProgressStore:
     def save(self, partition: int, position: int, progress: PartitionProgress) -> None:
         document = {
             "writer": self._writer,
-            "sent": progress.sent.routes,
-            "unsure": progress.unsure.routes,
-            "forgotten": progress.forgotten,
+            "topic_id": self._topic_id,
+            "sent": progress.sent.steps(),
+            "unsure": progress.unsure.steps(),
         }
         text = json.dumps(document, separators=(",", ":"))
         if len(text) > _PLAIN_CHARS_MAX:
