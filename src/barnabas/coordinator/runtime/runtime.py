@@ -115,7 +115,7 @@ class CoordinatorRuntime(Generic[ShardT]):
             codec=codec,
             replicas=replicas,
             clock=clock,
-            defer=partial(replicas.defer, self._write_shared),
+            defer=partial(replicas.defer, self.write_shared),
             discard=self._discard,
         )
         self._throttle = LogThrottle(clock.monotonic_ms)
@@ -249,7 +249,8 @@ class CoordinatorRuntime(Generic[ShardT]):
 
     # Operations
 
-    def _write_shared(self) -> None:
+    def write_shared(self) -> None:
+        """Write the batches that operations share, without waiting for further ones."""
         self._run_in_order(self._appender.write_shared)
 
     def _run_in_order(self, run: Callable[..., None], *arguments: Any) -> None:

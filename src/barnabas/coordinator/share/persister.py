@@ -113,6 +113,8 @@ class Persister:
             done,
             lambda error: done(api.failed(key[2], error)),
         )
+        if api.operation is StateShard.read:  # a first ShareFetch that does not wait still gets records
+            self._runtime.write_shared()
 
     def call(self, api_key: int, key: ShareKey, done: Done, **fields: Any) -> None:
         """Send a state request for one share partition to its coordinator, with retries.

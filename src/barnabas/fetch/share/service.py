@@ -174,5 +174,7 @@ class ShareService:
 
     def partitions_changed(self) -> None:
         """Unload the share partitions that have failed, or whose leader or leader epoch has changed."""
-        for share in [one for group in self.partitions.values() for one in group.values() if one.check()]:
-            self._unload(share)
+        # `check` can end a drain, which unloads that share partition.
+        for share in [one for group in self.partitions.values() for one in group.values()]:
+            if share.check():
+                self._unload(share)
