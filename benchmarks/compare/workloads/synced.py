@@ -17,7 +17,8 @@ from benchmarks.traffic import BenchmarkError, Produce, batch
 
 CONFIGS = {"flush.messages": "1"}
 SLOW_SYNC_MS = 5
-LONE_SETTINGS = "linger.ms=0 max.in.flight=5"
+LONE_SETTINGS = ("linger.ms=0", "linger.ms=0 max.in.flight=5")
+LONE_RATE = 500
 LIMIT_SHARE = 0.3
 """How long the bare loop runs, as a share of a round."""
 SHAPES = {
@@ -78,12 +79,12 @@ def on_slow_disk(shape: Produce, broker: Broker) -> Iterator[Measure]:
 
 
 @contextmanager
-def lone_producer(broker: Broker) -> Iterator[Measure]:
+def lone_producer(setting: str, broker: Broker) -> Iterator[Measure]:
     def measure(seconds: float) -> Figures:
         with delayed_syncs(broker.directory, SLOW_SYNC_MS):
             return run(seconds)
 
-    with clients.pipeline(broker, partitions=1, rate=1_000, setting=LONE_SETTINGS, configs=CONFIGS) as run:
+    with clients.pipeline(broker, partitions=1, rate=LONE_RATE, setting=setting, configs=CONFIGS) as run:
         yield measure
 
 
@@ -112,11 +113,12 @@ SLOW_DISK = Workload(
 )
 LONE_PRODUCER = Workload(
     title="Latency on a simulated slow disk",
-    method=f"One librdkafka producer with `{LONE_SETTINGS}` sends 1,000 records a second to a partition with"
-    f" `flush.messages=1`, while each sync first sleeps for {SLOW_SYNC_MS} ms. The limit on requests in"
-    " flight lets Kafka sustain the rate. Latency is measured as under End-to-end latency.",
+    method=f"One librdkafka producer sends {LONE_RATE} records a second to a partition with"
+    f" `flush.messages=1`, while each sync first sleeps for {SLOW_SYNC_MS} ms. Kafka sustains that rate only"
+    " if a limit on requests in flight makes the producer build batches. Latency is measured as under"
+    " End-to-end latency.",
     metrics=clients.LATENCIES,
-    cases={"One producer": lone_producer},
+    cases={f"One producer, {one}": partial(lone_producer, one) for one in LONE_SETTINGS},
     warm_up_s=10,
 )
 JAVA = Workload(

@@ -9,6 +9,7 @@ from collections.abc import Callable, Hashable, Sequence
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import IDEMPOTENT_REQUESTS_MAX
 from barnabas.base.uuids import NULL_UUID
 from barnabas.protocol.record_batch import HEADER, TimestampType
 from barnabas.replica.delayed_produce import DelayedProduce, DelayedSync, Undecided
@@ -60,7 +61,7 @@ class Appends:
         self._clock = clock
         self._wake = wake
         self.may_be_fenced: Callable[[], bool] = lambda: False
-        self.note_writer: Callable[[list[Log], Hashable], None] = lambda _logs, _writer: None
+        self.note_writer: Callable[[list[Log], Hashable, bool], None] = lambda *_: None
 
     def append(
         self,
@@ -219,7 +220,8 @@ class Appends:
             else:
                 respond(AppendOutcome(results, AppendReason.SYNCED, parked_us, self._clock.monotonic_us()))
 
-        self.note_writer([partition.log for partition in partitions], owner)
+        is_blocked = getattr(owner, "requests_in_flight", 0) == IDEMPOTENT_REQUESTS_MAX
+        self.note_writer([partition.log for partition in partitions], owner, is_blocked)
         self._produces.try_complete_else_watch(DelayedSync(waiting, synced, self._clock), partitions, owner)
 
     def _respond_when_replicated(  # noqa: PLR0917 - the arguments of `append`

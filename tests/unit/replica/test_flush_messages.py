@@ -190,7 +190,22 @@ def test_producers_that_shared_a_round_share_the_next_although_they_return_one_b
     assert [code(outcomes) for outcomes in waiting] == [ErrorCode.NONE] * 4
 
 
-def test_a_lone_producer_with_several_requests_in_flight_never_waits() -> None:
+def test_a_lone_producer_at_its_limit_gets_its_next_request_into_the_next_round() -> None:
+    class Connection:
+        requests_in_flight = 0
+
+    broker, owner = after_a_round(1, took_ms=0), Connection()
+    for owner.requests_in_flight in range(1, 6):
+        broker.append(owner=owner)
+    broker.pass_ms(5)
+    broker.syncs.end()
+    broker.settle()
+    assert not broker.syncs.waiting
+    outcomes = broker.append(owner=owner)
+    assert (broker.end_syncs(), code(outcomes)) == (1, ErrorCode.NONE)
+
+
+def test_a_lone_producer_below_its_limit_never_waits() -> None:
     broker = after_a_round(3, took_ms=5, writers="aaa")
     for _ in range(3):
         broker.append(owner="a")

@@ -7,7 +7,8 @@ write to the same partitions fall into step. Other logs do not wait for that rou
 
 Producers that a round has acknowledged usually send again at once. If several share its logs, those logs wait
 briefly until each of its connections has appended again: otherwise the producers would split into two groups
-that take turns, and each would wait for the other's syncs.
+that take turns, and each would wait for the other's syncs. A lone producer is waited for only if it is at its
+limit of requests in flight, because the acknowledgement then releases a request that it has held back.
 
 A directory has its own share of the threads, so that a slow disk delays no other.
 """
@@ -37,6 +38,9 @@ _log = logging.getLogger(__name__)
 
 GATHER_MS_MAX: Final = 5
 """After a round of a millisecond or more, its logs wait half as long for appends, but at most this long."""
+
+Writers = dict[Hashable, bool]
+"""The connections that wait for a sync, and whether each has as many requests in flight as it may."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,7 +76,7 @@ class _Round:
 
     __slots__ = ("began_us", "directory", "error", "jobs", "left", "timer", "works", "writers")
 
-    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], writers: set[Hashable]) -> None:
+    def __init__(self, directory: LogDirectory, works: dict[Log, FlushWork], writers: Writers) -> None:
         self.directory = directory
         self.writers = writers
         self.began_us = 0
@@ -143,7 +147,7 @@ class GroupCommit:
         self._run_blocking = run_blocking
         self._call_at_turn_end = call_at_turn_end
         self._times = times
-        self._due: dict[Log, set[Hashable]] = {}  # and the connections that wait for them
+        self._due: dict[Log, Writers] = {}
         self._gathering: dict[Log, _Round] = {}
         self.timing: tuple[Clock, TimerWheel] | None = None
         self._syncing: dict[Log, FlushWork] = {}
@@ -164,11 +168,11 @@ class GroupCommit:
             appended.flush()
             return
         if appended not in self._due:
-            self._due[appended] = set()
+            self._due[appended] = {}
         if not self._round_is_scheduled and appended not in self._syncing and appended not in self._gathering:
             self._schedule()
 
-    def note_writer(self, logs: Iterable[Log], connection: Hashable) -> None:
+    def note_writer(self, logs: Iterable[Log], connection: Hashable, is_blocked: bool) -> None:
         """Note that a connection waits for the next sync of these logs.
 
         A coordinator passes None, and each of its batches counts as a writer.
@@ -176,9 +180,9 @@ class GroupCommit:
         for log in logs:
             if (writers := self._due.get(log)) is not None:
                 writer = len(writers) if connection is None else connection
-                writers.add(writer)
+                writers[writer] = is_blocked
                 if last := self._gathering.get(log):
-                    last.writers.discard(writer)
+                    last.writers.pop(writer, None)
                     if not last.writers:
                         self._end_gathering(last)
 
@@ -214,7 +218,7 @@ class GroupCommit:
 
     def _begin_round(self, directory: LogDirectory, logs: list[Log]) -> None:
         works = {}
-        writers: set[Hashable] = set()
+        writers: Writers = {}
         for due in logs:
             if (waiting := self._due.pop(due, None)) is not None and (work := self._begin(due)):
                 works[due] = work
@@ -277,9 +281,13 @@ class GroupCommit:
         took_us = clock.monotonic_us() - ended.began_us
         if took_us < 1000:
             return
-        present = {writer for log in ended.works for writer in self._due.get(log, ())}
-        ended.writers -= present
-        if ended.writers and len(ended.writers) + len(present) > 1:
+        writers = dict(ended.writers)
+        for log in ended.works:
+            for writer, is_blocked in self._due.get(log, {}).items():
+                writers[writer] = is_blocked
+                if not is_blocked:
+                    ended.writers.pop(writer, None)
+        if ended.writers and (len(writers) > 1 or any(writers.values())):
             wait_ms = min(took_us // 2000 + 1, GATHER_MS_MAX)
             ended.timer = wheel.add(clock.monotonic_ms() + wait_ms, partial(self._end_gathering, ended))
             self._gathering |= dict.fromkeys(ended.works, ended)
@@ -299,7 +307,7 @@ class GroupCommit:
         except ApiError as failure:  # it may be online nevertheless, if it has moved to another directory
             _log.debug("syncing %s: %s", synced.name, failure)
         if synced.durability.held is not None:
-            self._due.setdefault(synced, set())  # more was appended, or a truncation or roll overtook it
+            self._due.setdefault(synced, {})  # more was appended, or a truncation or roll overtook it
         else:
             self._due.pop(synced, None)
 
