@@ -264,7 +264,7 @@ NATIVE_DEBIAN_PACKAGES = ("g++", "make", "pkg-config", "zlib1g-dev", "libzstd-de
 @functools.cache
 def conda_program(package: str, program: str) -> Path:
     """Return the path of a conda-forge program, installed once. Raises ToolchainMissingError."""
-    target = cache_dir() / f"conda-{package}"
+    target = cache_dir() / f"conda-{package}".replace("=", "-")  # `env` takes such a path for a variable
     with _locked(target.name):
         if not (target / "installed").exists():
             if shutil.which("micromamba") is None:
