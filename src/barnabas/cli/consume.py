@@ -20,6 +20,7 @@ from barnabas.cli.options import (
     bootstrap_option,
     connect,
     lines_output_option,
+    partitions_option,
 )
 from barnabas.cli.produce import Escaped
 from barnabas.cli.progress import Progress
@@ -108,15 +109,7 @@ class Start:
 
 @click.command()
 @click.argument("topic", type=TopicName())
-@click.option(
-    "--partition",
-    "-p",
-    "partitions",
-    type=click.IntRange(0),
-    multiple=True,
-    metavar="N",
-    help="Default: all.",
-)
+@partitions_option
 @click.option(
     "--group",
     "-g",

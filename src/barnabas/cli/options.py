@@ -131,6 +131,17 @@ def bootstrap_option(command: Command) -> Command:
     )(command)
 
 
+partitions_option = click.option(
+    "--partition",
+    "-p",
+    "partitions",
+    type=click.IntRange(0),
+    multiple=True,
+    metavar="N",
+    help="Default: all.",
+)
+
+
 def selection_options(command: Command) -> Command:
     """Add the options for the fields `partitions`, `before_offset` and `before_time_ms` of a `Selection`."""
     command = click.option(
@@ -143,15 +154,7 @@ def selection_options(command: Command) -> Command:
     command = click.option(
         "--before-offset", type=click.IntRange(0), metavar="N", help="Stop before this offset."
     )(command)
-    return click.option(
-        "--partition",
-        "-p",
-        "partitions",
-        type=click.IntRange(0),
-        multiple=True,
-        metavar="N",
-        help="Default: all.",
-    )(command)
+    return partitions_option(command)
 
 
 def output_choice() -> "click.Choice[str]":
