@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import pytest
 
+from barnabas.base.limits import STREAMS_TASKS_MAX
 from barnabas.config.streams_group import IN_MEMORY_PLUGIN
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import messages as m
@@ -17,7 +18,7 @@ from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.flood import PROBE_TOPIC, cpu_s, flood, slowness
 from harness.kafka import free_ports
 from harness.security import AUTHORIZER, add_acls, log_in, sasl_listener
-from harness.streams import VERSION, StreamsMember
+from harness.streams import VERSION, StreamsMember, subtopology, topology
 from harness.wire import Wire, decode_response, frame_of
 from tests.support.route_loads import CASES, OWNERS, World, version_of
 
@@ -107,6 +108,7 @@ def running(directory, size):
         "delegation.token.secret.key": "secret",
         "group.initial.rebalance.delay.ms": 0,
         "group.streams.initial.rebalance.delay.ms": 0,
+        "group.streams.num.standby.replicas": 2,
         "group.streams.topology.description.plugin.class": IN_MEMORY_PLUGIN,
         "offsets.topic.num.partitions": 2,
         "transaction.state.log.num.partitions": 2,
@@ -192,23 +194,45 @@ def test_a_user_without_acls_lists_many_tokens_on_many_connections(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_heartbeats_of_streams_applications_that_start_together_do_not_add_up(tmp_path):
+@pytest.mark.parametrize(
+    ("subtopologies", "inputs", "changelogs", "threads"),
+    [(5000, 1, [], 1), (2500, 1, ["changelog"], 3), (5, 4, [], 2)],
+    ids=["most subtopologies", "standby replicas", "most inputs"],
+)
+def test_the_heartbeats_of_streams_applications_that_start_together_do_not_add_up(
+    tmp_path, subtopologies, inputs, changelogs, threads
+):
+    sources = [f"input{n}" for n in range(inputs)]
+    graph = topology(*(subtopology(str(n), sources, changelogs=changelogs) for n in range(subtopologies)))
+    endpoint = m.StreamsGroupHeartbeatRequestEndpoint
     with running(tmp_path, FULL._replace(wait_s=10)) as target, ExitStack() as stack:
         world = World(target.connect, 0.001)
         stack.enter_context(world.wire)
-        world.scale = 1
+        for name in sources + changelogs:
+            world.wire.make_topic(name, STREAMS_TASKS_MAX // subtopologies)
+        flood(target.broker.pid, world.wire, [], TIMEOUT_S)
         members = {
-            StreamsMember(f"app{n}", "a", world.topology): stack.enter_context(target.connect())
-            for n in range(6)
+            StreamsMember(f"app{app}", str(n), graph, user_endpoint=endpoint(host="h", port=n)): (
+                stack.enter_context(target.connect())
+            )
+            for app in range(6)
+            for n in range(threads)
         }
         floods = []
         while not all(member.active and not member.must_report for member in members):
             assert len(floods) < 100
-            floods.append(
-                target.flood([(wire, frame_of(one.request(), VERSION)) for one, wire in members.items()])
-            )
+            floods.append(target.flood([(wire, with_offsets(one)) for one, wire in members.items()]))
             for member, wire in members.items():
-                member.adopt(decode_response(wire.receive_frame(), 88, VERSION))
+                response = decode_response(wire.receive_frame(), 88, VERSION)
+                assert response.error_code == 0, response.error_message
+                member.adopt(response)
+    assert all(member.standby for member in members) == bool(changelogs)
     longest = max(floods)
     assert longest.wait_s < longest.cpu_s / 2
     assert longest.wait_s < FULL.wait_s * slowness()
+
+
+def with_offsets(member):
+    offset = m.StreamsGroupHeartbeatRequestTaskOffset
+    offsets = [offset(subtopology_id=name, partition=n) for name, n in member.active | member.standby]
+    return frame_of(member.request(task_offsets=offsets, task_end_offsets=offsets), VERSION)

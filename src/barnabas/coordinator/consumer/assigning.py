@@ -55,11 +55,14 @@ class Assigner:
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
         return self.run(group_id, work, size)
 
-    def run(self, group_id: str, work: partial[Targets], size: int, inputs: object = None) -> Targets | None:
+    def run(
+        self, group_id: str, work: partial[Targets], size: int, inputs: object = None, *, keep: bool = False
+    ) -> Targets | None:
         """Return the target assignments that `work` computes, or None if they are not ready yet.
 
         `size` counts partitions and subscriptions. Small work runs inline. Large work runs on a worker
-        thread, and a later call with the same `inputs`, by default its arguments, gets the result.
+        thread, and a later call with the same `inputs`, by default its arguments, gets the result. With
+        `keep`, so do further calls, until `drop_result`.
         """
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
@@ -72,8 +75,7 @@ class Assigner:
                 run.is_running = False
 
         def forget(_now_ms: int) -> Outcome[None]:
-            if not self.is_running(group_id):
-                runs.pop(group_id, None)
+            self.drop_result(group_id)
             return Outcome()
 
         run = runs.pop(group_id, None)
@@ -85,8 +87,14 @@ class Assigner:
             self._context.steps.run(compute(run))
             if not run.is_running:  # a runner without threads finishes synchronously
                 del runs[group_id]
+        if keep:
+            runs[group_id] = run
         targets: Targets | None = run.targets
         return targets
+
+    def drop_result(self, group_id: str) -> None:
+        if not self.is_running(group_id):
+            self._runs.pop(group_id, None)
 
     def _make_room(self, size: int) -> bool:
         """Drop old uncollected results to fit the size limit; return whether a run of `size` may start."""

@@ -68,19 +68,20 @@ def topic_hash(topic: TopicImage, image: MetadataImage) -> int:
     most, least = struct.unpack(">QQ", topic.topic_id)
     count = len(topic.partitions)
     parts = [struct.pack("<BQQ", _MAGIC, most, least), _string(topic.name), struct.pack("<i", count)]
+    racks: dict[tuple[int, ...], bytes] = {}  # few partitions differ in their replicas
     for number in range(count):
-        parts.append(struct.pack("<i", number))
-        for rack in sorted(_racks(topic, number, image), key=_java_order):
-            parts.append(struct.pack("<i", len(_utf16(rack)) // 2) + _string(rack))
+        partition = topic.partitions.get(number)
+        replicas = () if partition is None else partition.replicas
+        if replicas not in racks:
+            racks[replicas] = _racks(replicas, image)
+        parts += number.to_bytes(4, "little"), racks[replicas]
     return xxhash.xxh3_64_intdigest(b"".join(parts))
 
 
-def _racks(topic: TopicImage, number: int, image: MetadataImage) -> list[str]:
-    partition = topic.partitions.get(number)
-    if partition is None:
-        return []
-    brokers = [image.brokers[replica] for replica in partition.replicas if replica in image.brokers]
-    return [broker.rack for broker in brokers if broker.rack is not None]
+def _racks(replicas: Iterable[int], image: MetadataImage) -> bytes:
+    brokers = [image.brokers[replica] for replica in replicas if replica in image.brokers]
+    racks = sorted([broker.rack for broker in brokers if broker.rack is not None], key=_java_order)
+    return b"".join([struct.pack("<i", len(_utf16(rack)) // 2) + _string(rack) for rack in racks])
 
 
 def _string(text: str) -> bytes:

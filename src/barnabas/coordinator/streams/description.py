@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from barnabas.config.streams_group import StreamsGroupConfig
+from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.streams.group import NO_OFFSETS, StreamsGroup, TaskOffsets
 from barnabas.coordinator.streams.member import NO_TASKS, StreamsGroupMember, Task, Tasks, by_subtopology
 from barnabas.coordinator.streams.topology import InternalTopic, Topology
@@ -107,7 +109,11 @@ def _member(
 
 
 def partitions_by_endpoint(
-    group: StreamsGroup, updated: StreamsGroupMember, topology: Topology, image: MetadataImage
+    group: StreamsGroup,
+    updated: StreamsGroupMember,
+    topology: Topology,
+    image: MetadataImage,
+    pacer: Pacer | None = None,
 ) -> list[bytes]:
     """Return the input partitions of each member that has an endpoint, once `updated` is written.
 
@@ -125,21 +131,28 @@ def partitions_by_endpoint(
             and (existing := numbers[: bisect_left(numbers, len(topic.partitions))])
         ]
 
-    listed = []
+    def encoded(endpoint: tuple[str, int], tasks: Tasks) -> bytes:
+        found = m.StreamsGroupHeartbeatResponseEndpointToPartitions(
+            user_endpoint=m.StreamsGroupHeartbeatResponseEndpoint(host=endpoint[0], port=endpoint[1]),
+            active_partitions=partitions(tasks.active),
+            standby_partitions=partitions(tasks.standby | tasks.warmup),
+        )
+        return m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[found]).encode(0)[
+            _FIRST_ENDPOINT_AT:-1
+        ]
+
+    listed, pacer = [], pacer or Pacer()
     for member_id, member in group.members_with(updated).items():
         if member.endpoint is None:
             continue
         entry = None if member is updated else group.endpoints.get(member_id)
         if entry is None:
-            (host, port), tasks = member.endpoint, member.assigned
-            found = m.StreamsGroupHeartbeatResponseEndpointToPartitions(
-                user_endpoint=m.StreamsGroupHeartbeatResponseEndpoint(host=host, port=port),
-                active_partitions=partitions(tasks.active),
-                standby_partitions=partitions(tasks.standby | tasks.warmup),
+            tasks, size = member.assigned, member.assigned.size
+            inputs = member.endpoint, tasks, topology, group.layout
+            entry = pacer.once(
+                ("endpoint", member_id), size, inputs, partial(encoded, member.endpoint, tasks)
             )
-            alone = m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[found]).encode(0)
-            entry = alone[_FIRST_ENDPOINT_AT:-1]
-            if member is not updated and len(entry) <= _CACHED_BYTES_MAX * (4 + sum(map(len, tasks))):
+            if member is not updated and len(entry) <= _CACHED_BYTES_MAX * (4 + size):
                 group.endpoints[member_id] = entry
         listed.append(entry)
     return listed

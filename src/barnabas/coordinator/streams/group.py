@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from barnabas.coordinator.consumer.commits import check_commit
@@ -16,7 +16,7 @@ from barnabas.protocol import messages
 
 NOT_READY: Final = "NotReady"
 
-Holders = Mapping[Task, list[tuple[int, str]]]
+Holders = Mapping[Task, Sequence[tuple[int, str]]]
 """Task -> (index of the role in `Tasks`, process id) of each member that has it or is closing it."""
 
 
@@ -48,6 +48,7 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
     """A group of the streams protocol (KIP-1071). Implements `Group`.
 
     Attributes that are not stored:
+        holders_changes: counts the changes of `holders`.
         layout: as of the last heartbeat; None before the first.
         topics_changed: the next heartbeat must check whether `layout` still holds.
         task_offsets: by member id.
@@ -60,6 +61,7 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         "endpoints",
         "endpoints_epoch",
         "holders",
+        "holders_changes",
         "layout",
         "metadata",
         "shutdown_requester",
@@ -76,7 +78,8 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         super().__init__(group_id)
         self.topology: Topology | None = None
         self.metadata = GroupMetadata()
-        self.holders: dict[Task, list[tuple[int, str]]] = {}
+        self.holders: dict[Task, tuple[tuple[int, str], ...]] = {}
+        self.holders_changes = 0
         self.layout: Layout | None = None
         self.topics_changed = False
         self.task_offsets: dict[str, TaskOffsets] = {}
@@ -130,13 +133,18 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
             return  # most members of a rebalance only move to the next epoch
         if before is not None:
             self.endpoints.pop(before.member_id, None)
-        # A list and not one owner: after compaction, a task's next owner can be replayed before its last.
-        for task, holder in _held(before):
-            self.holders[task].remove(holder)
-            if not self.holders[task]:
-                del self.holders[task]
-        for task, holder in _held(after):
-            self.holders.setdefault(task, []).append(holder)
+        # Several and not one owner: after compaction, a task's next owner can be replayed before its last.
+        holders, old, new = self.holders, _held(before), _held(after)
+        for holder, tasks in old.items():
+            for task in tasks.difference(new.get(holder, ())):
+                if len(all_of_them := holders.pop(task)) > 1:
+                    at = all_of_them.index(holder)
+                    holders[task] = all_of_them[:at] + all_of_them[at + 1 :]
+        for holder, tasks in new.items():
+            alone = (holder,)
+            for task in tasks.difference(old.get(holder, ())):
+                holders[task] = holders.get(task, ()) + alone
+        self.holders_changes += 1
         if not self.members:
             self.shutdown_requester = None
 
@@ -145,13 +153,8 @@ def _holding(member: StreamsGroupMember) -> tuple[object, ...]:
     return member.assigned, member.pending_revocation, member.process_id, member.endpoint
 
 
-def _held(member: StreamsGroupMember | None) -> list[tuple[Task, tuple[int, str]]]:
+def _held(member: StreamsGroupMember | None) -> dict[tuple[int, str], frozenset[Task]]:
     if member is None:
-        return []
-    return [
-        (task, holder)
-        for tasks in (member.assigned, member.pending_revocation)
-        for role, some in enumerate(tasks)
-        for holder in [(role, member.process_id)]
-        for task in some
-    ]
+        return {}
+    by_role = enumerate(zip(member.assigned, member.pending_revocation, strict=True))
+    return {(role, member.process_id): has | closes for role, (has, closes) in by_role}

@@ -17,12 +17,13 @@ from barnabas.coordinator.consumer.replay import replay_into
 from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.model.group import Group, GroupContext
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
+from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.streams import records
 from barnabas.coordinator.streams.group import NO_OFFSETS, StreamsGroup, TaskOffsets
 from barnabas.coordinator.streams.layout import Layout, lay_out
 from barnabas.coordinator.streams.member import NO_TASKS, StreamsGroupMember, Tasks
 from barnabas.coordinator.streams.sticky import TaskMemberSpec, assign_sticky
-from barnabas.coordinator.streams.topology import Topology
+from barnabas.coordinator.streams.topology import ENTRY_SIZE, Topology
 from barnabas.metadata.image import MetadataDelta
 from barnabas.protocol import messages
 
@@ -68,6 +69,8 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
         if value is None and isinstance(key, messages.StreamsGroupMemberMetadataKey):
             if isinstance(group := self.groups.get(key.group_id), StreamsGroup):
                 self.keep_offsets(group, key.member_id, NO_OFFSETS)
+        elif isinstance(key, messages.StreamsGroupTargetAssignmentMetadataKey):
+            self._assigner.drop_result(key.group_id)
         elif isinstance(key, messages.StreamsGroupMetadataKey):
             if value is None:
                 self.context.timers.cancel((_INITIAL_DELAY, key.group_id))
@@ -147,12 +150,14 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
 
     # Assignment
 
-    def layout(self, group: StreamsGroup, topology: Topology) -> Layout:
+    def layout(self, group: StreamsGroup, topology: Topology, pacer: Pacer | None = None) -> Layout:
         """Return the layout for the current topics. Raises as `lay_out`."""
         if group.layout is None or group.topics_changed or topology is not group.topology:
             metadata_hash = self._topics.metadata_hash(topology.required_topics)
             if group.layout is None or group.layout.metadata_hash != metadata_hash:
-                group.layout = lay_out(topology, self.context.image.topics, metadata_hash)
+                size = ENTRY_SIZE * (len(topology.subtopologies) + len(topology.required_topics))
+                work = partial(lay_out, topology, self.context.image.topics, metadata_hash)
+                group.layout = (pacer or Pacer()).once("layout", size, (metadata_hash, topology), work)
                 group.endpoints.clear()
             group.topics_changed = False
         return group.layout
@@ -207,7 +212,7 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
         inputs = {name: spec.process_id for name, spec in specs.items()}, counts, stateful, replicas
         work = partial(assign_sticky, specs, counts, stateful, replicas)
         _log.debug("group %r: assigning tasks to %d members", group.group_id, len(specs))
-        return self._assigner.run(group.group_id, work, size * _TASK_WEIGHT, inputs)
+        return self._assigner.run(group.group_id, work, size * _TASK_WEIGHT, inputs, keep=True)
 
 
 def changed_target_records(

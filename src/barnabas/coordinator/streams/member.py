@@ -47,6 +47,10 @@ class Tasks(NamedTuple):
             "warmup_tasks": task_list(task_ids, self.warmup),
         }
 
+    @property
+    def size(self) -> int:
+        return len(self.active) + len(self.standby) + len(self.warmup)
+
     def overlaps(self, other: Tasks) -> bool:
         return not all(map(frozenset.isdisjoint, self, other))
 

@@ -21,7 +21,7 @@ from barnabas.coordinator.streams.description import with_endpoints
 from barnabas.coordinator.streams.heartbeat import HeartbeatResult, check_request, heartbeat
 from barnabas.coordinator.streams.layout import Status
 from barnabas.coordinator.streams.topology import check_topic_name, topic_names
-from barnabas.handlers.api.group_requests import group_client
+from barnabas.handlers.api.group_requests import group_client, write_paced
 from barnabas.handlers.api.streams_topics import create_internal_topics
 from barnabas.handlers.authorization.checks import topic
 from barnabas.handlers.request import RequestContext
@@ -57,9 +57,10 @@ def _write(context: RequestContext, request: Request) -> None:
         else:
             _respond(context, result)
 
-    context.services.groups.write(
-        request.group_id,
-        lambda shard, now_ms: heartbeat(shard.streams, client, request, version, now_ms),
+    write_paced(
+        context,
+        request,
+        lambda shard, now_ms, pacer: heartbeat(shard.streams, client, request, version, now_ms, pacer=pacer),
         written,
         lambda error: context.respond(error_response(request, error, version)),
     )

@@ -4,20 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
+from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol.messages import Message
 from barnabas.security.resources import Operation, Resource
+from barnabas.timing.steps import Steps, gather
 
 Response = TypeVar("Response", bound=Message)
+Result = TypeVar("Result")
 
 _IPV6_GROUPS = 8
+
+_PACED_BYTES = 64
+"""The memory of an unfinished operation's results, for each unit of their size."""
 
 
 def group_client(context: RequestContext) -> GroupClient:
@@ -85,4 +91,36 @@ def write(
     """
     context.services.groups.write(
         group_id, operation, context.respond, lambda error: context.respond(error_response(error))
+    )
+
+
+def write_paced(
+    context: RequestContext,
+    request: Any,
+    operation: Callable[[GroupShard, int, Pacer], Outcome[Result]],
+    reply: Callable[[Result], None],
+    failed: Callable[[ApiError], None],
+) -> None:
+    """Run an operation on the shard of the request's group, as often as its `Pacer` needs."""
+    pacer = Pacer()
+
+    def start(group_id: str, ended: Callable[[Any], None]) -> None:
+        context.services.groups.write(
+            group_id, lambda shard, now_ms: pacer.run(partial(operation, shard, now_ms, pacer)), ended, ended
+        )
+
+    def finish(result: Any) -> None:
+        (failed if isinstance(result, ApiError) else reply)(result)
+
+    def run_again() -> Steps[None]:
+        result, held = pacer, 0
+        while result is pacer:
+            context.hold(_PACED_BYTES * (pacer.size - held))
+            held = pacer.size
+            (result,) = (yield from gather([request.group_id], start)).values()
+        finish(result)
+
+    start(
+        request.group_id,
+        lambda result: context.run(request, run_again()) if result is pacer else finish(result),
     )
