@@ -426,12 +426,12 @@ class HostedPartitions:
         partition = self.by_name.get(name)
         return None if partition is None else partition.high_watermark
 
-    def high_watermarks(self) -> dict[tuple[str, int], int]:
-        """Return the high watermarks of the online partitions, for the checkpoint."""
+    def high_watermarks(self, names: Iterable[tuple[str, int]] | None = None) -> dict[tuple[str, int], int]:
+        """Return the high watermarks of the online partitions, or of those in `names`, for the checkpoint."""
         return {
             name: partition.high_watermark
-            for name, partition in self.by_name.items()
-            if partition.state is PartitionState.ONLINE
+            for name in (self.by_name if names is None else names)
+            if (partition := self.by_name.get(name)) is not None and partition.state is PartitionState.ONLINE
         }
 
     def _apply_partition(

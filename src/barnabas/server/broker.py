@@ -68,7 +68,7 @@ from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.features import PLATFORM_WARNING
 from barnabas.system.imports import retry_lazy_imports
-from barnabas.timing.steps import StepRunner
+from barnabas.timing.steps import StepRunner, Steps
 from barnabas.timing.timer_wheel import TimerWheel
 
 if TYPE_CHECKING:
@@ -638,10 +638,21 @@ class Broker:
     # Periodic tasks ------------------------------------------------------------------------------
 
     def _schedule_periodic_tasks(self) -> None:
-        high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
-        self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
+        self._checkpoint_high_watermarks_later()
         self._space.start(self._replicas.partitions)
         self._run_log_tasks()
+
+    def _checkpoint_high_watermarks_later(self) -> None:
+        def checkpoint() -> Steps[None]:
+            of = self._replicas.partitions.high_watermarks
+            try:
+                yield from self._logs.registry.checkpoints.write_high_watermarks_in_steps(of)
+            except Exception:
+                _log.exception("internal error while checkpointing the high watermarks")
+            self._checkpoint_high_watermarks_later()
+
+        interval_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
+        self._reactor.call_later(interval_ms, lambda: self._steps.run(checkpoint()))
 
     def _every(self, interval_ms: int, task: Callable[[], None]) -> None:
         def run() -> None:

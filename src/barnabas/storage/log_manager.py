@@ -311,8 +311,8 @@ class LogManager:
                 directory.failed(absence, f"checking {directory.path}")
         self.registry.deletions.run(now_ms)
         run: dict[str, Callable[[], Steps[None] | None]] = {
-            "recovery_points": self._checkpoint_recovery_points,
-            "log_starts": self.registry.checkpoints.write_log_starts,
+            "recovery_points": self.registry.checkpoints.write_recovery_points_in_steps,
+            "log_starts": self.registry.checkpoints.write_log_starts_in_steps,
             "retention": self.retention.begin,
             "producers": self._expire_producers,
             "scrub": lambda: self.scrub.begin() if self.registry.config.scrub_bytes_per_second else None,
@@ -343,13 +343,11 @@ class LogManager:
         if self._scrub is not None and (rate := self.registry.config.scrub_bytes_per_second):
             self._scrub.step(rate)
 
-    def _checkpoint_recovery_points(self) -> Steps[None]:
-        yield from self.registry.checkpoints.write_epochs()
-        self.registry.checkpoints.write_recovery_points()
-
     def _expire_producers(self) -> Steps[None]:
         wall_ms = self._clock.wall_ms()
-        for known in list(self.registry.logs.values()):
+        for number, known in enumerate(list(self.registry.logs.values())):
+            if number:
+                yield None
             yield from known.producers.remove_expired_in_steps(wall_ms)
 
     # Shutdown ------------------------------------------------------------------------------------

@@ -75,6 +75,10 @@ class CheckpointWrites:
         file.content = file.turns.take_number(), offsets
         file.write(directory)
 
+    def newest(self, directory: LogDirectory, name: str) -> int:
+        """Return a number that changes with each write of the file that is asked for."""
+        return self._file(directory, name).content[0]
+
     def _file(self, directory: LogDirectory, name: str) -> _File:
         path = f"{directory.path}/{name}"
         file = self._files.get(path)

@@ -2,6 +2,9 @@
 
 `directory_checkpoints.py` computes the contents and `checkpoint_writes.py` writes them. This module tracks
 which logs are in each directory, including those that could not be opened.
+
+The periodic writes collect their offsets in steps. They are dropped if another write of the file is asked for
+meanwhile, because whatever makes an offset unsafe, such as a truncation, asks for one.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -14,6 +17,11 @@ from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
 from barnabas.timing.steps import Steps
+
+Offsets = dict[TopicPartition, int]
+Logs = Mapping[TopicPartition, Log]
+
+_LOGS_PER_STEP = 512
 
 
 class LogCheckpoints:
@@ -120,8 +128,20 @@ class LogCheckpoints:
         """Schedule a write of all recovery points, after writing the leader epochs that changed."""
         self._each_directory(self._recovery_points, checkpoint_file.RECOVERY_POINT_FILE)
 
+    def write_recovery_points_in_steps(self) -> Steps[None]:
+        yield from self.write_epochs()
+        name, of = checkpoint_file.RECOVERY_POINT_FILE, directory_checkpoints.recovery_points
+        yield from self._write_in_steps(name, of, self._recovery_points)
+
     def write_log_starts(self) -> None:
         self._each_directory(self._log_starts, checkpoint_file.LOG_START_OFFSET_FILE)
+
+    def write_log_starts_in_steps(self) -> Steps[None]:
+        return self._write_in_steps(
+            checkpoint_file.LOG_START_OFFSET_FILE,
+            lambda _, logs: directory_checkpoints.log_starts(logs, {}),
+            self._log_starts,
+        )
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
         """Checkpoint the directories' log start offsets; call back once each is durable or offline.
@@ -164,11 +184,21 @@ class LogCheckpoints:
         """Schedule a write of the high watermarks. A failure takes its directory offline."""
         self._each_directory(partial(self._marks, high_watermarks), checkpoint_file.HIGH_WATERMARK_FILE)
 
+    def write_high_watermarks_in_steps(
+        self, of: Callable[[Logs], Mapping[tuple[str, int], int]]
+    ) -> Steps[None]:
+        return self._write_in_steps(
+            checkpoint_file.HIGH_WATERMARK_FILE,
+            lambda _, logs: directory_checkpoints.high_watermarks(logs, of(logs)),
+            partial(self._marks, {}),
+        )
+
     def _marks(
-        self, known: Mapping[tuple[str, int], int], directory: LogDirectory
-    ) -> dict[TopicPartition, int]:
+        self, known: Mapping[tuple[str, int], int], directory: LogDirectory, marks: Offsets | None = None
+    ) -> Offsets:
         unopened = self.unopened_starts[directory.path].keys() & self.unopened_marks.keys()
-        marks = directory_checkpoints.high_watermarks(self.logs_of(directory), known)
+        if marks is None:
+            marks = directory_checkpoints.high_watermarks(self._in(directory), known)
         return marks | {key: self.unopened_marks[key] for key in sorted(unopened)}
 
     def write_all_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
@@ -241,8 +271,12 @@ class LogCheckpoints:
             self.cleaned_to(key, log.directory, offset)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
+        return dict(self._in(directory))
+
+    def _in(self, directory: LogDirectory) -> Logs:
+        """Return a directory's logs, for immediate use."""
         if len(self._directories) == 1 and self._directories[0] is directory:
-            return dict(self._logs)
+            return self._logs
         return {key: known for key, known in self._logs.items() if known.directory is directory}
 
     def _each_directory(self, of: Callable[[LogDirectory], dict[TopicPartition, int]], name: str) -> None:
@@ -253,10 +287,36 @@ class LogCheckpoints:
                 except OSError as error:
                     directory.failed(error, f"writing {name}")
 
-    def _recovery_points(self, directory: LogDirectory) -> dict[TopicPartition, int]:
-        points = directory_checkpoints.recovery_points(directory, self.logs_of(directory))
+    def _write_in_steps(
+        self,
+        name: str,
+        of: Callable[[LogDirectory, Logs], Offsets],
+        with_unopened: Callable[[LogDirectory, Offsets], Offsets],
+    ) -> Steps[None]:
+        for directory in self._directories:
+            newest, keys, offsets = self.writes.newest(directory, name), list(self._logs), {}
+            try:
+                for start in range(0, len(keys), _LOGS_PER_STEP):
+                    if start:
+                        yield None
+                    if not directory.online:
+                        break
+                    logs = {
+                        key: known
+                        for key in keys[start : start + _LOGS_PER_STEP]
+                        if (known := self._logs.get(key)) is not None and known.directory is directory
+                    }
+                    offsets.update(of(directory, logs))
+                if directory.online and self.writes.newest(directory, name) == newest:
+                    self.writes.write_later(directory, name, with_unopened(directory, offsets))
+            except OSError as error:
+                directory.failed(error, f"writing {name}")
+
+    def _recovery_points(self, directory: LogDirectory, points: Offsets | None = None) -> Offsets:
+        if points is None:
+            points = directory_checkpoints.recovery_points(directory, self._in(directory))
         return self.unopened_points[directory.path] | points
 
-    def _log_starts(self, directory: LogDirectory) -> dict[TopicPartition, int]:
-        unopened = self.unopened_starts[directory.path]
-        return directory_checkpoints.log_starts(self.logs_of(directory), unopened)
+    def _log_starts(self, directory: LogDirectory, starts: Offsets | None = None) -> Offsets:
+        logs = self._in(directory) if starts is None else {}
+        return (starts or {}) | directory_checkpoints.log_starts(logs, self.unopened_starts[directory.path])

@@ -17,6 +17,8 @@ from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
 
+_LOGS_PER_STEP = 512
+
 
 class FlushScheduler:
     """Flushes logs on a worker thread after a roll or flush.ms, one flush at a time per log."""
@@ -33,8 +35,22 @@ class FlushScheduler:
 
         Each flush is a step, because it may first sync the log's leader epochs on this thread.
         """
-        for key, known in list(logs.items()):
-            if known.is_idle or key in self._flushing or not known.directory.online:
+        every = list(logs.values())
+        for start in range(0, len(every), _LOGS_PER_STEP):
+            if start:
+                yield None
+            unsynced = [
+                known
+                for known in every[start : start + _LOGS_PER_STEP]
+                if not known.is_idle
+                and known.durability.recovery_point < known.log_end_offset_metadata.message_offset
+            ]
+            yield from self._flush_due(logs, unsynced, now_ms)
+
+    def _flush_due(self, logs: Mapping[TopicPartition, Log], some: list[Log], now_ms: int) -> Steps[None]:
+        for known in some:
+            key = TopicPartition(known.topic, known.partition)
+            if key in self._flushing or not known.directory.online:
                 continue
             if known.durability.held is not None or logs.get(key) is not known:
                 continue  # group commit is syncing it, or it was deleted meanwhile
