@@ -262,7 +262,10 @@ NAMES: dict[str, dict[str, str]] = {
     "diagnostics.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
     "diagnostics.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
     "handlers.api.api_08_offset_commit": {"": "TopicAnswer=TopicResponse"},
-    "handlers.api.api_09_offset_fetch": {"": "GroupAnswer=GroupResponse TopicAnswer=TopicResponse"},
+    "handlers.api.api_09_offset_fetch": {
+        "": "GroupAnswer=GroupResponse TopicAnswer=TopicResponse",
+        ".base.uuids": "NULL_UUID",
+    },
     "handlers.api.api_28_txn_offset_commit": {
         "": "TopicAnswer=TopicResponse PartitionAnswer=PartitionResponse"
     },
@@ -281,7 +284,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "cli.group_offsets": {"": "Held=PartitionOffsets"},
     "config.broker_checks": {"": "FIXED_HERE=STARTUP_ONLY_KEYS"},
-    "controller.elections": {"": "answer_election=election_results"},
+    "controller.elections": {
+        "": "answer_election=election_results",
+        ".controller.partition_changes": "all_partitions",
+    },
     "controller.node_records": {"": "farewell_records=shutdown_records"},
     "replica.produce": {"": "LOG_START_UNTOLD=ERRORS_WITHOUT_LOG_START"},
     "server.log_cleaning": {"": "FIRST_LOOK_MS=FIRST_CHECK_MS"},

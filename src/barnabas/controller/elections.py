@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.controller.partition_changes import Election, PartitionRules, all_partitions
-from barnabas.metadata.image import NO_LEADER, MetadataImage, PartitionImage
+from barnabas.controller.partition_changes import Election, PartitionRules
+from barnabas.metadata.image import NO_LEADER, MetadataImage, PartitionImage, TopicImage
 from barnabas.metadata.records import VersionedRecord
 
 
@@ -37,9 +37,7 @@ def plan_elections(
     """
     if partitions is None:
         partitions = [
-            (topic.name, one.partition)
-            for topic, one in all_partitions(rules.image)
-            if _is_needed(one, election_type)
+            one for topic in rules.image.topics.values() for one in needing_election(topic, election_type)
         ]
     records, results = {}, []
     for topic, number in partitions:
@@ -51,6 +49,12 @@ def plan_elections(
                 ElectionResult(topic=topic, partition=number, error=error.code, message=error.message)
             )
     return list(records.values()), results
+
+
+def needing_election(topic: TopicImage, election_type: int) -> list[tuple[str, int]]:
+    return [
+        (topic.name, one.partition) for one in topic.partitions.values() if _is_needed(one, election_type)
+    ]
 
 
 def _is_needed(partition: PartitionImage, election_type: int) -> bool:

@@ -11,10 +11,13 @@ Versions
 
 from __future__ import annotations
 
+from functools import partial
+
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages
+from barnabas.timing.steps import Steps, map_in_steps
 
 _CONFIGURED = (ConfigResourceType.GROUP, ConfigResourceType.CLIENT_METRICS)
 _ALL = (
@@ -25,22 +28,27 @@ _ALL = (
 )
 
 
-def handle(
-    context: RequestContext, request: messages.ListConfigResourcesRequest
-) -> messages.ListConfigResourcesResponse:
+def handle(context: RequestContext, request: messages.ListConfigResourcesRequest) -> None:
     if context.api_version == 0:
         kinds: list[int] = [ConfigResourceType.CLIENT_METRICS]
     else:
         kinds = list(dict.fromkeys(request.resource_types)) or list(_ALL)
     if any(kind not in _ALL for kind in kinds):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
-    return messages.ListConfigResourcesResponse(
-        config_resources=[
-            messages.ListConfigResourcesResponseConfigResource(resource_name=name, resource_type=kind)
-            for kind in kinds
-            for name in _names(context, kind)
-        ]
+    context.run(request, _respond(context, kinds))
+
+
+def _respond(context: RequestContext, kinds: list[int]) -> Steps[None]:
+    listed = []
+    for kind in kinds:
+        listed += yield from map_in_steps(partial(_resource, kind), _names(context, kind))
+    yield from context.respond_large(
+        messages.ListConfigResourcesResponse(config_resources=listed), len(listed)
     )
+
+
+def _resource(kind: int, name: str) -> messages.ListConfigResourcesResponseConfigResource:
+    return messages.ListConfigResourcesResponseConfigResource(resource_name=name, resource_type=kind)
 
 
 def error_response(
