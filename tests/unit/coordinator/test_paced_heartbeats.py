@@ -1,8 +1,8 @@
-"""A streams heartbeat that takes several runs has the effect of one that arrives at the time of its last."""
+"""A heartbeat that takes several runs has the effect of one that arrives at the time of its last."""
 
 import gc
 import random
-from functools import partial
+from dataclasses import replace
 
 import pytest
 
@@ -11,7 +11,9 @@ from barnabas.coordinator.consumer import assigning
 from barnabas.coordinator.runtime import pacing
 from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.protocol import messages as m
+from barnabas.timing.steps import StepRunner
 from harness.streams import VERSION, StreamsMember, subtopology, topology
+from tests.support.consumer_members import Members
 from tests.support.group_host import HostConnection
 from tests.unit.coordinator.test_streams_groups import Application, offsets
 
@@ -22,13 +24,19 @@ ENDPOINT = m.StreamsGroupHeartbeatRequestEndpoint(host="first", port=1)
 class Pair:
     """An application whose runs the test orders, and one that gets each request whole when it has ended."""
 
-    def __init__(self, monkeypatch, run_size):
+    def __init__(self, monkeypatch, run_size, thread_size=10**9):
         self.paced, self.whole = (Application(num_standby_replicas=1) for _ in range(2))
-        self.set_run_size = partial(monkeypatch.setattr, pacing, "RUN_SIZE")
-        self.run_size, self.runs, self.requests, self.abandoned = run_size, [], {}, 0
+        for host in self.paced.host, self.whole.host:
+            host.config = replace(host.config, group_consumer_assignment_interval_ms=0)
+        self._monkeypatch, self.sizes = monkeypatch, (run_size, thread_size)
+        self.runs, self.requests, self.abandoned = [], {}, 0
         self._write, self.paced.host.write = self.paced.host.write, lambda *call: self.runs.append(call)
         self.on_both("make_topic", "grows", 1)
         self.on_both("make_topic", "wide", 9)
+
+    def set_sizes(self, run_size, thread_size):
+        self._monkeypatch.setattr(pacing, "RUN_SIZE", run_size)
+        self._monkeypatch.setattr(pacing, "THREAD_SIZE", thread_size)
 
     def on_both(self, method, *arguments):
         for app in self.paced, self.whole:
@@ -42,9 +50,9 @@ class Pair:
     def run(self, index, *, copies_targets=True):
         written = []
         self.paced.host.appended = written.extend
-        self.set_run_size(self.run_size)
+        self.set_sizes(*self.sizes)
         self._write(*self.runs.pop(index))
-        self.set_run_size(10**9)
+        self.set_sizes(10**9, 10**9)
         ended = [member for member, (_, connection) in self.requests.items() if connection.answers]
         for member in ended:
             request, connection = self.requests.pop(member)
@@ -53,8 +61,9 @@ class Pair:
             member.adopt(response)
         self.abandoned += not ended
         if written and not ended:
-            assert {record.key.api_key for record in written[:-1]} == {21}
-            assert written[-1].key.api_key == 20
+            *targets, epoch = (type(record.key).__name__ for record in written)
+            assert all(name.endswith("TargetAssignmentMemberKey") for name in targets)
+            assert epoch.endswith("TargetAssignmentMetadataKey")
             if copies_targets:
                 self.whole.host._append(written, None, lambda _: None)
 
@@ -63,25 +72,61 @@ class Pair:
         assert self.paced.host.timers._current.keys() == self.whole.host.timers._current.keys()
 
 
+class Consumer:
+    def __init__(self, member_id, instance_id):
+        self.member_id, self.instance_id = member_id, instance_id
+        self.epoch, self.owned = 0, []
+
+    def request(self, **fields):
+        values = {"member_epoch": self.epoch, "topic_partitions": self.owned}
+        if not fields.get("member_epoch", self.epoch):
+            values |= {
+                "subscribed_topic_names": ["in", "grows"],
+                "rebalance_timeout_ms": 20_000,
+                "topic_partitions": [],
+            }
+        return m.ConsumerGroupHeartbeatRequest(
+            group_id="app", member_id=self.member_id, instance_id=self.instance_id, **values | fields
+        )
+
+    def adopt(self, response):
+        self.epoch = 0 if response.error_code else max(0, response.member_epoch)
+        if response.assignment is not None:
+            self.owned = [
+                m.ConsumerGroupHeartbeatRequestTopicPartitions(
+                    topic_id=one.topic_id, partitions=one.partitions
+                )
+                for one in response.assignment.topic_partitions
+            ]
+
+
+def consumer(name, instance_id, _process):
+    return Consumer(name, instance_id)
+
+
+def stream_thread(name, instance_id, process):
+    return StreamsMember("app", name, GRAPH, instance_id, process_id=process, user_endpoint=ENDPOINT)
+
+
 def random_fields(draw, member):
-    endpoint = m.StreamsGroupHeartbeatRequestEndpoint(host=member.member_id, port=draw.randrange(2))
-    leave = -2 if member.instance_id else -1
-    choices = [{"user_endpoint": endpoint}, {"task_offsets": offsets(draw.randrange(4))}, {"member_epoch": 0}]
-    choices += [{"member_epoch": leave}, {"shutdown_application": True}, {"member_epoch": member.epoch + 1}]
+    if isinstance(member, Consumer):
+        choices = [{"subscribed_topic_names": draw.sample(["in", "grows", "wide", "absent"], 2)}] * 2
+        choices.append({"server_assignor": draw.choice(("uniform", "range"))})
+    else:
+        endpoint = m.StreamsGroupHeartbeatRequestEndpoint(host=member.member_id, port=draw.randrange(2))
+        choices = [{"user_endpoint": endpoint}, {"task_offsets": offsets(draw.randrange(4))}]
+        choices.append({"shutdown_application": True})
+    choices += [{"member_epoch": epoch} for epoch in (0, -2 if member.instance_id else -1, member.epoch + 1)]
     return draw.choice(choices) if member.epoch and draw.random() < 0.3 else {}
 
 
 @pytest.mark.parametrize("is_concurrent", [False, True], ids=["in turn", "concurrent"])
-@pytest.mark.parametrize("seed", range(12))
-def test_responses_and_records_are_those_of_undivided_heartbeats(monkeypatch, seed, is_concurrent):
+@pytest.mark.parametrize("make", [consumer, stream_thread])
+@pytest.mark.parametrize("seed", range(8))
+def test_responses_and_records_are_those_of_undivided_heartbeats(monkeypatch, seed, make, is_concurrent):
     draw = random.Random(seed)
-    pair = Pair(monkeypatch, run_size=draw.choice((1, 5, 12)))
-    members = [
-        StreamsMember(
-            "app", name, GRAPH, "static" if name in "de" else None, process_id=process, user_endpoint=ENDPOINT
-        )
-        for name, process in zip("abcde", "AABCC", strict=True)
-    ]
+    pair = Pair(monkeypatch, run_size=draw.choice((1, 5, 12)), thread_size=draw.choice((3, 10**9)))
+    members = list(map(make, "abcde", (None, None, None, "static", "static"), "AABCC"))
     for turn in range(400):
         member = draw.choice(members)
         if member not in pair.requests:
@@ -127,6 +172,79 @@ def test_a_large_assignment_is_computed_once_even_if_its_append_fails(monkeypatc
     app.settle(member)
     assert (len(member.active), len(works)) == (4, 1)
     assert not app.host.shard.streams.context.assignor_runs
+
+
+def hold_threads(host):
+    """Make the shard's own work on threads wait for `end_threads`."""
+    held = []
+    context = host.shard.streams.context
+    object.__setattr__(context, "steps", StepRunner(run_blocking=lambda *job: held.append(job)))
+    return held
+
+
+def end_threads(held):
+    while held:
+        work, done = held.pop(0)
+        work()
+        done(None)
+
+
+@pytest.mark.parametrize("make", [consumer, stream_thread])
+def test_an_assignment_that_becomes_ready_between_runs_is_not_added_to_the_batch_of_a_join(monkeypatch, make):
+    monkeypatch.setattr(assigning, "INLINE_ASSIGNMENT_SIZE_MAX", 0)
+    pair = Pair(monkeypatch, run_size=1)
+    held, member = hold_threads(pair.paced.host), make("a", None, "A")
+    hold_threads(pair.whole.host)
+    pair.send(member)
+    while pair.runs:
+        pair.run(0)
+        end_threads(held)
+    pair.check()
+    (run,) = pair.paced.host.shard.streams.context.assignor_runs.values()
+    assert run.targets
+
+
+@pytest.mark.parametrize("meanwhile", ["nothing", "growth", "deletion", "leave"])
+def test_the_topics_of_a_regex_are_stored_as_they_are_when_its_thread_has_ended(monkeypatch, meanwhile):
+    def records(*, is_threaded):
+        monkeypatch.setattr(pacing, "THREAD_SIZE", 1 if is_threaded else 10**9)
+        members = Members({"t1": 1, "t2": 2})
+        members.join("b", "t1")
+        held = hold_threads(members.host)
+        members.join("a", subscribed_topic_names=[], subscribed_topic_regex="t.*")
+        change = {
+            "nothing": lambda: None,
+            "growth": lambda: members.host.grow_topic("t2", 5),
+            "deletion": lambda: members.host.delete_topic("t2"),
+            "leave": lambda: members.beat("a", -1),
+        }[meanwhile]
+        if is_threaded:
+            members.host.advance_ms(0)
+            ((work, done),) = held
+            work()
+            change()
+            done(None)
+        else:
+            change()
+        members.host.advance_ms(0)
+        hashes = [one.value.metadata_hash for one in members.records if one.key.api_key == 3]
+        return hashes[-1], members.group.resolved_regexes.keys()
+
+    assert records(is_threaded=True) == records(is_threaded=False)
+
+
+def test_a_regex_whose_topics_were_refused_is_matched_afresh_after_a_pause():
+    members = Members({"t1": 1, "t2": 2})
+    epoch = members.join("a", subscribed_topic_names=[], subscribed_topic_regex="t.*").member_epoch
+    members.host.append_error = ErrorCode.UNKNOWN_SERVER_ERROR
+    members.host.advance_ms(0)
+    members.host.append_error = None
+    members.host.delete_topic("t2")
+    for wait_ms, resolved in (9000, []), (1000, [{"t1"}]):
+        members.host.advance_ms(wait_ms)
+        members.beat("a", epoch)
+        members.host.advance_ms(0)
+        assert [one.topics for one in members.group.resolved_regexes.values()] == resolved
 
 
 def test_the_results_are_freed_without_a_garbage_collection(monkeypatch):

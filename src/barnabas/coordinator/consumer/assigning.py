@@ -49,11 +49,13 @@ class Assigner:
         members: Mapping[str, MemberSpec],
         is_homogeneous: bool,
         counts: Mapping[bytes, int],
+        *,
+        keep: bool = False,
     ) -> dict[str, Partitions] | None:
         """Run the named assignor; return member id -> target assignment, or None if not ready (see `run`)."""
         work = partial(ASSIGNORS[name], members, is_homogeneous, counts)
         size = sum(counts.values()) + sum(len(member.topic_ids) for member in members.values())
-        return self.run(group_id, work, size)
+        return self.run(group_id, work, size, keep=keep)
 
     def run(
         self, group_id: str, work: partial[Targets], size: int, inputs: object = None, *, keep: bool = False

@@ -27,7 +27,8 @@ from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:
     from barnabas.coordinator.classic.groups import ClassicGroups
-    from barnabas.metadata.image_types import MetadataDelta
+    from barnabas.coordinator.runtime.pacing import Pacer
+from barnabas.metadata.image_types import MetadataDelta
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,6 +63,8 @@ class ConsumerGroups:
         request: messages.ConsumerGroupHeartbeatRequest,
         api_version: int,
         now_ms: int,
+        *,
+        pacer: Pacer | None = None,
     ) -> Outcome[messages.ConsumerGroupHeartbeatResponse]:
         """Join (epoch 0), heartbeat, or leave (-1; -2 for a static member that will return); KIP-848.
 
@@ -70,7 +73,9 @@ class ConsumerGroups:
                 UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH, UNRELEASED_INSTANCE_ID, FENCED_INSTANCE_ID,
                 INVALID_REGULAR_EXPRESSION.
         """
-        return consumer_group_heartbeat.heartbeat(self._core, client, request, api_version, now_ms)
+        return consumer_group_heartbeat.heartbeat(
+            self._core, client, request, api_version, now_ms, pacer=pacer
+        )
 
     def describe(
         self, group_ids: Sequence[str]
@@ -149,6 +154,8 @@ class ConsumerGroups:
         consumer_group_replay.replay(self._core.groups, key, value)
         if self._is_loaded and isinstance(value, messages.ConsumerGroupMetadataValue):
             self._rebalances += 1
+        elif isinstance(key, messages.ConsumerGroupTargetAssignmentMetadataKey):
+            self._core.assigner.drop_result(key.group_id)
 
     def loaded(self, now_ms: int) -> None:  # noqa: ARG002 - as all parts of a shard
         """Restart every member's session and revocation timeout; none could heartbeat during loading."""

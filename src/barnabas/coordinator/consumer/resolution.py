@@ -15,6 +15,8 @@ from collections.abc import Callable, Collection
 from enum import Enum
 from typing import Final
 
+from barnabas.base.errors import ApiError
+from barnabas.base.retries import is_passing
 from barnabas.coordinator.consumer import records
 from barnabas.coordinator.consumer.core import ConsumerGroupCore
 from barnabas.coordinator.consumer.group import ConsumerGroup
@@ -24,12 +26,15 @@ from barnabas.coordinator.consumer.regex import (
     ResolvedRegex,
     check_regex,
 )
-from barnabas.coordinator.consumer.update import ConsumerGroupUpdate
+from barnabas.coordinator.consumer.update import TOPIC_SIZE, ConsumerGroupUpdate
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
+from barnabas.coordinator.runtime.pacing import Pacer, encoded_ahead
+from barnabas.timing.steps import Steps
 
 _log = logging.getLogger(__name__)
 
 _TIMER: Final = "consumer regex"
+_THREAD_WAIT_MS: Final = 600_000
 
 _UNRESOLVED: Final = ResolvedRegex()
 
@@ -99,23 +104,47 @@ def _start_resolution(
     may_describe: Callable[[str], bool] | None,
 ) -> None:
     resolution: RegexResolution | None = None
+    pacer = Pacer()
     topics_created = core.topics_created
     version = core.context.metadata_offset()
 
     def step(_: int) -> Outcome[None]:
-        nonlocal resolution
+        nonlocal resolution, pacer
         if resolution is None:
             resolution = RegexResolution(regexes, list(core.context.image.topics), may_describe)
         if not resolution.step():
             core.context.timers.schedule((_TIMER, group_id), 0, step)
             return Outcome()
-        resolved = {
-            regex: ResolvedRegex(topics=frozenset(topics), version=version, resolved_at_ms=now_ms)
-            for regex, topics in resolution.found.items()
-        }
-        return _resolution_outcome(core, group_id, resolved, topics_created)
+        outcome = pacer.run(store, resolution.found)
+        if outcome.response is pacer:
+            _hold_back(core, group_id, _THREAD_WAIT_MS)
+            core.context.steps.run(catch_up())
+            return Outcome()
+        pacer = Pacer()  # if the append fails, nothing is kept until the retry
+        return outcome
+
+    def catch_up() -> Steps[None]:
+        yield from pacer.catch_up()
+        core.context.timers.schedule((_TIMER, group_id), 0, step)
+
+    def store(found: dict[str, set[str]]) -> Outcome[None]:
+        def outcome() -> Outcome[None]:
+            resolved = {
+                regex: ResolvedRegex(topics=frozenset(topics), version=version, resolved_at_ms=now_ms)
+                for regex, topics in found.items()
+            }
+            return _resolution_outcome(core, group_id, resolved, topics_created)
+
+        group = core.groups.get(group_id)
+        inputs = group, getattr(group, "changes", 0), core.topics.changes
+        return pacer.once("outcome", TOPIC_SIZE * sum(map(len, found.values())), inputs, outcome)
 
     core.context.timers.schedule((_TIMER, group_id), 0, step)
+
+
+def _hold_back(core: ConsumerGroupCore, group_id: str, delay_ms: int) -> None:
+    """Keep heartbeats from starting a resolution."""
+    core.context.timers.schedule((_TIMER, group_id), delay_ms, lambda _: Outcome())
 
 
 def _resolution_outcome(
@@ -138,9 +167,8 @@ def _resolution_outcome(
         if before.topics != result.topics:
             bump = True
             after.count_regex_topics(before.topics, result.topics)
-        made.append(
-            records.regex_record(group_id, regex, result.topics, result.version, result.resolved_at_ms)
-        )
+        record = records.regex_record(group_id, regex, result.topics, result.version, result.resolved_at_ms)
+        made.append(encoded_ahead(record))
     metadata_hash = core.topics.metadata_hash(after.topics)
     epoch = group.group_epoch
     if bump or metadata_hash != group.metadata_hash:
@@ -150,9 +178,12 @@ def _resolution_outcome(
             "group %r: epoch %d, the topics that match its regular expressions changed", group_id, epoch
         )
 
-    def appended(error: Exception | None) -> None:
+    def appended(error: ApiError | None) -> None:
         current = core.groups.get(group_id)
         if error is None and isinstance(current, ConsumerGroup):
             current.resolved_topics_created = topics_created
+        elif error is not None and not is_passing(error.code):
+            # The same records would fail again. A later heartbeat matches the topics and regexes of its time.
+            _hold_back(core, group_id, RESOLVE_INTERVAL_MIN_MS)
 
     return Outcome(records=made, appended=appended)

@@ -24,10 +24,13 @@ _MAGIC: Final = 0
 
 
 class GroupTopics:
-    __slots__ = ("_hashes", "image")
+    """`changes` counts the metadata changes that affected a topic."""
+
+    __slots__ = ("_hashes", "changes", "image")
 
     def __init__(self, image: MetadataImage) -> None:
         self.image = image
+        self.changes = 0
         self._hashes: dict[str, tuple[TopicImage, int]] = {}
 
     def topic_ids(self, names: Iterable[str]) -> frozenset[bytes]:
@@ -37,9 +40,9 @@ class GroupTopics:
 
     def metadata_hash(self, names: Iterable[str]) -> int:
         """Return a signed hash of the topics' metadata, to detect changes; 0 when none of them exists."""
-        existing = [
-            self.image.topics[name] for name in sorted(names, key=_java_order) if name in self.image.topics
-        ]
+        topics = self.image.topics
+        # Topic names are ASCII, so this is Java's order.
+        existing = [topics[name] for name in sorted(filter(topics.__contains__, names))]
         if not existing:
             return 0
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
@@ -51,6 +54,7 @@ class GroupTopics:
             self.forget(topic.name)
         by_id = self.image.topics_by_id
         names.update(by_id[topic_id].name for topic_id, _ in delta.partitions_changed if topic_id in by_id)
+        self.changes += bool(names)
         return names
 
     def forget(self, name: str) -> None:

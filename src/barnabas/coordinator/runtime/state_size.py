@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.runtime.outcome import CoordinatorRecord
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord, EncodedRecord
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.protocol.structures import Struct
@@ -191,19 +191,21 @@ def _is_group_level(record: CoordinatorRecord) -> bool:
 
 
 def _size(record: CoordinatorRecord, key: Buffer, value: Buffer) -> int:
-    entries = _entries(record.value) if len(value) > _FLAT_BYTES_MAX else 0
+    entries = 0
+    if len(value) > _FLAT_BYTES_MAX:
+        entries = record.entries if type(record) is EncodedRecord else count_entries(record.value)
     record_bytes, entry_bytes = _WEIGHTS.get(type(record.key).__name__, (_RECORD_BYTES, _ENTRY_BYTES))
     return record_bytes + len(key) + len(value) + entry_bytes * entries
 
 
-def _entries(struct: Any) -> int:
+def count_entries(struct: Any) -> int:
     count = 0
     for name in struct.__slots__:
         field = getattr(struct, name, None)
         if not field:
             continue
         if isinstance(field, (list, tuple)):
-            count += len(field) + (sum(map(_entries, field)) if isinstance(field[0], Struct) else 0)
+            count += len(field) + (sum(map(count_entries, field)) if isinstance(field[0], Struct) else 0)
         elif isinstance(field, Struct):
-            count += _entries(field)
+            count += count_entries(field)
     return count

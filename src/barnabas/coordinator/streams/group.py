@@ -48,7 +48,6 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
     """A group of the streams protocol (KIP-1071). Implements `Group`.
 
     Attributes that are not stored:
-        holders_changes: counts the changes of `holders`.
         layout: as of the last heartbeat; None before the first.
         topics_changed: the next heartbeat must check whether `layout` still holds.
         task_offsets: by member id.
@@ -61,7 +60,6 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         "endpoints",
         "endpoints_epoch",
         "holders",
-        "holders_changes",
         "layout",
         "metadata",
         "shutdown_requester",
@@ -79,7 +77,6 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         self.topology: Topology | None = None
         self.metadata = GroupMetadata()
         self.holders: dict[Task, tuple[tuple[int, str], ...]] = {}
-        self.holders_changes = 0
         self.layout: Layout | None = None
         self.topics_changed = False
         self.task_offsets: dict[str, TaskOffsets] = {}
@@ -144,7 +141,6 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
             alone = (holder,)
             for task in tasks.difference(old.get(holder, ())):
                 holders[task] = holders.get(task, ()) + alone
-        self.holders_changes += 1
         if not self.members:
             self.shutdown_requester = None
 

@@ -130,7 +130,6 @@ class _Heartbeat:
         self._groups, self._request, self._now_ms, self._pacer = groups, request, now_ms, pacer
         self._config = groups.config(request.group_id)
         self._records: list[CoordinatorRecord] = []
-        self._records_size = 0
         self._status: list[tuple[Status, str]] = []
         self._is_joining = request.member_epoch == JOIN_EPOCH
         self._group = self._find_group()
@@ -158,10 +157,8 @@ class _Heartbeat:
         endpoints, endpoints_epoch = None, group.endpoints_epoch + self._changes_endpoints()
         if endpoints_epoch != request.endpoint_information_epoch:
             endpoints = partitions_by_endpoint(group, member, topology, groups.context.image, pacer)
-        if self._records_size:
-            pacer.once("append", self._records_size, None, tuple)
+        pacer.finish()
 
-        # From here on, the run is not abandoned.
         if has_moved and member.state is MemberState.UNREVOKED_PARTITIONS:
             groups.start_rebalance_timeout(group.group_id, member)
         elif has_moved:
@@ -182,10 +179,7 @@ class _Heartbeat:
         )
 
     def _add(self, name: str, size: int, make: Callable[..., CoordinatorRecord], *inputs: object) -> None:
-        """Add the record that `make` builds from the group id and `inputs`, which can be large."""
-        group_id = self._group.group_id
-        self._records.append(self._pacer.once(name, size, inputs, lambda: make(group_id, *inputs)))
-        self._records_size += size
+        self._records.append(self._pacer.record(name, size, make, self._group.group_id, *inputs))
 
     def _find_group(self) -> StreamsGroup:
         """Return the group. A new one is not among the shard's groups until its records are replayed."""
@@ -306,10 +300,13 @@ class _Heartbeat:
                 delay = "The last assignment is too recent (streams.assignment.interval.ms)."
             else:
                 reported = group.task_offsets | ({} if offsets is None else {member.member_id: offsets})
-                new = self._groups.assign(group, topology, group.members_with(member), reported)
+                new = None
+                if not self._pacer.skips_assignment:
+                    new = self._groups.assign(group, topology, group.members_with(member), reported)
                 if new is not None:
                     self._add_targets(old, new, epoch)
                     return epoch, new[member.member_id]
+                self._pacer.skips_assignment = True
                 delay = "The assignment is being computed."
         if delay is not None:
             self._status.append((Status.ASSIGNMENT_DELAYED, delay))
@@ -322,7 +319,7 @@ class _Heartbeat:
                 self._add(f"target of {name}", target.size, records.target_record, name, target)
         self._records.append(records.target_epoch_record(self._group.group_id, epoch, self._now_ms))
         if is_alone:
-            self._pacer.write_first("targets", self._records_size, self._records)
+            self._pacer.write_first(self._records)
 
     def _move_member(self, target_epoch: int, target: Tasks) -> bool:
         """Move the member towards its target, and return whether that changed it."""
@@ -332,7 +329,7 @@ class _Heartbeat:
         moved = self._pacer.once(
             "reconcile",
             member.assigned.size + target.size,
-            (group, group.holders_changes, member, target_epoch, target),
+            (group, group.changes, member, target_epoch, target),
             lambda: reconcile(member, target_epoch, target, group.holders, self._owned),
         )
         if moved == member:

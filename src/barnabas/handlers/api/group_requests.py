@@ -11,11 +11,11 @@ from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
-from barnabas.coordinator.runtime.pacing import Pacer
+from barnabas.coordinator.runtime.pacing import RUN_SIZE, Pacer
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol.messages import Message
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps, gather
+from barnabas.timing.steps import Steps, gather, in_thread
 
 Response = TypeVar("Response", bound=Message)
 Result = TypeVar("Result")
@@ -102,21 +102,32 @@ def write_paced(
     failed: Callable[[ApiError], None],
 ) -> None:
     """Run an operation on the shard of the request's group, as often as its `Pacer` needs."""
-    pacer = Pacer()
+    pacer, held, is_waiting = Pacer(), 0, False
 
-    def start(group_id: str, ended: Callable[[Any], None]) -> None:
+    def start(group_id: str, then: Callable[[Any], None]) -> None:
+        nonlocal held, is_waiting
+
+        def ended(result: Any) -> None:
+            nonlocal is_waiting
+            is_waiting = False
+            then(result)
+
+        is_waiting = True
         context.services.groups.write(
-            group_id, lambda shard, now_ms: pacer.run(partial(operation, shard, now_ms, pacer)), ended, ended
+            group_id, lambda shard, now_ms: pacer.run(operation, shard, now_ms, pacer), ended, ended
         )
+        if is_waiting and pacer.size > held + RUN_SIZE:  # while it waits, it is not among the long requests
+            size, held = pacer.size - held, pacer.size
+            context.hold(_PACED_BYTES * size)
 
     def finish(result: Any) -> None:
         (failed if isinstance(result, ApiError) else reply)(result)
 
     def run_again() -> Steps[None]:
-        result, held = pacer, 0
+        yield from in_thread(tuple)  # waits for its turn among the API's long requests before it builds more
+        result = pacer
         while result is pacer:
-            context.hold(_PACED_BYTES * (pacer.size - held))
-            held = pacer.size
+            yield from pacer.catch_up()
             (result,) = (yield from gather([request.group_id], start)).values()
         finish(result)
 
