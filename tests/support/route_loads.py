@@ -16,7 +16,7 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.protocol.records import encode_record
 from harness.large_requests import array_paths, batch_of, filled
-from harness.share import ACCEPT, ShareRequests, reset_request
+from harness.share import ACCEPT, ShareRequests, acquired, reset_request
 from harness.streams import StreamsMember, round_is_quiet, subtopology, topology
 from harness.waiting import wait_until
 from harness.wire import frame_of
@@ -109,6 +109,18 @@ class World:
         )
         return [f"{number:t>200}" for number in range(count)]
 
+    @cached_property
+    def crowd(self):
+        """Topics of one partition, until the broker is nearly at partition.max.count."""
+        names = [f"{number:c>40}" for number in range(self.scaled(189_000))]
+        for start in range(0, len(names), 9000):
+            some = names[start : start + 9000]
+            request = build(
+                K.CREATE_TOPICS, len(some), text=some.__getitem__, num_partitions=1, replication_factor=1
+            )
+            assert {one.error_code for one in self.ask(request).topics} == {0}
+        return names
+
     def commit(self, group_id, partitions):
         self.ask(
             build(K.OFFSET_COMMIT, 1, partitions, text=_wide, group_id=group_id, committed_metadata="m" * 50)
@@ -156,8 +168,8 @@ class World:
         self.ask_all(self.consuming("consumers", str(number)) for number in range(20))
         return "consumers"
 
-    def share_state(self, group_id):
-        reset = self.ask(reset_request(group_id, {WIDE: dict.fromkeys(range(self.partitions), 0)}))
+    def share_state(self, group_id, topic=WIDE):
+        reset = self.ask(reset_request(group_id, {topic: dict.fromkeys(range(self.partitions), 0)}))
         assert {one.error_code for one in reset.responses[0].partitions} == {0}
         return group_id
 
@@ -166,6 +178,17 @@ class World:
         self.share_state("shares")
         self.ask_all(ShareRequests("shares", str(n)).heartbeat(0, [WIDE]) for n in range(self.scaled(50)))
         return "shares"
+
+    @cached_property
+    def queue(self):
+        """The id of a topic that is as wide, and has one record in each partition."""
+        topic_id = self.wire.make_topic("queue", self.partitions)
+        wait_until(
+            lambda: not self.wire.produce_values("queue", [b"v"], self.partitions - 1), "the logs", 300
+        )
+        records = batch_of(encode_record(0, 0, None, b"v"), 1)
+        self.ask(build(K.PRODUCE, 1, self.partitions - 1, text=lambda _: "queue", acks=1, records=records))
+        return topic_id
 
     @cached_property
     def topology(self):
@@ -356,9 +379,17 @@ def _share_fetch(w):
     return ShareRequests(w.share_group, NUMBER, w.topic_id).fetch(partitions=range(w.partitions))
 
 
-def _share_acknowledge(w):
-    member = ShareRequests(w.share_group, NUMBER, w.topic_id)
-    return member.acknowledge((0, 0, ACCEPT), partitions=range(w.most(K.SHARE_ACKNOWLEDGE) // 3), epoch=1)
+def _share_acknowledge(w, name):
+    member = ShareRequests(name, "a", w.queue)
+    w.share_state(name, "queue")
+    partitions, held = range(w.most(K.SHARE_ACKNOWLEDGE) // 3), []
+
+    def holds_all():
+        held.extend(acquired(w.ask(member.fetch(partitions=partitions, max_records=len(partitions)))))
+        return len(held) == len(partitions)
+
+    wait_until(holds_all, "a record of each partition", 120)
+    return member.acknowledge((0, 0, ACCEPT), partitions=partitions)
 
 
 def _describe_topology(w):
@@ -495,7 +526,7 @@ CASES = {
     K.SHARE_GROUP_HEARTBEAT: Case(lambda _: ShareRequests(f"shares-{NUMBER}", "a").heartbeat(0, [WIDE])),
     K.SHARE_GROUP_DESCRIBE: repeated(K.SHARE_GROUP_DESCRIBE, "share_group"),
     K.SHARE_FETCH: Case(_share_fetch, "share_group"),
-    K.SHARE_ACKNOWLEDGE: Case(_share_acknowledge, "share_group", code=E.SHARE_SESSION_NOT_FOUND),
+    K.SHARE_ACKNOWLEDGE: prepared(_share_acknowledge, "queue"),
     K.ADD_RAFT_VOTER: at_limit(K.ADD_RAFT_VOTER, cluster_id="other", code=E.INCONSISTENT_CLUSTER_ID),
     K.REMOVE_RAFT_VOTER: fixed(K.REMOVE_RAFT_VOTER, cluster_id="other", code=E.INCONSISTENT_CLUSTER_ID),
     K.INITIALIZE_SHARE_GROUP_STATE: every_partition(K.INITIALIZE_SHARE_GROUP_STATE, group_id="initialized"),
@@ -521,3 +552,42 @@ CASES = {
         K.UNREGISTER_CONTROLLER, controller_id=99, code=E.CONTROLLER_ID_NOT_REGISTERED
     ),
 }
+
+
+def of_crowd(key, *inner, outer=(), **values):
+    """The request names as many topics as the route allows, with `inner` entries in each."""
+
+    def make(w):
+        count = min(w.most(key) // (1 + len(inner)), len(w.crowd))
+        return build(key, *outer, count, *inner, text=w.crowd.__getitem__, **values)
+
+    return Case(make)
+
+
+def _set_broker_default(_):
+    named = {"resource_type": 4, "resource_name": "", "name": "log.retention.ms", "value": f"1{NUMBER}0000"}
+    return build(K.INCREMENTAL_ALTER_CONFIGS, 1, 1, **named)
+
+
+CROWDED_CASES = {
+    K.METADATA: fixed(K.METADATA, topics=None, include_topic_authorized_operations=True),
+    K.FETCH: of_crowd(K.FETCH, 1, partition_max_bytes=1 << 20, session_epoch=-1),
+    K.LIST_OFFSETS: of_crowd(K.LIST_OFFSETS, 1, timestamp=0),
+    K.OFFSET_COMMIT: of_crowd(K.OFFSET_COMMIT, 1, group_id="crowd", committed_metadata=""),
+    K.OFFSET_FETCH: Case(lambda _: build(K.OFFSET_FETCH, 1, group_id="crowd", topics=None, member_id=None)),
+    K.DELETE_RECORDS: of_crowd(K.DELETE_RECORDS, 1, offset=0),
+    K.OFFSET_FOR_LEADER_EPOCH: of_crowd(K.OFFSET_FOR_LEADER_EPOCH, 1),
+    K.DESCRIBE_LOG_DIRS: fixed(K.DESCRIBE_LOG_DIRS, topics=None),
+    K.ELECT_LEADERS: fixed(K.ELECT_LEADERS, topic_partitions=None),
+    K.INCREMENTAL_ALTER_CONFIGS: Case(_set_broker_default),
+    K.LIST_PARTITION_REASSIGNMENTS: fixed(K.LIST_PARTITION_REASSIGNMENTS, topics=None),
+    K.DESCRIBE_PRODUCERS: of_crowd(K.DESCRIBE_PRODUCERS, 1),
+    K.LIST_CONFIG_RESOURCES: fixed(K.LIST_CONFIG_RESOURCES),
+    K.DESCRIBE_TOPIC_PARTITIONS: fixed(K.DESCRIBE_TOPIC_PARTITIONS, response_partition_limit=2**31 - 1),
+    K.SHARE_GROUP_HEARTBEAT: Case(
+        lambda w: ShareRequests(f"crowd-{NUMBER}", "a").heartbeat(
+            0, w.crowd[: w.most(K.SHARE_GROUP_HEARTBEAT)]
+        )
+    ),
+}
+"""The requests whose cost grows with all topics, for a world that has its `crowd`."""
