@@ -19,6 +19,7 @@ AREAS = {
     "repair": "damage/test_no_false_alarms.py damage/test_real_brokers.py damage/test_second_faults.py",
     "server": "console golden net redrive registry security server tiered transcripts",
     "limits": "server/test_route_loads.py",
+    "partitions": "server/test_most_partitions.py",
     "testing": "testing",
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 import pytest
 
-from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import STREAMS_TASKS_MAX
 from barnabas.config.streams_group import IN_MEMORY_PLUGIN
 from barnabas.handlers.routes import ROUTES
@@ -21,7 +20,7 @@ from harness.kafka import free_ports
 from harness.security import AUTHORIZER, add_acls, log_in, sasl_listener
 from harness.streams import VERSION, StreamsMember, subtopology, topology
 from harness.wire import Wire, decode_response, frame_of
-from tests.support.route_loads import CASES, CROWDED_CASES, OWNERS, World, version_of
+from tests.support.route_loads import CASES, OWNERS, World, version_of
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
@@ -179,73 +178,6 @@ def loaded(request, tmp_path_factory):
 def test_each_api_stays_within_the_limits_on_many_connections(loaded, key):
     assert key in CASES, "add the API's most expensive request to tests/support/route_loads.py"
     load_route(*loaded(), key, CASES[key])
-
-
-@pytest.fixture(scope="module", params=SIZES)
-def crowded(request, tmp_path_factory):
-    with running(tmp_path_factory.mktemp("crowd"), request.param) as target:
-        world = World(target.connect, request.param.scale)
-        with world.wire:
-            assert world.crowd
-            yield target, world
-
-
-@pytest.mark.timeout(4 * TIMEOUT_S)
-@pytest.mark.parametrize("key", [pytest.param(key, id=ROUTES[key].spec.name) for key in CROWDED_CASES])
-def test_requests_for_all_topics_stay_within_the_limits_with_the_most_partitions(crowded, key):
-    load_route(*crowded, key, CROWDED_CASES[key])
-
-
-@pytest.mark.timeout(4 * TIMEOUT_S)
-@pytest.mark.parametrize(
-    ("topics", "is_stored"),
-    [(20_000, True), (99_000, False), (None, False)],
-    ids=["largest batch", "most names", "regex"],
-)
-def test_consumers_of_very_many_topics_stay_within_the_limits(crowded, request, topics, is_stored):
-    """Each joins its own group, and heartbeats until it has its partitions or its records are too large."""
-    target, world = crowded
-    names = world.crowd[: world.scaled(topics)] if topics else []
-    with ExitStack() as stack:
-        requests = {
-            stack.enter_context(target.connect()): m.ConsumerGroupHeartbeatRequest(
-                group_id=f"{request.node.name}-{number}",
-                member_id="a",
-                rebalance_timeout_ms=1_800_000,
-                subscribed_topic_names=names,
-                subscribed_topic_regex=None if names else "c.*",
-                topic_partitions=[],
-            )
-            for number in range(4)
-        }
-        for _ in range(3):
-            target.flood([(wire, frame_of(one, 1)) for wire, one in requests.items()])
-            responses = [decode_response(wire.receive_frame(), 68, 1) for wire in requests]
-            if any(one.error_code for one in responses):
-                break
-            for wire, one in zip(requests, responses, strict=True):
-                requests[wire] = m.ConsumerGroupHeartbeatRequest(
-                    group_id=requests[wire].group_id, member_id="a", member_epoch=one.member_epoch
-                )
-            if all(one.assignment and one.assignment.topic_partitions for one in responses):
-                break
-        groups = {wire: one.group_id for wire, one in requests.items()}
-        for make in (
-            lambda name: m.ConsumerGroupDescribeRequest(group_ids=[name]),
-            lambda name: m.ConsumerGroupHeartbeatRequest(group_id=name, member_id="a", member_epoch=-1),
-        ):
-            target.flood([(wire, frame_of(make(name), 1)) for wire, name in groups.items()])
-            for wire in groups:
-                wire.receive_frame()
-    outcomes = {
-        (one.error_code, len(one.assignment.topic_partitions) if one.assignment else 0) for one in responses
-    }
-    if is_stored or world.scale < 1:
-        assert outcomes == {(0, len(names or world.crowd))}
-    elif names:
-        assert outcomes == {(ErrorCode.UNKNOWN_SERVER_ERROR, 0)}
-    else:
-        assert "cannot do its work" in target.broker.log_path.read_text()
 
 
 def test_a_user_without_acls_lists_many_tokens_on_many_connections(tmp_path):

@@ -21,6 +21,13 @@ GRAPH = topology(subtopology("0", ["in"], changelogs=["log"]), subtopology("1", 
 ENDPOINT = m.StreamsGroupHeartbeatRequestEndpoint(host="first", port=1)
 
 
+def in_order(response):
+    """A consumer's topics come in the order of a set."""
+    if assignment := getattr(response, "assignment", None):
+        assignment.topic_partitions.sort(key=lambda one: bytes(one.topic_id))
+    return response
+
+
 class Pair:
     """An application whose runs the test orders, and one that gets each request whole when it has ended."""
 
@@ -57,7 +64,7 @@ class Pair:
         for member in ended:
             request, connection = self.requests.pop(member)
             response = connection.answers.pop()[1]
-            assert response == self.whole.ask(request, VERSION)
+            assert in_order(response) == in_order(self.whole.ask(request, VERSION))
             member.adopt(response)
         self.abandoned += not ended
         if written and not ended:
