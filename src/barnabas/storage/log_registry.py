@@ -384,6 +384,7 @@ class LogRegistry:
         del self.unopened[key], self.damaged_unopened[key], checkpoints.unopened_starts[directory.path][key]
         point = checkpoints.unopened_points[directory.path].pop(key, 0)
         self.high_watermarks[key] = min(checkpoints.unopened_marks.pop(key, 0), opened.log_end_offset)
+        checkpoints.reopened += 1
         self.misfits.discard(key)
         self.add(key, opened)
         self.note_repair(opened)

@@ -4,7 +4,8 @@
 which logs are in each directory, including those that could not be opened.
 
 The periodic writes collect their offsets in steps. They are dropped if another write of the file is asked for
-meanwhile, because whatever makes an offset unsafe, such as a truncation, asks for one.
+meanwhile, because whatever makes an offset unsafe, such as a truncation, asks for one. They are also
+dropped if a repair opens a log meanwhile, because they would have neither its old offset nor its new one.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -33,6 +34,7 @@ class LogCheckpoints:
             write repeats them.
         unopened_points: likewise their recovery points, without which the next startup would truncate them.
         unopened_marks: their high watermarks, of all directories.
+        reopened: counts the logs that a repair has opened.
         read_cleaner_offsets: by directory, the cleaner checkpoint as read at startup.
         cleaner_offsets: the first dirty offset of each compacted log.
     """
@@ -55,6 +57,7 @@ class LogCheckpoints:
             directory.path: {} for directory in directories
         }
         self.unopened_marks: dict[TopicPartition, int] = {}
+        self.reopened = 0
         self.read_cleaner_offsets: dict[str, Mapping[TopicPartition, int]] = {}
         self.cleaner_offsets: dict[TopicPartition, int] = {}
         self._cleaned: set[str] = set()  # directories that have a cleaner checkpoint
@@ -294,7 +297,8 @@ class LogCheckpoints:
         with_unopened: Callable[[LogDirectory, Offsets], Offsets],
     ) -> Steps[None]:
         for directory in self._directories:
-            newest, keys, offsets = self.writes.newest(directory, name), list(self._logs), {}
+            began = self.writes.newest(directory, name), self.reopened
+            keys, offsets = list(self._logs), {}
             try:
                 for start in range(0, len(keys), _LOGS_PER_STEP):
                     if start:
@@ -307,7 +311,7 @@ class LogCheckpoints:
                         if (known := self._logs.get(key)) is not None and known.directory is directory
                     }
                     offsets.update(of(directory, logs))
-                if directory.online and self.writes.newest(directory, name) == newest:
+                if directory.online and (self.writes.newest(directory, name), self.reopened) == began:
                     self.writes.write_later(directory, name, with_unopened(directory, offsets))
             except OSError as error:
                 directory.failed(error, f"writing {name}")

@@ -4,6 +4,7 @@ import pytest
 
 from barnabas.storage.checkpoints import checkpoint_file, log_checkpoints
 from barnabas.storage.flush import scheduler
+from barnabas.storage.topic_partition import TopicPartition
 from tests.support.log_manager_setup import LogManagerHarness
 
 POINTS = checkpoint_file.RECOVERY_POINT_FILE
@@ -100,3 +101,21 @@ def test_the_search_for_due_flushes_pauses_although_it_finds_none():
     logs = Logs()
     steps = logs.manager._flushes.flush_due_in_steps(logs.manager.registry.logs, 0)
     assert len(list(steps)) == 5
+
+
+@pytest.mark.parametrize(("name", "offset"), [(POINTS, 7), (STARTS, 2), (MARKS, 7)])
+def test_a_log_that_a_repair_opens_between_two_steps_stays_in_the_checkpoint(name, offset):
+    for pause in range(len(list(Logs().steps(name))) - 1):
+        logs = Logs()
+        list(logs.steps(name))
+        registry, key, log = logs.manager.registry, TopicPartition("t", 0), logs.logs[0]
+        registry.damaged_unopened[key] = registry.close_as_damaged(key, "damaged")
+        logs.checkpoints.unopened_marks[key] = 7
+        steps = logs.steps(name)
+        for _ in range(pause):
+            next(steps, None)
+        opened = registry.open_in(log.directory, key, log.path, log.config, log_start_offset=2)
+        opened.flush()
+        registry.adopt_repaired(key, opened)
+        list(steps)
+        assert logs.stored(name).get(0) == offset, pause
