@@ -3,11 +3,13 @@
 import gc
 import random
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.consumer import assigning
+from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.runtime import pacing
 from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.protocol import messages as m
@@ -252,6 +254,39 @@ def test_a_regex_whose_topics_were_refused_is_matched_afresh_after_a_pause():
         members.beat("a", epoch)
         members.host.advance_ms(0)
         assert [one.topics for one in members.group.resolved_regexes.values()] == resolved
+
+
+def test_a_new_regex_is_matched_at_once_although_timers_fire_between_the_runs_of_its_join(monkeypatch):
+    members = Members({"t1": 1, "u1": 1})
+    members.join("a", subscribed_topic_names=[], subscribed_topic_regex="t.*")
+    host, runs = members.host, []
+    host.advance_ms(0)
+    host.advance_ms(11_000)
+    monkeypatch.setattr(pacing, "RUN_SIZE", 1)
+    write, host.write = host.write, lambda *call: runs.append(call)
+    request = Consumer("b", None).request(subscribed_topic_names=[], subscribed_topic_regex="u.*")
+    request.group_id = members.group.group_id
+    host.send(HostConnection("b"), request, 1)
+    while runs:
+        write(*runs.pop(0))
+        host.advance_ms(0)
+    assert members.group.resolved_regexes.keys() == {"t.*", "u.*"}
+
+
+def test_a_hash_taken_while_partitions_are_being_added_is_not_kept():
+    """A worker thread can run while the event loop is in the middle of a metadata batch."""
+    host = Members({"t": 1}).host
+    topics = GroupTopics(host.image)
+    before, seen, replay = topics.metadata_hash(["t"]), [], type(host.image).replay
+
+    def replay_and_hash(*arguments):
+        replay(*arguments)
+        seen.append(topics.metadata_hash(["t"]))
+
+    with mock.patch.object(type(host.image), "replay", replay_and_hash):
+        host.grow_topic("t", 3)
+    assert topics.metadata_hash(["t"]) == GroupTopics(host.image).metadata_hash(["t"])
+    assert len({before, *seen}) == 3
 
 
 def test_the_results_are_freed_without_a_garbage_collection(monkeypatch):

@@ -7,6 +7,7 @@ joins or sends a full request.
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -87,7 +88,8 @@ def heartbeat(
     member = pacer.once("member", size, before, partial(_updated_member, before, client, request))
     update = ConsumerGroupUpdate(core, group, before, member, made, now_ms, pacer)
     names_changed = update.note_member()
-    regex_change = note_regex(core, update, now_ms, client.may_describe)
+    deferred: list[Callable[[], None]] = []
+    regex_change = note_regex(core, update, now_ms, client.may_describe, defer=deferred.append)
     update.raise_epoch(
         bump=names_changed or regex_change is RegexChange.UPDATED_AND_RESOLVED or update.changes_assignor()
     )
@@ -100,6 +102,8 @@ def heartbeat(
     )
     response = _response(request, before, update.member, config.consumer_heartbeat_interval_ms, pacer)
     update.finish()
+    for start in deferred:
+        start()
     core.start_session(group.group_id, member_id, config.consumer_session_timeout_ms)
     return Outcome(records=made, response=response)
 

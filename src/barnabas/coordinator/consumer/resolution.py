@@ -13,6 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection
 from enum import Enum
+from functools import partial
 from typing import Final
 
 from barnabas.base.errors import ApiError
@@ -52,9 +53,14 @@ def note_regex(
     update: ConsumerGroupUpdate,
     now_ms: int,
     may_describe: Callable[[str], bool] | None = None,
+    *,
+    defer: Callable[[Callable[[], None]], None] = lambda start: start(),
 ) -> RegexChange:
     """Validate a member's regex and return how it changed; schedule matching it to topics when due.
 
+    Args:
+        defer: gets the call that schedules it. A run that may yet be abandoned must not make that call,
+            because the matching would end before the member is stored, and hold back the next one.
     Raises:
         ApiError: INVALID_REGULAR_EXPRESSION.
     """
@@ -79,7 +85,7 @@ def note_regex(
                 if regex:
                     after.add(regex, step)
         if len(after) and _is_due(core, group, is_new or len(after) != len(group.resolved_regexes), now_ms):
-            _start_resolution(core, group.group_id, list(after), now_ms, may_describe)
+            defer(partial(_start_resolution, core, group.group_id, list(after), now_ms, may_describe))
     return change
 
 

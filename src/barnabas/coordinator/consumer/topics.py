@@ -31,7 +31,7 @@ class GroupTopics:
     def __init__(self, image: MetadataImage) -> None:
         self.image = image
         self.changes = 0
-        self._hashes: dict[str, tuple[TopicImage, int]] = {}
+        self._hashes: dict[str, tuple[TopicImage, int, int]] = {}
 
     def topic_ids(self, names: Iterable[str]) -> frozenset[bytes]:
         """Return the ids of the named topics, skipping those that do not exist."""
@@ -61,10 +61,11 @@ class GroupTopics:
         self._hashes.pop(name, None)
 
     def _packed_hash(self, topic: TopicImage) -> bytes:
-        kept = self._hashes.get(topic.name)
-        if kept is None or kept[0] is not topic:
-            kept = self._hashes[topic.name] = (topic, topic_hash(topic, self.image))
-        return struct.pack("<Q", kept[1])
+        # A worker thread can find a topic to which the event loop is still adding partitions.
+        kept, count = self._hashes.get(topic.name), len(topic.partitions)
+        if kept is None or kept[0] is not topic or kept[1] != count:
+            kept = self._hashes[topic.name] = (topic, count, topic_hash(topic, self.image))
+        return struct.pack("<Q", kept[2])
 
 
 def topic_hash(topic: TopicImage, image: MetadataImage) -> int:
