@@ -17,7 +17,7 @@ from barnabas.timing.steps import StepRunner
 from harness.streams import VERSION, StreamsMember, subtopology, topology
 from tests.support.consumer_members import Members
 from tests.support.group_host import HostConnection
-from tests.unit.coordinator.test_streams_groups import Application, offsets
+from tests.support.streams_application import Application, offsets
 
 GRAPH = topology(subtopology("0", ["in"], changelogs=["log"]), subtopology("1", ["grows", "wide"]))
 ENDPOINT = m.StreamsGroupHeartbeatRequestEndpoint(host="first", port=1)
