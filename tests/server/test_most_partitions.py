@@ -12,7 +12,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import messages as m
 from harness.wire import decode_response, frame_of
-from tests.server.test_route_loads import SIZES, TIMEOUT_S, load_route, running
+from tests.support.flooded_broker import SIZES, TIMEOUT_S, load_route, running
 from tests.support.route_loads import CROWDED_CASES, World
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
