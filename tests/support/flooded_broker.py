@@ -79,11 +79,11 @@ class Target:
             f"{len(sends)} connections: {found.cpu_s:.2f} s, wait {found.wait_s:.3f} s, "
             f"{found.growth_bytes >> 20} MiB, collection {collection_s} s, slowness {slowness():.1f}"
         )
-        assert "Traceback" not in log
+        assert "Traceback" not in log, log
         assert "The request " not in log, "it is past the limits of its route"
-        assert found.growth_bytes < 2 * self.size.memory_bytes
+        assert found.growth_bytes < 2 * self.size.memory_bytes, found
         found = found._replace(wait_s=found.wait_s - collection_s)
-        assert found.wait_s < self.size.wait_s * slowness()
+        assert found.wait_s < self.size.wait_s * slowness(), (found, slowness())
         return found
 
 
@@ -130,7 +130,8 @@ def load_route(target, world, key, case):
         frame = case.frame(world, 0)
         cost_s = cpu_s(pid) - began_s + target.flood([(alone, frame)]).cpu_s
         wanted, allowed = int(target.size.load_s / cost_s), target.size.connections
-        assert case.code in error_codes(decode_response(alone.receive_frame(), key, version_of(key)))
+        codes = error_codes(decode_response(alone.receive_frame(), key, version_of(key)))
+        assert case.code in codes, codes
         count = min(max(wanted, allowed.start), allowed.stop)
         frames = [case.frame(world, number) for number in range(1, count + 1)]
         target.flood([(stack.enter_context(target.connect()), frame) for frame in frames])
