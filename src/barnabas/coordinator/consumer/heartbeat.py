@@ -84,8 +84,12 @@ def heartbeat(
         "id", 0, None, lambda: uuid_text(random_uuid(core.context.entropy))
     )
     before = _find_member(group, member_id, request, owned, made, pacer=pacer)
-    size = len(request.subscribed_topic_names or ()) // 8
-    member = pacer.once("member", size, before, partial(_updated_member, before, client, request))
+    if names := request.subscribed_topic_names:
+        member = pacer.once(
+            "member", len(names) // 8, before, partial(_updated_member, before, client, request)
+        )
+    else:
+        member = _updated_member(before, client, request)
     update = ConsumerGroupUpdate(core, group, before, member, made, now_ms, pacer)
     names_changed = update.note_member()
     deferred: list[Callable[[], None]] = []

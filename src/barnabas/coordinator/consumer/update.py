@@ -238,6 +238,8 @@ class ConsumerGroupUpdate:
     ) -> None:
         """Add the record of the member's next step. Raises FENCED_MEMBER_EPOCH, see `reconcile`."""
         group, member = self.group, self.member
+        if not subscription_changed and member.is_reconciled_to(target_epoch):
+            return
 
         def move() -> ConsumerGroupMember | None:
             goal = Goal(
@@ -250,10 +252,8 @@ class ConsumerGroupUpdate:
             moved = reconcile(member, goal, owned)
             return None if moved == member else moved
 
-        moved = None
-        if subscription_changed or not member.is_reconciled_to(target_epoch):
-            size = self._topics_size // 4 + size_of(member.assigned) + size_of(target)
-            moved = self._once("reconcile", size, move, target_epoch, target)
+        size = self._topics_size // 4 + size_of(member.assigned) + size_of(target)
+        moved = self._once("reconcile", size, move, target_epoch, target)
         if moved is not None:
             self.member = moved
             size = size_of(moved.assigned) + size_of(moved.pending_revocation)

@@ -111,7 +111,7 @@ class Pacer:
 
     def finish(self) -> None:
         """Abandon the run if the append of its records needs a run of its own. If not, it is the last."""
-        if "append" not in self._results:
+        if self._records_size and "append" not in self._results:
             self._spend(self._records_size)
             self._results["append"] = None, None
 

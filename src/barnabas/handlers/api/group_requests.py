@@ -11,7 +11,7 @@ from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
-from barnabas.coordinator.runtime.pacing import RUN_SIZE, Pacer
+from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol.messages import Message
 from barnabas.security.resources import Operation, Resource
@@ -102,9 +102,30 @@ def write_paced(
     failed: Callable[[ApiError], None],
 ) -> None:
     """Run an operation on the shard of the request's group, as often as its `Pacer` needs."""
-    pacer, held, is_waiting = Pacer(), 0, False
+    pacer = Pacer()
 
-    def start(group_id: str, then: Callable[[Any], None]) -> None:
+    def run(shard: GroupShard, now_ms: int) -> Outcome[Any]:
+        return pacer.run(operation, shard, now_ms, pacer)
+
+    def ran(result: Any) -> None:
+        if result is pacer:
+            context.run(request, _run_again(context, request.group_id, pacer, run, (reply, failed)))
+        else:
+            reply(result)
+
+    context.services.groups.write(request.group_id, run, ran, failed)
+
+
+def _run_again(
+    context: RequestContext,
+    group_id: str,
+    pacer: Pacer,
+    run: Callable[[GroupShard, int], Outcome[Any]],
+    callbacks: tuple[Callable[[Any], None], Callable[[ApiError], None]],
+) -> Steps[None]:
+    held, is_waiting = 0, False
+
+    def start(_: str, then: Callable[[Any], None]) -> None:
         nonlocal held, is_waiting
 
         def ended(result: Any) -> None:
@@ -113,25 +134,15 @@ def write_paced(
             then(result)
 
         is_waiting = True
-        context.services.groups.write(
-            group_id, lambda shard, now_ms: pacer.run(operation, shard, now_ms, pacer), ended, ended
-        )
-        if is_waiting and pacer.size > held + RUN_SIZE:  # while it waits, it is not among the long requests
+        context.services.groups.write(group_id, run, ended, ended)
+        if is_waiting:  # and so not among the long requests
             size, held = pacer.size - held, pacer.size
             context.hold(_PACED_BYTES * size)
 
-    def finish(result: Any) -> None:
-        (failed if isinstance(result, ApiError) else reply)(result)
-
-    def run_again() -> Steps[None]:
-        yield from in_thread(tuple)  # waits for its turn among the API's long requests before it builds more
-        result = pacer
-        while result is pacer:
-            yield from pacer.catch_up()
-            (result,) = (yield from gather([request.group_id], start)).values()
-        finish(result)
-
-    start(
-        request.group_id,
-        lambda result: context.run(request, run_again()) if result is pacer else finish(result),
-    )
+    yield from in_thread(tuple)  # waits for its turn among the API's long requests before it builds more
+    result: Any = pacer
+    while result is pacer:
+        yield from pacer.catch_up()
+        (result,) = (yield from gather([group_id], start)).values()
+    reply, failed = callbacks
+    (failed if isinstance(result, ApiError) else reply)(result)
