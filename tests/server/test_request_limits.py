@@ -15,7 +15,7 @@ from barnabas.protocol.records import encode_record
 from harness.broker import BarnabasBroker
 from harness.large_requests import array_paths, batch_of, filled
 from harness.waiting import wait_until
-from harness.wire import Wire, frame_of, produce_request
+from harness.wire import Wire, fetch_request, frame_of, produce_request
 
 EMPTY = encode_record(0, 0, None, None)
 ONE = batch_of(EMPTY, 1)
@@ -121,6 +121,19 @@ def test_a_fetch_session_of_many_partitions_misses_no_append_and_a_wide_fetch_ob
         500,
         1500,
     ]
+
+
+@pytest.mark.parametrize("epoch", [-1, 0])
+def test_a_fetch_of_very_many_entries_for_topics_returns_the_records_and_opens_its_session(wire, epoch):
+    name = f"repeated{epoch}"
+    wire.make_topic(name)
+    wait_until(lambda: offset_at(wire, name, -1, 0).error_code == 0, "a leader")
+    wire.produce(name, ONE, 0)
+    request = fetch_request(name, 0)
+    request.topics, request.session_epoch = request.topics * (limits.INLINE_ENTRIES_MAX + 1), epoch
+    response = wire.ask(request, 12)
+    assert [len(one.records) for topic in response.responses for one in topic.partitions] == [len(ONE)]
+    assert bool(response.session_id) == (epoch == 0)
 
 
 def test_a_transaction_over_150_partitions_writes_a_marker_to_each(wire):

@@ -8,7 +8,7 @@ partitions that changed (F35-F37). After a session error, clients start over wit
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -46,11 +46,13 @@ def serve_fetch(
     request: messages.FetchRequest,
     fetch_max_bytes: int,
     counting: Callable[[Respond], Respond] | None = None,
+    asked: Sequence[FetchPartition] | None = None,
 ) -> None:
     """Serve a Fetch request in Python; the response goes to `context`, now or after a wait.
 
     Args:
         counting: charges responses to followers to the replication throttle.
+        asked: `full_partitions`, if they were listed ahead.
     Raises:
         ApiError: INVALID_REQUEST for an unknown isolation level.
     """
@@ -80,7 +82,7 @@ def serve_fetch(
             return
     elif request.session_id != INVALID_SESSION_ID:
         sessions.close(request.session_id)
-    fetch = PendingFetch(context, request, params, session)
+    fetch = PendingFetch(context, request, params, session, asked=asked)
     if session is not None and request.topics and not fetch.fits_session(len(session.partitions) > size):
         sessions.close(session.id)  # the client continues with full fetches
         context.respond(messages.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
@@ -90,6 +92,12 @@ def serve_fetch(
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
     respond = counting(fetch.finish) if counting is not None and params.is_from_follower else fetch.finish
     fetches.fetch(params, fetch.readable, respond, context.connection)
+
+
+def full_partitions(request: messages.FetchRequest, version: int) -> Sequence[FetchPartition]:
+    """Return the partitions of a request that is served without its session. It reads no broker state."""
+    kind = CachedPartition if request.session_epoch == INITIAL_EPOCH else FetchPartition
+    return asked_partitions(request.topics, kind, with_ids=version >= FIRST_WITH_TOPIC_IDS)
 
 
 def fetch_params(
@@ -147,6 +155,8 @@ class PendingFetch:
         params: FetchParams,
         session: FetchSession | None,
         permitted: Permitted | None = None,
+        *,
+        asked: Sequence[FetchPartition] | None = None,
     ) -> None:
         self._context = context
         self._session = session
@@ -163,8 +173,7 @@ class PendingFetch:
         if session is None:
             self._epoch = request.session_epoch
             with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
-            kind = CachedPartition if self._epoch == INITIAL_EPOCH else FetchPartition
-            requested = asked_partitions(request.topics, kind, with_ids=with_ids)
+            requested = asked or full_partitions(request, context.api_version)
             self.readable, self._failed = sort_out(
                 requested, image, with_ids=with_ids, in_order=in_order, permitted=permitted
             )

@@ -4,6 +4,7 @@ This is for the APIs that are neither divided into chunks nor handled in steps.
 """
 
 from functools import partial
+from operator import attrgetter
 from typing import Any, Final
 
 from barnabas.handlers.request import RequestContext
@@ -27,7 +28,12 @@ def decide_ahead(authorizer: Authorizer, context: RequestContext, request: Any) 
     if context.spec.key not in _TOPICS:
         return
     operation, array, field = _TOPICS[context.spec.key]
-    names = [getattr(entry, field) if field else entry for entry in getattr(request, array) or ()]
-    access = authorizer.access(context.principal, context.connection.peer_host)
-    authorizer.reserve(sum((operation, Resource.TOPIC, name) not in access.decisions for name in set(names)))
+    names = getattr(request, array) or []
+    if field:
+        names = yield from map_in_steps(attrgetter(field), names)
+    known = authorizer.access(context.principal, context.connection.peer_host).decisions
+    is_new = yield from map_in_steps(
+        lambda name: (operation, Resource.TOPIC, name) not in known, list(set(names))
+    )
+    authorizer.reserve(sum(is_new))
     yield from map_in_steps(partial(context.allows, operation, Resource.TOPIC, quiet=True), names)
