@@ -17,10 +17,13 @@ from tests.support.route_loads import CROWDED_CASES, World
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
+ADDRESS_SPACE_BYTES = 3 * 10**9
+"""The partitions alone take 1.4 GB, and the cases leave their offsets, groups and share state behind."""
+
 
 @pytest.fixture(scope="module", params=SIZES)
 def crowded(request, tmp_path_factory):
-    with running(tmp_path_factory.mktemp("crowd"), request.param) as target:
+    with running(tmp_path_factory.mktemp("crowd"), request.param, ADDRESS_SPACE_BYTES) as target:
         world = World(target.connect, request.param.scale)
         with world.wire:
             assert world.crowd

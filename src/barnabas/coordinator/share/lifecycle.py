@@ -21,10 +21,11 @@ from barnabas.coordinator.share.persister import Done, Persister
 from barnabas.fetch.share.service import PartitionKey
 from barnabas.metadata.image import ConfigResourceType, MetadataImage
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.timing.steps import StepRunner, Steps, gather, wait_for
+from barnabas.timing.steps import StepRunner, Steps, gather, next_iteration, wait_for
 
 _log = logging.getLogger(__name__)
 
+_INLINE_TOPICS_MAX = 2000
 _QUEUE_NAME: Final = "errors.deadletterqueue.topic.name"
 
 
@@ -107,6 +108,8 @@ class StateLifecycle:
             )
 
         with self._exclusive(group_id):
+            if len(self._image.topics) > _INLINE_TOPICS_MAX:  # not in the step of a long heartbeat
+                yield from next_iteration()
             epoch = (yield from self._record(group_id, begin)).epoch
             results = yield from gather(offsets, start)
             yield from self._record(group_id, finish)
