@@ -173,6 +173,14 @@ def syncs_on_worker_threads(stage):
     assert on_loop == []
 
 
+def test_the_periodic_log_tasks_go_on_after_an_error(stage):
+    logs = stage.services(1).logs
+    with mock.patch.object(logs, "handle_timer", side_effect=MemoryError), pytest.raises(MemoryError):
+        stage.run_until(lambda: False)
+    with mock.patch.object(logs, "handle_timer", wraps=logs.handle_timer) as handle_timer:
+        stage.run_until(lambda: handle_timer.called)
+
+
 @pytest.mark.parametrize("diverged", [1, 7], ids=["one segment", "several"])
 def test_truncation_syncs_only_on_worker_threads(stage, diverged):
     with stage.isolated(1):

@@ -663,8 +663,12 @@ class Broker:
 
     def _run_log_tasks(self) -> None:
         now_ms = self._clock.monotonic_ms()
-        self._logs.handle_timer(now_ms)
-        self._reactor.call_later(max(1, self._logs.next_deadline_ms() - now_ms), self._run_log_tasks)
+        wait_ms = 1000  # after an error, such as a shortage of memory, which the event loop logs
+        try:
+            self._logs.handle_timer(now_ms)
+            wait_ms = max(1, self._logs.next_deadline_ms() - now_ms)
+        finally:
+            self._reactor.call_later(wait_ms, self._run_log_tasks)
 
     # Run and stop ----------------------------------------------------------------------------------
 
