@@ -9,7 +9,7 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.consumer import assigning
-from barnabas.coordinator.consumer.topics import GroupTopics
+from barnabas.coordinator.consumer.topics import GroupTopics, sorted_names
 from barnabas.coordinator.runtime import pacing
 from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.protocol import messages as m
@@ -287,6 +287,11 @@ def test_a_hash_taken_while_partitions_are_being_added_is_not_kept():
         host.grow_topic("t", 3)
     assert topics.metadata_hash(["t"]) == GroupTopics(host.image).metadata_hash(["t"])
     assert len({before, *seen}) == 3
+
+
+def test_very_many_names_are_sorted_in_parts_with_the_same_result():
+    names = {str(number) for number in range(60_001)}
+    assert sorted_names(names) == sorted(names)
 
 
 def test_the_results_are_freed_without_a_garbage_collection(monkeypatch):

@@ -28,7 +28,7 @@ from barnabas.timing.steps import Steps
 if TYPE_CHECKING:
     from barnabas.coordinator.classic.groups import ClassicGroups
     from barnabas.coordinator.runtime.pacing import Pacer
-from barnabas.metadata.image_types import MetadataDelta
+    from barnabas.metadata.image_types import MetadataDelta
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,6 +10,7 @@ hash is computed and are not watched for changes.
 
 from __future__ import annotations
 
+import heapq
 import struct
 from collections.abc import Iterable
 from typing import Final
@@ -21,6 +22,9 @@ from barnabas.metadata.image_types import MetadataDelta, TopicImage
 
 _MAGIC: Final = 0
 """Version of the hash."""
+
+_SORTED_WHOLE_MAX: Final = 50_000
+_SORTED_PART: Final = 8192
 
 
 class GroupTopics:
@@ -42,7 +46,7 @@ class GroupTopics:
         """Return a signed hash of the topics' metadata, to detect changes; 0 when none of them exists."""
         topics = self.image.topics
         # Topic names are ASCII, so this is Java's order.
-        existing = [topics[name] for name in sorted(filter(topics.__contains__, names))]
+        existing = [topics[name] for name in sorted_names(filter(topics.__contains__, names))]
         if not existing:
             return 0
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
@@ -66,6 +70,15 @@ class GroupTopics:
         if kept is None or kept[0] is not topic or kept[1] != count:
             kept = self._hashes[topic.name] = (topic, count, topic_hash(topic, self.image))
         return struct.pack("<Q", kept[2])
+
+
+def sorted_names(names: Iterable[str]) -> list[str]:
+    """Sort names. Very many are sorted in parts, because a worker thread holds the GIL for a whole sort."""
+    listed = list(names)
+    if len(listed) <= _SORTED_WHOLE_MAX:
+        return sorted(listed)
+    starts = range(0, len(listed), _SORTED_PART)
+    return list(heapq.merge(*[sorted(listed[start : start + _SORTED_PART]) for start in starts]))
 
 
 def topic_hash(topic: TopicImage, image: MetadataImage) -> int:
