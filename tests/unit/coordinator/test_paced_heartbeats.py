@@ -12,6 +12,7 @@ from barnabas.coordinator.consumer import assigning
 from barnabas.coordinator.consumer.topics import GroupTopics, sorted_names
 from barnabas.coordinator.runtime import pacing
 from barnabas.coordinator.runtime.pacing import Pacer
+from barnabas.handlers.abortable import EvictedError
 from barnabas.protocol import messages as m
 from barnabas.timing.steps import StepRunner
 from harness.streams import VERSION, StreamsMember, subtopology, topology
@@ -292,6 +293,15 @@ def test_a_hash_taken_while_partitions_are_being_added_is_not_kept():
 def test_very_many_names_are_sorted_in_parts_with_the_same_result():
     names = {str(number) for number in range(60_001)}
     assert sorted_names(names) == sorted(names)
+
+
+def test_an_eviction_ends_a_request_that_waits_for_its_calculation():
+    pacer = Pacer()
+    assert pacer.run(pacer.once, "long", pacing.THREAD_SIZE + 1, None, tuple).response is pacer
+    steps = pacer.catch_up()
+    next(steps)
+    with pytest.raises(EvictedError):
+        steps.throw(EvictedError())
 
 
 def test_the_results_are_freed_without_a_garbage_collection(monkeypatch):

@@ -70,11 +70,16 @@ class Pacer:
 
     def catch_up(self) -> Steps[None]:
         """Make the calculation that the last run left to a worker thread, if any."""
-        if self._left is not None:
-            (name, inputs, calculate), self._left = self._left, None
-            self._results[name] = _FAILED, None
+        if self._left is None:
+            return
+        (name, inputs, calculate), self._left = self._left, None
+
+        def attempt() -> tuple[object, Any]:
             with suppress(Exception):  # the next run repeats it, and so raises the error if it is real
-                self._results[name] = inputs, (yield from in_thread(calculate))
+                return inputs, calculate()
+            return _FAILED, None
+
+        self._results[name] = yield from in_thread(attempt)
 
     def once(self, name: Hashable, size: int, inputs: object, calculate: Callable[[], T]) -> T:
         """Return what `calculate` returns now, or returned earlier for equal `inputs`.
