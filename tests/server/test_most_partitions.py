@@ -4,13 +4,16 @@ The method and the sizes are those of test_route_loads.py.
 """
 
 import sys
-from contextlib import ExitStack
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import messages as m
+from harness.share import ShareRequests
 from harness.wire import decode_response, frame_of
 from tests.support.flooded_broker import SIZES, TIMEOUT_S, load_route, running
 from tests.support.route_loads import CROWDED_CASES, World
@@ -86,3 +89,66 @@ def test_consumers_of_very_many_topics_stay_within_the_limits(crowded, request, 
         assert outcomes == {(ErrorCode.UNKNOWN_SERVER_ERROR, 0)}
     else:
         assert "cannot do its work" in target.broker.log_path.read_text()
+
+
+@contextmanager
+def recreating(target, topic):
+    """Create and delete a topic again and again, which outdates what a group has calculated."""
+    stop = threading.Event()
+
+    def recreate():
+        with target.connect() as wire:
+            while not stop.wait(0.2):
+                wire.make_topic(topic)
+                stop.wait(0.2)
+                wire.delete_topic(topic)
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(recreate)
+        try:
+            yield
+        finally:
+            stop.set()
+        running.result()
+
+
+def consumer_heartbeat(member_id, epoch, names):
+    joining = {"rebalance_timeout_ms": 1_800_000, "subscribed_topic_names": names, "topic_partitions": []}
+    fields = {"group_id": "all-consumers", "member_id": member_id, "member_epoch": epoch}
+    return m.ConsumerGroupHeartbeatRequest(**fields, **(joining if names else {}))
+
+
+def share_heartbeat(member_id, epoch, names):
+    return ShareRequests("all-shares", member_id).heartbeat(epoch, names)
+
+
+@pytest.mark.timeout(4 * TIMEOUT_S)
+@pytest.mark.parametrize(
+    ("heartbeat", "describe"),
+    [(consumer_heartbeat, m.ConsumerGroupDescribeRequest), (share_heartbeat, m.ShareGroupDescribeRequest)],
+    ids=["consumer", "share"],
+)
+def test_one_group_of_all_topics_stays_within_the_limits_while_a_topic_changes(crowded, heartbeat, describe):
+    """Each member names a twentieth of the topics. At full size, their assignment is too large to store."""
+    target, world = crowded
+    names = {str(number): ["recreated", *world.crowd[number::20]] for number in range(20)}
+    with ExitStack() as stack:
+        wires = {member_id: stack.enter_context(target.connect()) for member_id in names}
+
+        def ask_all(requests):
+            target.flood([(wires[member_id], frame_of(one, 1)) for member_id, one in requests.items()])
+            return {
+                member_id: decode_response(wires[member_id].receive_frame(), one.api_key, 1)
+                for member_id, one in requests.items()
+            }
+
+        stack.enter_context(recreating(target, "recreated"))
+        requests = {one: heartbeat(one, 0, names[one]) for one in names}
+        epochs = {one: got.member_epoch for one, got in ask_all(requests).items()}
+        for _ in range(3):
+            beats = ask_all({one: heartbeat(one, epochs[one], None) for one in "0123"})
+            epochs |= {one: got.member_epoch for one, got in beats.items() if not got.error_code}
+        (described,) = ask_all({"0": describe(group_ids=[requests["0"].group_id])})["0"].groups
+        assert len(described.members) == len(names)
+        left = ask_all({one: heartbeat(one, -1, None) for one in names})
+        assert {one.error_code for one in left.values()} == {0}

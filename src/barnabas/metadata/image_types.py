@@ -62,10 +62,11 @@ class TopicImage:
     """A topic, with partitions keyed by number. Replaced as a whole when anything in it changes.
 
     `encoded` caches the topic's bytes for Metadata responses. It is discarded with this object, so it is
-    never stale. See MetadataImage.encoded_topic.
+    never stale. See MetadataImage.encoded_topic. Likewise, `group_hash` caches a partition count and the hash
+    that group coordinators calculated for it.
     """
 
-    __slots__ = ("encoded", "encoded_for", "name", "partitions", "topic_id")
+    __slots__ = ("encoded", "encoded_for", "group_hash", "name", "partitions", "topic_id")
 
     def __init__(self, name: str, topic_id: bytes, partitions: dict[int, PartitionImage]) -> None:
         self.name = name
@@ -73,6 +74,7 @@ class TopicImage:
         self.partitions = partitions
         self.encoded: dict[Hashable, bytes] = {}
         self.encoded_for = -1
+        self.group_hash = (-1, b"")
 
     def __repr__(self) -> str:
         return f"TopicImage({self.name!r}, {uuid_text(self.topic_id)}, {len(self.partitions)} partitions)"

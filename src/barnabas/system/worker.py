@@ -16,6 +16,9 @@ Done = Callable[[OSError | None], None]
 RunBlocking = Callable[[Work, Done], None]
 """`run_blocking(work, done)`: run `work` off the loop, then call `done` on it with the OSError, if any."""
 
+CALCULATING = threading.Lock()
+"""Held by `timing.steps.in_thread_alone`. Like the GIL, it is one for all brokers in a process."""
+
 
 def run_inline(work: Work, done: Done) -> None:
     """Run `work` on the calling thread, then call `done` with its OSError, or None."""

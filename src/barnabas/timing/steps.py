@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from barnabas.base.limits import STEP_US
-from barnabas.system.worker import RunBlocking, run_inline
+from barnabas.system.worker import CALCULATING, RunBlocking, run_inline
 
 T = TypeVar("T")
 Item = TypeVar("Item")
@@ -77,6 +77,20 @@ def in_thread(work: Callable[[], T]) -> Steps[T]:
     if errors:
         raise errors.pop()
     return results.pop()
+
+
+def in_thread_alone(work: Callable[[], T]) -> Steps[T]:
+    """Like `in_thread`, for work on very large collections. A process runs one such calculation at a time.
+
+    Each copy or resize of such a collection holds the GIL. After a system call, the loop waits for the one
+    that is under way. Two threads can hand the GIL to each other instead, so that it waits for many.
+    """
+
+    def alone() -> T:
+        with CALCULATING:
+            return work()
+
+    return in_thread(alone)
 
 
 def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[list[T]]:

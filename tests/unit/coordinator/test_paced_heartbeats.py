@@ -8,8 +8,9 @@ from unittest import mock
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.sorting import sorted_in_parts
 from barnabas.coordinator.consumer import assigning
-from barnabas.coordinator.consumer.topics import GroupTopics, sorted_names
+from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.runtime import pacing
 from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.handlers.abortable import EvictedError
@@ -172,8 +173,8 @@ def test_a_heartbeat_ends_although_its_inputs_change_after_each_run(monkeypatch)
 def test_a_large_assignment_is_computed_once_even_if_its_append_fails(monkeypatch):
     monkeypatch.setattr(assigning, "INLINE_ASSIGNMENT_SIZE_MAX", 0)
     monkeypatch.setattr(pacing, "RUN_SIZE", 1)
-    works, in_thread = [], assigning.in_thread
-    monkeypatch.setattr(assigning, "in_thread", lambda work: works.append(work) or in_thread(work))
+    works, in_thread = [], assigning.in_thread_alone
+    monkeypatch.setattr(assigning, "in_thread_alone", lambda work: works.append(work) or in_thread(work))
     app = Application()
     app.host.append_error = ErrorCode.COORDINATOR_NOT_AVAILABLE
     member = app.join("a")
@@ -292,7 +293,8 @@ def test_a_hash_taken_while_partitions_are_being_added_is_not_kept():
 
 def test_very_many_names_are_sorted_in_parts_with_the_same_result():
     names = {str(number) for number in range(60_001)}
-    assert sorted_names(names) == sorted(names)
+    assert sorted_in_parts(names) == sorted(names)
+    assert sorted_in_parts(names, len) == sorted(names, key=len)
 
 
 def test_an_eviction_ends_a_request_that_waits_for_its_calculation():

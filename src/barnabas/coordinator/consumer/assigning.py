@@ -14,7 +14,7 @@ from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.assignor import ASSIGNORS
 from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome
-from barnabas.timing.steps import Steps, in_thread
+from barnabas.timing.steps import Steps, in_thread_alone
 
 Targets = TypeVar("Targets")
 
@@ -72,7 +72,7 @@ class Assigner:
 
         def compute(run: _Run) -> Steps[None]:
             try:
-                run.targets = yield from in_thread(work)
+                run.targets = yield from in_thread_alone(work)
             finally:
                 run.is_running = False
 

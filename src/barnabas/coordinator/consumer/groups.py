@@ -176,9 +176,8 @@ class ConsumerGroups:
         if not names:
             return
         for group in self._core.all():
-            topics = group.subscriptions.topics
-            if any(name in topics for name in names):
-                group.checked_at_epoch = None
+            if group.subscriptions.by_name.has_any(names) or group.subscriptions.by_regex.has_any(names):
+                group.recheck()
 
     @property
     def rebalances(self) -> int:

@@ -27,7 +27,8 @@ from barnabas.coordinator.consumer.regex import (
     ResolvedRegex,
     check_regex,
 )
-from barnabas.coordinator.consumer.update import TOPIC_SIZE, ConsumerGroupUpdate
+from barnabas.coordinator.consumer.topics import TOPIC_SIZE, may_lag
+from barnabas.coordinator.consumer.update import ConsumerGroupUpdate
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.runtime.pacing import Pacer, encoded_ahead
 from barnabas.timing.steps import Steps
@@ -38,6 +39,9 @@ _TIMER: Final = "consumer regex"
 _THREAD_WAIT_MS: Final = 600_000
 
 _UNRESOLVED: Final = ResolvedRegex()
+
+_Results = dict[str, tuple[frozenset[str], CoordinatorRecord]]
+"""Regex -> its topics and their record."""
 
 
 class RegexChange(Enum):
@@ -134,16 +138,17 @@ def _start_resolution(
         core.context.timers.schedule((_TIMER, group_id), 0, step)
 
     def store(found: dict[str, set[str]]) -> Outcome[None]:
-        def outcome() -> Outcome[None]:
-            resolved = {
-                regex: ResolvedRegex(topics=frozenset(topics), version=version, resolved_at_ms=now_ms)
+        def encode() -> _Results:
+            return {
+                regex: (
+                    frozenset(topics),
+                    encoded_ahead(records.regex_record(group_id, regex, topics, version, now_ms)),
+                )
                 for regex, topics in found.items()
             }
-            return _resolution_outcome(core, group_id, resolved, topics_created)
 
-        group = core.groups.get(group_id)
-        inputs = group, getattr(group, "changes", 0), core.topics.changes
-        return pacer.once("outcome", TOPIC_SIZE * sum(map(len, found.values())), inputs, outcome)
+        results = pacer.once("records", TOPIC_SIZE * sum(map(len, found.values())), None, encode)
+        return _resolution_outcome(core, group_id, results, topics_created)
 
     core.context.timers.schedule((_TIMER, group_id), 0, step)
 
@@ -154,7 +159,7 @@ def _hold_back(core: ConsumerGroupCore, group_id: str, delay_ms: int) -> None:
 
 
 def _resolution_outcome(
-    core: ConsumerGroupCore, group_id: str, resolved: dict[str, ResolvedRegex], topics_created: int
+    core: ConsumerGroupCore, group_id: str, results: _Results, topics_created: int
 ) -> Outcome[None]:
     """Return the outcome that stores the regexes' topics and bumps the group epoch if they changed.
 
@@ -164,20 +169,21 @@ def _resolution_outcome(
     if not isinstance(group, ConsumerGroup):
         return Outcome()
     made: list[CoordinatorRecord] = []
-    after = group.subscriptions.copy()
-    bump = False
-    for regex, result in resolved.items():
-        if regex not in group.subscriptions.regexes:
-            continue
-        before = group.resolved_regexes.get(regex, _UNRESOLVED)
-        if before.topics != result.topics:
-            bump = True
-            after.count_regex_topics(before.topics, result.topics)
-        record = records.regex_record(group_id, regex, result.topics, result.version, result.resolved_at_ms)
-        made.append(encoded_ahead(record))
-    metadata_hash = core.topics.metadata_hash(after.topics)
+    changes = []
+    for regex, (topics, record) in results.items():
+        if regex in group.subscriptions.regexes:
+            made.append(record)
+            if (before := group.resolved_regexes.get(regex, _UNRESOLVED).topics) != topics:
+                changes.append((before, topics))
+    if may_lag(group.subscriptions.topic_count + sum(len(topics) for _, topics in changes)):
+        metadata_hash = group.recheck() if changes else group.metadata_hash
+    else:
+        after = group.subscriptions.copy()
+        for change in changes:
+            after.count_regex_topics(*change)
+        metadata_hash = core.topics.metadata_hash(after.topics)
     epoch = group.group_epoch
-    if bump or metadata_hash != group.metadata_hash:
+    if changes or metadata_hash != group.metadata_hash:
         epoch += 1
         made.append(records.group_epoch_record(group_id, epoch, metadata_hash))
         _log.debug(

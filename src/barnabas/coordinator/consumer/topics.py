@@ -6,36 +6,42 @@ Apache Kafka's: XXH3 over little-endian fields and UTF-16 strings, as hash4j enc
 
 A topic's hash is cached until its TopicImage is replaced. As in Apache Kafka, broker racks are read when the
 hash is computed and are not watched for changes.
+
+A group of very many topics cannot be hashed in one step, so its stored hash may lag. A change that bumps its
+epoch anyway keeps the old hash. Heartbeats then hash it on a worker thread until a result is still current
+when it arrives. That can bump the epoch once more than Apache Kafka would.
 """
 
 from __future__ import annotations
 
-import heapq
 import struct
 from collections.abc import Iterable
 from typing import Final
 
 import xxhash
 
+from barnabas.base.sorting import sorted_in_parts
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.image_types import MetadataDelta, TopicImage
 
+TOPIC_SIZE: Final = 4
+"""The work for one topic of a subscription or an assignment, for a `Pacer`."""
+
+PROMPT_TOPICS_MAX = 15_000
+"""The hash of a group that has more topics may lag."""
+
 _MAGIC: Final = 0
 """Version of the hash."""
-
-_SORTED_WHOLE_MAX: Final = 50_000
-_SORTED_PART: Final = 8192
 
 
 class GroupTopics:
     """`changes` counts the metadata changes that affected a topic."""
 
-    __slots__ = ("_hashes", "changes", "image")
+    __slots__ = ("changes", "image")
 
     def __init__(self, image: MetadataImage) -> None:
         self.image = image
         self.changes = 0
-        self._hashes: dict[str, tuple[TopicImage, int, int]] = {}
 
     def topic_ids(self, names: Iterable[str]) -> frozenset[bytes]:
         """Return the ids of the named topics, skipping those that do not exist."""
@@ -46,7 +52,7 @@ class GroupTopics:
         """Return a signed hash of the topics' metadata, to detect changes; 0 when none of them exists."""
         topics = self.image.topics
         # Topic names are ASCII, so this is Java's order.
-        existing = [topics[name] for name in sorted_names(filter(topics.__contains__, names))]
+        existing = [topics[name] for name in sorted_in_parts([one for one in names if one in topics])]
         if not existing:
             return 0
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
@@ -54,31 +60,26 @@ class GroupTopics:
     def changed(self, delta: MetadataDelta) -> set[str]:
         """Return the names of the topics whose hash a metadata change may have affected."""
         names = {topic.name for topic in (*delta.topics_created.values(), *delta.topics_deleted.values())}
-        for topic in delta.topics_deleted.values():
-            self.forget(topic.name)
         by_id = self.image.topics_by_id
         names.update(by_id[topic_id].name for topic_id, _ in delta.partitions_changed if topic_id in by_id)
         self.changes += bool(names)
         return names
 
     def forget(self, name: str) -> None:
-        self._hashes.pop(name, None)
+        """Discard a topic's cached hash."""
+        if topic := self.image.topics.get(name):
+            topic.group_hash = (-1, b"")
 
     def _packed_hash(self, topic: TopicImage) -> bytes:
         # A worker thread can find a topic to which the event loop is still adding partitions.
-        kept, count = self._hashes.get(topic.name), len(topic.partitions)
-        if kept is None or kept[0] is not topic or kept[1] != count:
-            kept = self._hashes[topic.name] = (topic, count, topic_hash(topic, self.image))
-        return struct.pack("<Q", kept[2])
+        kept, count = topic.group_hash, len(topic.partitions)
+        if kept[0] != count:
+            kept = topic.group_hash = (count, struct.pack("<Q", topic_hash(topic, self.image)))
+        return kept[1]
 
 
-def sorted_names(names: Iterable[str]) -> list[str]:
-    """Sort names. Very many are sorted in parts, because a worker thread holds the GIL for a whole sort."""
-    listed = list(names)
-    if len(listed) <= _SORTED_WHOLE_MAX:
-        return sorted(listed)
-    starts = range(0, len(listed), _SORTED_PART)
-    return list(heapq.merge(*[sorted(listed[start : start + _SORTED_PART]) for start in starts]))
+def may_lag(topic_count: int) -> bool:
+    return topic_count > PROMPT_TOPICS_MAX
 
 
 def topic_hash(topic: TopicImage, image: MetadataImage) -> int:

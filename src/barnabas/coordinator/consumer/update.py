@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Mapping
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.consumer import records
@@ -19,15 +19,14 @@ from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import ConsumerGroupMember, MemberState
 from barnabas.coordinator.consumer.reconcile import Goal, OwnedPartitions, reconcile
 from barnabas.coordinator.consumer.regex import ResolvedRegex
+from barnabas.coordinator.consumer.subscriptions import Subscriptions
+from barnabas.coordinator.consumer.topics import TOPIC_SIZE, may_lag
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.runtime.pacing import Pacer
 
 _log = logging.getLogger(__name__)
 
 T = TypeVar("T")
-
-TOPIC_SIZE: Final = 4
-"""The work for one topic of a subscription or an assignment, for a `Pacer`."""
 
 
 class ConsumerGroupUpdate:
@@ -43,6 +42,7 @@ class ConsumerGroupUpdate:
         "_core",
         "_has_moved",
         "_is_homogeneous",
+        "_metadata_hash",
         "_now_ms",
         "_pacer",
         "before",
@@ -75,21 +75,20 @@ class ConsumerGroupUpdate:
         self.records = made
         self.group_epoch = group.group_epoch
         self._is_homogeneous: bool | None = None
+        self._metadata_hash = group.metadata_hash
         self._has_moved = False
         self._now_ms = now_ms
         self._pacer = pacer or Pacer()
 
     def _once(self, name: str, size: int, calculate: Callable[[], T], *inputs: object) -> T:
-        """Calculate from the group, the topics, the member and `inputs`."""
+        """Calculate from the group, its topics, the member and `inputs`."""
         known = self.group if self.group.changes else None  # a new group is another object in each run
-        state = known, self.group.changes, self._core.topics.changes, self.member, inputs
+        state = known, self.group.changes, self._metadata_hash, self.member, inputs
         return self._pacer.once(name, size, state, calculate)
 
     @property
-    def _topics_size(self) -> int:
-        subscriptions = self.group.subscriptions
-        count = len(subscriptions.by_name) + len(subscriptions.by_regex)
-        return TOPIC_SIZE * max(count, len(self.member.subscribed_topic_names))
+    def _topic_count(self) -> int:
+        return max(self.group.subscriptions.topic_count, len(self.member.subscribed_topic_names))
 
     def note_member(self) -> bool:
         """Add a member record if its metadata changed; return whether its subscribed topic names changed."""
@@ -123,29 +122,54 @@ class ConsumerGroupUpdate:
         group = self.group
         if not bump and group.checked_at_epoch is not None and group.checked_at_epoch <= group.group_epoch:
             return
-        metadata_hash, self._is_homogeneous = self._once("hash", self._topics_size, self._subscribed)
+        count, is_current = self._topic_count, True
+        if may_lag(count):
+            self._is_homogeneous = self._once(
+                "alike", count // 4, lambda: self._are_alike(self._subscriptions())
+            )
+            metadata_hash, is_current = (group.recheck(), False) if bump else self._lagging_hash()
+        else:
+            metadata_hash, self._is_homogeneous = self._once(
+                "hash", TOPIC_SIZE * count, self._subscribed, self._core.topics.changes
+            )
+        self._metadata_hash = metadata_hash
         if bump or metadata_hash != group.metadata_hash:
             self.group_epoch += 1
             self.records.append(records.group_epoch_record(group.group_id, self.group_epoch, metadata_hash))
             _log.debug("group %r: epoch %d", group.group_id, self.group_epoch)
-        group.checked_at_epoch = self.group_epoch
+        group.checked_at_epoch = self.group_epoch if is_current else None
         if group.has_partition_metadata_record:
             self.records.append(records.partition_metadata_tombstone(group.group_id))
 
+    def _lagging_hash(self) -> tuple[int, bool]:
+        """Return the metadata hash from some time during this request, and whether it is still current."""
+        now = self.group, self.group.rechecks
+        then, metadata_hash = self._pacer.once(
+            "lagging hash", TOPIC_SIZE * self._topic_count, None, lambda: (now, self._subscribed()[0])
+        )
+        return metadata_hash, then == now
+
     def _subscribed(self) -> tuple[int, bool]:
         """Return the metadata hash after this update, and whether all members then subscribe alike."""
+        after = self._subscriptions()
+        return self._core.topics.metadata_hash(after.topics), self._are_alike(after)
+
+    def _subscriptions(self) -> Subscriptions:
+        """Return the group's subscriptions after this update."""
         group = self.group
         after = group.subscriptions.copy()
         after.count_member(self.before, self.member)
         old_regex = self.before.subscribed_topic_regex
         if old_regex and old_regex not in after.regexes and old_regex in group.resolved_regexes:
             after.count_regex_topics(group.resolved_regexes[old_regex].topics, ())
+        return after
+
+    def _are_alike(self, after: Subscriptions) -> bool:
+        group = self.group
         is_new = self.member.member_id not in group.members and (
             self.member.instance_id is None or self.member.instance_id not in group.static_members
         )
-        return self._core.topics.metadata_hash(after.topics), after.are_homogeneous(
-            len(group.members) + is_new
-        )
+        return after.are_homogeneous(len(group.members) + is_new)
 
     def find_target(self) -> tuple[int, Partitions]:
         """Return the assignment epoch and the member's target, running the assignor if they are stale.
@@ -197,7 +221,8 @@ class ConsumerGroupUpdate:
 
     def _assign(self) -> dict[str, Partitions] | None:
         core = self._core
-        specs, counts = self._once("assignor", self._topics_size // 2, self._assignor_input)
+        named = sum([len(member.subscribed_topic_names) for member in self.group.members.values()])
+        specs, counts = self._once("assignor", 2 * self._topic_count + named // 8, self._assignor_input)
         name = self._assignor_name()
         started_us = core.context.clock.monotonic_us()
         is_homogeneous = self._is_homogeneous
@@ -252,7 +277,8 @@ class ConsumerGroupUpdate:
             moved = reconcile(member, goal, owned)
             return None if moved == member else moved
 
-        size = self._topics_size // 4 + size_of(member.assigned) + size_of(target)
+        size = len(member.subscribed_topic_names) + len(group.subscriptions.by_regex)
+        size += size_of(member.assigned) + size_of(target)
         moved = self._once("reconcile", size, move, target_epoch, target)
         if moved is not None:
             self.member = moved

@@ -15,7 +15,7 @@ from typing import Any, Final, TypeVar
 
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, EncodedRecord, Outcome
 from barnabas.coordinator.runtime.state_size import count_entries
-from barnabas.timing.steps import Steps, in_thread
+from barnabas.timing.steps import Steps, in_thread_alone
 
 T = TypeVar("T")
 
@@ -23,6 +23,9 @@ RUN_SIZE: Final = 10_000
 """The work of one run, in units of about a microsecond."""
 
 THREAD_SIZE: Final = 60_000
+
+REPEATS_MAX: Final = 8
+"""How many long calculations of one request are paced again when their inputs have changed."""
 
 _FAILED: Final = object()
 
@@ -43,11 +46,11 @@ class Pacer:
 
     __slots__ = (
         "_left",
-        "_limit",
         "_records_size",
+        "_repeats",
         "_results",
         "_runs",
-        "_size_before",
+        "_spent",
         "size",
         "skips_assignment",
     )
@@ -55,14 +58,13 @@ class Pacer:
     def __init__(self) -> None:
         self._results: dict[Hashable, tuple[object, Any]] = {}
         self._left: tuple[Hashable, object, Callable[[], object]] | None = None
-        self._limit: int | None = None
-        self._runs = self._size_before = self._records_size = self.size = 0
+        self._runs = self._repeats = self._spent = self._records_size = self.size = 0
         self.skips_assignment = False
 
     def run(self, operation: Callable[..., Outcome[T]], *arguments: object) -> Outcome[Any]:
         """Return the operation's outcome. If its response is this pacer, call `catch_up` and run it again."""
         self._runs += 1
-        self._size_before, self._limit, self._records_size = self.size, self.size + RUN_SIZE, 0
+        self._spent = self._records_size = 0
         try:
             return operation(*arguments)
         except _AbandonedError as abandoned:
@@ -79,28 +81,31 @@ class Pacer:
                 return inputs, calculate()
             return _FAILED, None
 
-        self._results[name] = yield from in_thread(attempt)
+        self._results[name] = yield from in_thread_alone(attempt)
 
     def once(self, name: Hashable, size: int, inputs: object, calculate: Callable[[], T]) -> T:
         """Return what `calculate` returns now, or returned earlier for equal `inputs`.
 
         The first run leaves out what does not fit, because it is not yet among its API's long requests. A
-        later one makes at least one calculation. Repeating a calculation for other inputs is free, so that a
-        busy group cannot keep a request from finishing.
+        later one makes at least one calculation. Repeating a calculation for other inputs is free if it is
+        short, or after REPEATS_MAX long ones, so that a busy group cannot keep a request from finishing.
 
         Args:
             inputs: must differ whenever the state that `calculate` reads has changed.
         """
         known = self._results.get(name)
-        if known is None:
-            if self._limit is not None and size > THREAD_SIZE:
-                self._left = name, inputs, calculate
-                self.size += size
-                raise _AbandonedError
-            self._spend(size)
-        elif known[0] == inputs:
+        if known is not None and known[0] == inputs:
             result: T = known[1]
             return result
+        if known is None or (size > RUN_SIZE and self._repeats < REPEATS_MAX):
+            is_left = self._runs > 0 and size > THREAD_SIZE
+            if not is_left:
+                self._spend(size)
+            self.size += size if known is None else 0
+            self._repeats += known is not None
+            if is_left:
+                self._left = name, inputs, calculate
+                raise _AbandonedError
         result = calculate()
         self._results[name] = inputs, result
         return result
@@ -122,16 +127,16 @@ class Pacer:
 
     def write_first(self, records: Sequence[CoordinatorRecord]) -> None:
         """End the run by appending `records`, if they are large. They must be valid without the rest."""
-        if self._limit is not None and self._records_size > RUN_SIZE and "first" not in self._results:
+        if self._runs and self._records_size > RUN_SIZE and "first" not in self._results:
             self._spend(self._records_size)
             self._results["first"] = None, None
             raise _AbandonedError(records)
 
     def _spend(self, size: int) -> None:
-        must_proceed = self._runs > 1 and self.size == self._size_before
-        if self._limit is not None and self.size + size > self._limit and size and not must_proceed:
+        must_proceed = self._runs > 1 and not self._spent
+        if self._runs and self._spent + size > RUN_SIZE and size and not must_proceed:
             raise _AbandonedError
-        self.size += size
+        self._spent += size
 
 
 def encoded_ahead(record: CoordinatorRecord) -> EncodedRecord:

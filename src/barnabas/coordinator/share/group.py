@@ -2,13 +2,16 @@
 
 # Error messages worded as Apache Kafka's are compared with its recorded responses in tests/golden.
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import Partitions
+from barnabas.coordinator.consumer.subscriptions import Counts
 from barnabas.coordinator.model.group import GroupType
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
+from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
 
 
@@ -40,6 +43,8 @@ class ShareGroup:
             exists or (topic ids) is being deleted. Only initialized partitions are assigned.
         is_settled: heartbeats need not recheck topic metadata. Not stored.
         lacks_state: subscribed partitions were uninitialized at the last check. Not stored.
+        subscribed: how many members subscribe to each topic.
+        rechecks: counts the calls of `recheck`, each of which outdates a check that is under way.
     """
 
     group_id: str
@@ -54,6 +59,8 @@ class ShareGroup:
     deleting: frozenset[bytes] = frozenset()
     is_settled: bool = False
     lacks_state: bool = False
+    subscribed: Counts = field(default_factory=Counts, compare=False)
+    rechecks: int = field(default=0, compare=False)
 
     type = GroupType.SHARE
     protocol_type = "share"
@@ -75,6 +82,37 @@ class ShareGroup:
         distinct = {member.subscription.topics for name, member in self.members.items() if name != without}
         return frozenset().union(*distinct)
 
+    def topics_after(self, member_id: str, topics: frozenset[str]) -> Counts:
+        """Return the subscribed topics once a member subscribes to `topics` instead."""
+        after = self.subscribed.copy()
+        self._count(after, member_id, topics)
+        return after
+
+    def uninitialized(self, topics: Iterable[str], image: MetadataImage) -> Partitions:
+        """Return the partitions of these topics that the group has no state for."""
+        return {
+            topic.topic_id: missing
+            for name in topics
+            if (topic := image.topics.get(name))
+            and (missing := frozenset(topic.partitions).difference(self.initialized.get(topic.topic_id, ())))
+        }
+
+    def subscribe(self, member_id: str, subscription: Subscription) -> None:
+        self._count(self.subscribed, member_id, subscription.topics)
+        self.members.setdefault(member_id, ShareMember()).subscription = subscription
+
+    def _count(self, counts: Counts, member_id: str, topics: frozenset[str]) -> None:
+        before = self.members.get(member_id, ShareMember()).subscription.topics
+        if before is not topics:
+            counts.add_all(before - topics, -1)
+            counts.add_all(topics - before, 1)
+
+    def recheck(self) -> int:
+        """Make the next heartbeat check the topics again; return the stored hash."""
+        self.is_settled = False
+        self.rechecks += 1
+        return self.metadata_hash
+
     def check_offset_commit(self, *_args: object, **_options: object) -> None:
         self.check_offset_delete()
 
@@ -89,7 +127,7 @@ class ShareGroup:
             raise ApiError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
 
     def is_subscribed_to(self, topic: str) -> bool:
-        return topic in self.topics()
+        return topic in self.subscribed
 
     def offsets_expire_since_ms(self, commit_ms: int) -> int:
         return commit_ms

@@ -11,10 +11,13 @@ from dataclasses import replace
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import is_passing
+from barnabas.base.sorting import sorted_in_parts
 from barnabas.coordinator.assignors.assignments import Partitions
 from barnabas.coordinator.groups.coordinator import GroupCoordinator
 from barnabas.coordinator.groups.shard import GroupShard
-from barnabas.coordinator.runtime.outcome import Outcome
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
+from barnabas.coordinator.runtime.pacing import THREAD_SIZE, Pacer, encoded_ahead
 from barnabas.coordinator.share import records
 from barnabas.coordinator.share.group import ShareGroup
 from barnabas.coordinator.share.persister import Done, Persister
@@ -26,6 +29,9 @@ from barnabas.timing.steps import StepRunner, Steps, gather, next_iteration, wai
 _log = logging.getLogger(__name__)
 
 _INLINE_TOPICS_MAX = 2000
+_TOPIC_SIZE: Final = 8
+"""The work for one topic of a state record, for a `Pacer`. Each partition counts 2 more."""
+
 _QUEUE_NAME: Final = "errors.deadletterqueue.topic.name"
 
 
@@ -44,20 +50,22 @@ class StateLifecycle:
     def initialize(self, group_id: str) -> None:
         """Create share state for subscribed partitions that lack it, in the background.
 
-        The next heartbeat retries failures.
+        A later heartbeat retries failures.
         """
         offsets: dict[PartitionKey, int] = {}
 
         def choose(shard: GroupShard) -> ShareGroup:
-            group = shard.shares.group(group_id)
-            for key in _keys(shard.shares.uninitialized(group, group.topics())):
+            return shard.shares.group(group_id)
+
+        def plan(group: ShareGroup) -> None:
+            offsets.clear()
+            for key in _keys(group.uninitialized(group.subscribed.copy(), self._image)):
                 # Once the group has state for part of a topic, its other partitions start at the beginning.
                 offsets[key] = 0 if key[0] in group.initialized else -1
-            return group
 
         def run() -> Steps[None]:
             try:
-                for result in (yield from self._initialize(group_id, choose, offsets)).values():
+                for result in (yield from self._initialize(group_id, choose, offsets, plan)).values():
                     _raise_error(result)
             except ApiError as error:
                 _log.warning("share group %r: cannot initialize its state yet: %s", group_id, error)
@@ -74,7 +82,7 @@ class StateLifecycle:
             # Without members, a leader still writes the old state for dead letters, even just after the
             # queue's name was cleared. Only a newer epoch fences that.
             has_queue = _QUEUE_NAME in self._image.config(ConfigResourceType.GROUP, group_id)
-            has_state = not _keys(group.initialized).isdisjoint(offsets)
+            has_state = any(number in group.initialized.get(topic_id, ()) for topic_id, number in offsets)
             if has_queue and has_state and not self._groups.config_of(group_id).share.is_strict:
                 return replace(group, epoch=group.epoch + 1)
             return group
@@ -82,12 +90,30 @@ class StateLifecycle:
         return self._initialize(group_id, choose, offsets)
 
     def _initialize(
-        self, group_id: str, choose: Callable[[GroupShard], ShareGroup], offsets: Mapping[PartitionKey, int]
+        self,
+        group_id: str,
+        choose: Callable[[GroupShard], ShareGroup],
+        offsets: Mapping[PartitionKey, int],
+        plan: Callable[[ShareGroup], None] | None = None,
     ) -> Steps[dict[PartitionKey, Any]]:
-        def begin(shard: GroupShard) -> ShareGroup:
-            group = choose(shard)
+        """Initialize the partitions in `offsets`, which `plan` fills in from the group's subscriptions."""
+
+        def begin(group: ShareGroup) -> ShareGroup:
+            if plan is not None:
+                plan(group)
             initializing = _by_topic((_keys(group.initializing) | offsets.keys()) - _keys(group.initialized))
             return replace(group, initializing=initializing, deleting=group.deleting.difference(initializing))
+
+        def new_size(group: ShareGroup) -> int:
+            if plan is None:
+                return _TOPIC_SIZE * len(offsets)
+            size, topics = _TOPIC_SIZE * len(group.subscribed), self._image.topics
+            return (
+                size
+                if size > THREAD_SIZE
+                else size
+                + 2 * sum([len(topics[name].partitions) for name in group.subscribed if name in topics])
+            )
 
         def start(key: PartitionKey, done: Done) -> None:
             self._persister.call(
@@ -98,8 +124,7 @@ class StateLifecycle:
                 start_offset=offsets[key],
             )
 
-        def finish(shard: GroupShard) -> ShareGroup:
-            group = shard.shares.group(group_id)
+        def finish(group: ShareGroup) -> ShareGroup:
             done = {key for key, result in results.items() if not result.error_code}
             return replace(
                 group,
@@ -110,7 +135,7 @@ class StateLifecycle:
         with self._exclusive(group_id):
             if len(self._image.topics) > _INLINE_TOPICS_MAX:  # not in the step of a long heartbeat
                 yield from next_iteration()
-            epoch = (yield from self._record(group_id, begin)).epoch
+            epoch = (yield from self._record(group_id, begin, choose, new_size)).epoch
             results = yield from gather(offsets, start)
             yield from self._record(group_id, finish)
         return results
@@ -119,10 +144,14 @@ class StateLifecycle:
         """Delete an empty group's share state for `topic_ids`, or all; return the ids that had state."""
         found: set[bytes] = set()
 
-        def begin(shard: GroupShard) -> ShareGroup:
+        def choose(shard: GroupShard) -> ShareGroup:
             group = shard.shares.group(group_id)
             group.check_delete()
+            return group
+
+        def begin(group: ShareGroup) -> ShareGroup:
             known = group.deleting.union(group.initializing, group.initialized)
+            found.clear()
             found.update(known if topic_ids is None else known.intersection(topic_ids))
             initializing, initialized = (
                 {key: numbers for key, numbers in topics.items() if key not in found}
@@ -135,12 +164,11 @@ class StateLifecycle:
         def start(key: PartitionKey, done: Done) -> None:
             self._persister.call(ApiKey.DELETE_SHARE_GROUP_STATE, (group_id, *key), done)
 
-        def finish(shard: GroupShard) -> ShareGroup:
-            group = shard.shares.group(group_id)
+        def finish(group: ShareGroup) -> ShareGroup:
             return replace(group, deleting=group.deleting - found)
 
         with self._exclusive(group_id):
-            yield from self._record(group_id, begin)
+            yield from self._record(group_id, begin, choose)
             topics = self._image.topics_by_id
             keys = [(key, number) for key in found if key in topics for number in topics[key].partitions]
             for result in (yield from gather(keys, start)).values():
@@ -148,18 +176,47 @@ class StateLifecycle:
             yield from self._record(group_id, finish)
         return found
 
-    def _record(self, group_id: str, change: Callable[[GroupShard], ShareGroup]) -> Steps[ShareGroup]:
-        def operation(shard: GroupShard, _now_ms: int) -> Outcome[ShareGroup]:
-            group = change(shard)
-            made = [records.state_record(group, self._image)]
+    def _record(
+        self,
+        group_id: str,
+        change: Callable[[ShareGroup], ShareGroup],
+        choose: Callable[[GroupShard], ShareGroup] | None = None,
+        new_size: Callable[[ShareGroup], int] = lambda _: 0,
+    ) -> Steps[ShareGroup]:
+        """Store the state partitions that `change` returns, which may run on a worker thread, and again.
+
+        Args:
+            choose: returns the group, with the epoch to store, or raises. It runs with the write.
+            new_size: the work of `change` besides that for the present state, for a `Pacer`.
+        """
+        pacer = Pacer()
+
+        def write(shard: GroupShard) -> Outcome[ShareGroup]:
+            group = choose(shard) if choose else shard.shares.group(group_id)
+
+            def calculate() -> CoordinatorRecord:
+                return encoded_ahead(records.state_record(change(group), self._image))
+
+            def appended(error: ApiError | None) -> None:
+                if error is not None and not is_passing(error.code):
+                    shard.shares.pause_initialization(group_id)
+
+            state = group.initializing, group.initialized, group.deleting
+            size = new_size(group) + _size(group.initializing) + _size(group.initialized)
+            made = [pacer.once("state", size + _TOPIC_SIZE * len(group.deleting), state, calculate)]
             if group.epoch > shard.shares.group(group_id, create=True).epoch:  # it has no members
                 made.append(records.epoch_record(group_id, group.epoch, group.metadata_hash))
                 made.append(records.target_epoch_record(group_id, group.epoch, 0))
-            return Outcome(records=made, response=group)
+            return Outcome(records=made, response=group, appended=appended)
 
-        result: ShareGroup | ApiError = yield from wait_for(
-            lambda done: self._groups.write(group_id, operation, done, done)
-        )
+        def run(done: Callable[[Any], None]) -> None:
+            self._groups.write(group_id, lambda shard, _: pacer.run(write, shard), done, done)
+
+        result: ShareGroup | ApiError | Pacer = yield from wait_for(run)
+        while isinstance(result, Pacer):
+            yield from next_iteration()
+            yield from pacer.catch_up()
+            result = yield from wait_for(run)
         if isinstance(result, ApiError):
             raise result
         return result
@@ -180,12 +237,16 @@ def _raise_error(result: Any) -> None:
         raise ApiError(ErrorCode(result.error_code), result.error_message)
 
 
+def _size(partitions: Partitions) -> int:
+    return _TOPIC_SIZE * len(partitions) + 2 * sum(map(len, partitions.values()))
+
+
 def _keys(partitions: Partitions) -> set[PartitionKey]:
     return {(topic_id, number) for topic_id, numbers in partitions.items() for number in numbers}
 
 
 def _by_topic(keys: Iterable[PartitionKey]) -> Partitions:
     topics: dict[bytes, list[int]] = {}
-    for topic_id, number in sorted(keys):
+    for topic_id, number in keys:
         topics.setdefault(topic_id, []).append(number)
-    return {topic_id: frozenset(numbers) for topic_id, numbers in topics.items()}
+    return {topic_id: frozenset(topics[topic_id]) for topic_id in sorted_in_parts(topics)}

@@ -116,8 +116,9 @@ def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
         member.assigned = _partitions(value.assigned_partitions)
         return
     elif isinstance(value, messages.ShareGroupMemberMetadataValue):
-        group.members.setdefault(key.member_id, ShareMember()).subscription = Subscription(
-            value.rack_id, value.client_id, value.client_host, frozenset(value.subscribed_topic_names)
+        topics = frozenset(value.subscribed_topic_names)
+        group.subscribe(
+            key.member_id, Subscription(value.rack_id, value.client_id, value.client_host, topics)
         )
     elif isinstance(value, messages.ShareGroupMetadataValue):
         group.epoch, group.metadata_hash = value.epoch, value.metadata_hash
@@ -129,12 +130,13 @@ def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
         group.initializing = _partitions(value.initializing_topics)
         group.initialized = _partitions(value.initialized_topics)
         group.deleting = frozenset(bytes(topic.topic_id) for topic in value.deleting_topics)
-    group.is_settled = False
+    group.recheck()
 
 
 def _replay_tombstone(groups: dict[str, Group], group: ShareGroup, key: Any) -> None:
     if isinstance(key, messages.ShareGroupMemberMetadataKey):
-        group.members.pop(key.member_id, None)
+        group.subscribe(key.member_id, Subscription())
+        del group.members[key.member_id]
     elif isinstance(key, messages.ShareGroupTargetAssignmentMemberKey):
         group.targets.pop(key.member_id, None)
     elif isinstance(key, messages.ShareGroupStatePartitionMetadataKey):
