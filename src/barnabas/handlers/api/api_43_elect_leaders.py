@@ -33,13 +33,19 @@ def handle(
 ) -> messages.ElectLeadersResponse | None:
     if request.election_type not in _KINDS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
-    topics = request.topic_partitions
-    if topics is None:
+    topics, known = request.topic_partitions, context.services.image.topics
+    if topics is not None:
+        names = [topic.topic for topic in topics]
+        requested = [(topic.topic, number) for topic in topics for number in topic.partitions]
+    elif (
+        len(known) > INLINE_ENTRIES_MAX
+        or sum([len(one.partitions) for one in known.values()]) > INLINE_ENTRIES_MAX
+    ):
         context.run(request, _elect_all(context, request.election_type))
         return None
-    requested = [(topic.topic, number) for topic in topics for number in topic.partitions]
-    results = context.services.controller.elect_leaders(request.election_type, requested)
-    return _response([topic.topic for topic in topics], results)
+    else:
+        names, requested = list(known), None
+    return _response(names, context.services.controller.elect_leaders(request.election_type, requested))
 
 
 def _elect_all(context: RequestContext, election_type: int) -> Steps[None]:

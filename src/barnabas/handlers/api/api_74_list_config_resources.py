@@ -14,6 +14,7 @@ from __future__ import annotations
 from functools import partial
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages
@@ -28,20 +29,27 @@ _ALL = (
 )
 
 
-def handle(context: RequestContext, request: messages.ListConfigResourcesRequest) -> None:
+def handle(
+    context: RequestContext, request: messages.ListConfigResourcesRequest
+) -> messages.ListConfigResourcesResponse | None:
     if context.api_version == 0:
         kinds: list[int] = [ConfigResourceType.CLIENT_METRICS]
     else:
         kinds = list(dict.fromkeys(request.resource_types)) or list(_ALL)
     if any(kind not in _ALL for kind in kinds):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
-    context.run(request, _respond(context, kinds))
+    names = {kind: _names(context, kind) for kind in kinds}
+    if sum(map(len, names.values())) > INLINE_ENTRIES_MAX:
+        context.run(request, _respond(context, names))
+        return None
+    listed = [_resource(kind, name) for kind in kinds for name in names[kind]]
+    return messages.ListConfigResourcesResponse(config_resources=listed)
 
 
-def _respond(context: RequestContext, kinds: list[int]) -> Steps[None]:
+def _respond(context: RequestContext, names: dict[int, list[str]]) -> Steps[None]:
     listed = []
-    for kind in kinds:
-        listed += yield from map_in_steps(partial(_resource, kind), _names(context, kind))
+    for kind, some in names.items():
+        listed += yield from map_in_steps(partial(_resource, kind), some)
     yield from context.respond_large(
         messages.ListConfigResourcesResponse(config_resources=listed), len(listed)
     )
