@@ -43,7 +43,7 @@ class WorkerThreads:
         self._readers = WorkerPool(deliver, threads_max=read_threads) if read_threads else None
         self._flushers = WorkerPool(deliver, threads_max=flush_threads, name="barnabas-flusher")
         self._housekeeper = WorkerPool(deliver, threads_max=1, name="barnabas-housekeeper")
-        # A request uses one thread at a time, which leaves the other for all other requests.
+        # A request uses one thread at a time, so a single long one leaves the other free.
         self._computation_pool = WorkerPool(deliver, threads_max=2, name="barnabas-request")
         self._decompressors = WorkerPool(deliver, threads_max=2, name="barnabas-decompressor")
         self._computing = 0

@@ -10,6 +10,7 @@ from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.runtime import pacing
 from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.share import records
+from barnabas.coordinator.share.group import ShareGroup, ShareMember, Subscription
 from barnabas.protocol import messages as m
 from barnabas.system.worker import CALCULATING
 from barnabas.timing.steps import StepRunner, in_thread_alone
@@ -89,8 +90,21 @@ def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(meanwh
         (name, n) for name in names for n in host.image.topics[name].partitions
     )
     assert all(own.keys() <= set(wanted[one]) for one, own in assigned.items())
+    assert all(
+        one.assigned.keys() <= host.image.topics_by_id.keys() for one in members.group.members.values()
+    )
     assert members.group.metadata_hash == current_hash(host.image, names)
     assert members.group.checked_at_epoch == members.group.group_epoch
+
+
+def test_a_topic_that_is_deleted_before_any_hash_had_it_is_revoked(meanwhile):
+    members = Members({"t1": 1, "t2": 1})
+    members.join("a", "t1")
+    members.settle("a")
+    assert members.given(members.join("b", "t2")) == {"t2": [0]}
+    members.host.delete_topic("t2")
+    members.settle("a", "b")
+    assert members.group.members["b"].assigned == {}
 
 
 @pytest.fixture
@@ -153,6 +167,39 @@ def test_a_join_keeps_the_start_offsets_that_were_set_in_steps(meanwhile, broker
     (group,) = broker.client.ask(offsets_request("g"), 0).groups
     found = {topic.topic_name: [one.start_offset for one in topic.partitions] for topic in group.topics}
     assert found == {"t1": [7, 9], "t2": [-1, -1]}
+
+
+def test_a_join_to_topics_that_have_share_state_writes_none(meanwhile, broker, monkeypatch):
+    share_beat(broker, "a", ["t1"])
+    share_beat(broker, "a")
+    made = []
+    monkeypatch.setattr(records, "state_record", lambda *arguments: made.append(arguments))
+    share_beat(broker, "b", ["t1"])
+    assert made == []
+
+
+def test_share_state_gets_the_epoch_that_its_group_had_at_the_write(broker, monkeypatch):
+    """In a cluster, the group can reach a later epoch, not yet committed, before that write is committed."""
+    write, epochs = type(broker.services.groups).write, []
+
+    def committing_late(self, group_id, operation, reply, failed):
+        def committed(result):
+            if isinstance(result, ShareGroup):
+                epochs.append(result.epoch)
+                share_group(broker).epoch += 1
+                epochs.append(result.epoch)
+            reply(result)
+
+        write(self, group_id, operation, committed, failed)
+
+    monkeypatch.setattr(type(broker.services.groups), "write", committing_late)
+    share_beat(broker, "a", ["t1"])
+    assert epochs[:2] == [2, 2]
+
+
+def test_a_share_group_that_is_built_with_members_knows_their_topics():
+    member = ShareMember(subscription=Subscription(topics=frozenset({"t"})))
+    assert ShareGroup("g", members={"a": member}).is_subscribed_to("t")
 
 
 def test_share_state_that_was_too_large_is_tried_again_after_a_pause(broker, monkeypatch):

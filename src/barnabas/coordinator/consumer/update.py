@@ -127,7 +127,10 @@ class ConsumerGroupUpdate:
             self._is_homogeneous = self._once(
                 "alike", count // 4, lambda: self._are_alike(self._subscriptions())
             )
-            metadata_hash, is_current = (group.recheck(), False) if bump else self._lagging_hash()
+            if bump:
+                metadata_hash, is_current = group.recheck(), False
+            else:
+                metadata_hash, bump, is_current = self._lagging_check()
         else:
             metadata_hash, self._is_homogeneous = self._once(
                 "hash", TOPIC_SIZE * count, self._subscribed, self._core.topics.changes
@@ -141,13 +144,22 @@ class ConsumerGroupUpdate:
         if group.has_partition_metadata_record:
             self.records.append(records.partition_metadata_tombstone(group.group_id))
 
-    def _lagging_hash(self) -> tuple[int, bool]:
-        """Return the metadata hash from some time during this request, and whether it is still current."""
-        now = self.group, self.group.rechecks
-        then, metadata_hash = self._pacer.once(
-            "lagging hash", TOPIC_SIZE * self._topic_count, None, lambda: (now, self._subscribed()[0])
-        )
-        return metadata_hash, then == now
+    def _lagging_check(self) -> tuple[int, bool, bool]:
+        """Return the metadata hash, whether a target has a deleted topic, and whether both are still current.
+
+        A topic can be assigned and deleted without ever being part of a stored hash.
+        """
+        group, existing = self.group, self._core.context.image.topics_by_id
+        now = group, group.rechecks
+
+        def check() -> tuple[object, int, bool]:
+            targets = list(group.targets.values()) if group.assignment_epoch == group.group_epoch else []
+            has_deleted = any(topic_id not in existing for target in targets for topic_id in target)
+            return now, self._subscribed()[0], has_deleted
+
+        size = TOPIC_SIZE * self._topic_count
+        then, metadata_hash, has_deleted = self._pacer.once("lagging check", size, None, check)
+        return metadata_hash, has_deleted, then == now
 
     def _subscribed(self) -> tuple[int, bool]:
         """Return the metadata hash after this update, and whether all members then subscribe alike."""

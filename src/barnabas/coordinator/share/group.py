@@ -127,7 +127,7 @@ class ShareGroup:
             raise ApiError(ErrorCode.NON_EMPTY_GROUP, "The group is not empty.")
 
     def is_subscribed_to(self, topic: str) -> bool:
-        return topic in self.subscribed
+        return any(topic in member.subscription.topics for member in self.members.values())
 
     def offsets_expire_since_ms(self, commit_ms: int) -> int:
         return commit_ms

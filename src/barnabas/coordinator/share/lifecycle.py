@@ -135,7 +135,9 @@ class StateLifecycle:
         with self._exclusive(group_id):
             if len(self._image.topics) > _INLINE_TOPICS_MAX:  # not in the step of a long heartbeat
                 yield from next_iteration()
-            epoch = (yield from self._record(group_id, begin, choose, new_size)).epoch
+            epoch = (
+                yield from self._record(group_id, begin, choose, new_size, pauses=plan is not None)
+            ).epoch
             results = yield from gather(offsets, start)
             yield from self._record(group_id, finish)
         return results
@@ -182,12 +184,15 @@ class StateLifecycle:
         change: Callable[[ShareGroup], ShareGroup],
         choose: Callable[[GroupShard], ShareGroup] | None = None,
         new_size: Callable[[ShareGroup], int] = lambda _: 0,
+        *,
+        pauses: bool = False,
     ) -> Steps[ShareGroup]:
         """Store the state partitions that `change` returns, which may run on a worker thread, and again.
 
         Args:
             choose: returns the group, with the epoch to store, or raises. It runs with the write.
             new_size: the work of `change` besides that for the present state, for a `Pacer`.
+            pauses: heartbeats start this write, and must not repeat it at once after a permanent error.
         """
         pacer = Pacer()
 
@@ -198,7 +203,7 @@ class StateLifecycle:
                 return encoded_ahead(records.state_record(change(group), self._image))
 
             def appended(error: ApiError | None) -> None:
-                if error is not None and not is_passing(error.code):
+                if pauses and error is not None and not is_passing(error.code):
                     shard.shares.pause_initialization(group_id)
 
             state = group.initializing, group.initialized, group.deleting
@@ -207,7 +212,7 @@ class StateLifecycle:
             if group.epoch > shard.shares.group(group_id, create=True).epoch:  # it has no members
                 made.append(records.epoch_record(group_id, group.epoch, group.metadata_hash))
                 made.append(records.target_epoch_record(group_id, group.epoch, 0))
-            return Outcome(records=made, response=group, appended=appended)
+            return Outcome(records=made, response=replace(group), appended=appended)
 
         def run(done: Callable[[Any], None]) -> None:
             self._groups.write(group_id, lambda shard, _: pacer.run(write, shard), done, done)

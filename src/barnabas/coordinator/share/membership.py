@@ -150,7 +150,9 @@ class ShareMembership:
         """Return whether subscriptions or topics need a new group epoch, and the metadata hash."""
         count = max(len(group.subscribed), len(topics))
         if may_lag(count) and is_changed:
-            group.lacks_state = True
+            group.lacks_state |= pacer.once(
+                "lacks", len(topics), None, lambda: bool(self.uninitialized(group, topics))
+            )
             return True, group.recheck()
         now = (group if group.rechecks else None), group.rechecks  # a new group is another object in each run
 
