@@ -400,7 +400,8 @@ def test_ten_pending_joins_with_large_subscriptions_are_not_evicted_by_the_memor
         wires = [secured.connect("admin") for _ in range(10)]
         for wire in wires:
             wire.send(request, 3)
-        wait_until(lambda: secured.in_flight() == 10, "the joins")
+        describe = m.DescribeGroupsRequest(groups=["g"])
+        wait_until(lambda: len(secured.admin.ask(describe, 4).groups[0].members) == 10, "the joins")
         secured.skip(61_000)
         assert [wire.receive().generation_id for wire in wires] == [1] * 10
 
