@@ -199,7 +199,10 @@ NAMES: dict[str, dict[str, str]] = {
     "metadata.features": {".compat.storage": "OLD_DUPLICATES"},
     "storage.log_reader": {".compat.adapters": "LogReader"},
     "storage.segmented_log": {".storage.log": "CleaningClaim SegmentedLog=Log"},
-    "storage.log_registry": {".storage.log_registry": "PartitionLogs=LogRegistry"},
+    "storage.log_registry": {
+        ".storage.log_registry": "PartitionLogs=LogRegistry",
+        ".storage.checkpoints.stale_entries": "STALE_NAMES_MAX",
+    },
     "replica.replicated_partition": {".replica.partition": "NO_LEADER ReplicatedPartition=Partition"},
     "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
     "replica.replica_manager": {

@@ -11,6 +11,7 @@ one briefly does in Apache Kafka, and clients retry. Deletions are queued in the
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -28,12 +29,13 @@ from barnabas.metadata.image import (
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.partition_traffic import PartitionTraffic
+from barnabas.storage.checkpoints.stale_entries import StaleEntries
 from barnabas.storage.letter_case import NameTakenError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import DiskFullError, LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.timing.steps import StepRunner, Steps, run_in_slices, run_slice
+from barnabas.timing.steps import StepRunner, Steps, run_in_slices, run_slice, wait_for
 
 logger = logging.getLogger(__name__)
 
@@ -128,6 +130,7 @@ class HostedPartitions:
         on_opened: called with (topic id, number) of partitions opened or taken offline outside `apply_delta`.
         removals: how many partitions have left `by_name`.
         retired_traffic: the summed counters of removed partitions.
+        stale_entries: if set, a partition that reuses a name stays queued while they delay it.
     """
 
     __slots__ = (
@@ -155,6 +158,7 @@ class HostedPartitions:
         "on_opened",
         "removals",
         "retired_traffic",
+        "stale_entries",
     )
 
     def __init__(
@@ -189,6 +193,7 @@ class HostedPartitions:
         self._to_delete: OrderedDict[tuple[str, int], bool] = OrderedDict()  # False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
         self.adopts_logs = True
+        self.stale_entries: StaleEntries | None = None
         self.deleted_topic_ids: Collection[bytes] = ()
         self.on_changed: Callable[[Partition], None] = lambda _: None
         self.on_opened: Callable[[list[tuple[bytes, int]]], None] | None = None
@@ -219,7 +224,8 @@ class HostedPartitions:
         """Queue those partitions to be opened."""
         while self._awaiting_space:
             topic_id, numbers = self._awaiting_space.popitem()
-            self._waiting.setdefault(topic_id, {}).update(numbers)
+            if numbers:
+                self._waiting.setdefault(topic_id, {}).update(numbers)
         self._continue_opening()
 
     def hand_over_full_leaders(self) -> None:
@@ -286,11 +292,24 @@ class HostedPartitions:
         """Return the partitions of a topic that are queued to be opened."""
         return self._waiting.get(topic_id, ())
 
-    def open_waiting(self, topic_id: bytes, until_ms: int) -> Steps[None]:
+    def open_waiting(self, topic_id: bytes, until_ms: int, *, may_wait: bool = False) -> Steps[None]:
         """Open a topic's queued partitions ahead of all others, until the monotonic time `until_ms`."""
         while topic_id in self._waiting and self._now_ms() < until_ms:
-            self._report_opened(self._open_next(topic_id))
-            yield None
+            if may_wait and (stale := self._delayed_by(topic_id)):
+                yield from wait_for(lambda resume: stale.when_rewritten(partial(resume, None)))
+            else:
+                self._report_opened(self._open_next(topic_id))
+                yield None
+
+    def _delayed_by(self, topic_id: bytes, number: int | None = None) -> StaleEntries | None:
+        """Return what a new partition must wait for, if anything; by default the topic's next one."""
+        topic, stale = self._image.topics_by_id.get(topic_id), self.stale_entries
+        if topic is None or stale is None or self._call_soon is None:
+            return None
+        name = topic.name, next(iter(self._waiting[topic_id])) if number is None else number
+        if name in self._to_delete:
+            self._delete_log(name)
+        return stale if stale.delays(name, self._steps, self.high_watermarks) else None
 
     def load(self) -> None:
         """Open every partition assigned to this broker, at startup, once the logs are loaded.
@@ -340,6 +359,9 @@ class HostedPartitions:
                 if self._call_soon is not None and (room < 0 or begun or self._now_ms() >= until_ms):
                     self._waiting.setdefault(topic_id, {})[number] = None
                     continue
+            if (is_new or number in self.waiting(topic_id)) and self._delayed_by(topic_id, number):
+                self._waiting.setdefault(topic_id, {})[number] = None
+                continue
             self._stop_waiting(topic_id, number)
             if config is None or config[0] != topic_now.name:
                 config = topic_now.name, self.log_config_for(topic_now.name)
@@ -353,7 +375,11 @@ class HostedPartitions:
         return touched
 
     def _continue_opening(self) -> None:
-        if self._waiting and not self._is_opening:
+        if not self._waiting or self._is_opening:
+            return
+        if stale := self._delayed_by(next(iter(self._waiting))):
+            stale.when_rewritten(self._continue_opening)
+        else:
             assert self._call_soon is not None
             self._is_opening = True
             self._call_soon(self._open_batch)
@@ -366,7 +392,7 @@ class HostedPartitions:
         self._report_opened(opened)
 
     def _open_waiting(self, opened: list[tuple[bytes, int]]) -> Steps[None]:
-        while self._waiting:
+        while self._waiting and not self._delayed_by(next(iter(self._waiting))):
             opened += self._open_next(next(iter(self._waiting)))
             yield None
 

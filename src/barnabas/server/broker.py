@@ -402,6 +402,7 @@ class Broker:
         self._logs.registry.group_commit.on_released = self._replicas.log_released
         self._replicas.appends.note_writer = self._logs.registry.group_commit.note_writer
         self._logs.registry.group_commit.timing = self._clock, self._wheel
+        self._replicas.partitions.stale_entries = self._logs.registry.stale
         self._logs.registry.retention_high_watermark = self._replicas.partitions.high_watermark
         self._replicas.partitions.on_opened = self._moves.report_directories
         self._dynamic.start()

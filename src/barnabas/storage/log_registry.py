@@ -14,6 +14,7 @@ from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints
+from barnabas.storage.checkpoints.stale_entries import StaleEntries
 from barnabas.storage.deletions import PendingDeletions, remove_tree
 from barnabas.storage.flush.group_commit import GroupCommit
 from barnabas.storage.letter_case import require_free_name
@@ -40,9 +41,6 @@ if TYPE_CHECKING:  # imported when a log moves
     from barnabas.storage.log_moves.future_logs import FutureLogs
 
 log = logging.getLogger("barnabas.storage.partition_logs")
-
-STALE_NAMES_MAX = 1000
-"""How many deleted partitions are remembered. Beyond it, the next new log rewrites the checkpoints."""
 
 
 class LogRegistry:
@@ -116,8 +114,7 @@ class LogRegistry:
         self.cache = SegmentCache(config.sealed_index_bytes_max, config.sealed_files_max)
         self.deletions = PendingDeletions(disk, run_housekeeping)
         self.deletions.on_error = self._on_unlink_error
-        self._stale: set[TopicPartition] = set()  # still in a checkpoint, although their logs are gone
-        self._is_any_stale = False  # too many to list, so any name may be
+        self.stale = StaleEntries(self.checkpoints, self.logs)
 
     # Logs --------------------------------------------------------------------------------------
 
@@ -153,13 +150,13 @@ class LogRegistry:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key} may be in a directory that is offline")
         for directory in self.directories:
             require_free_name(key, directory, self.logs)
-        if not is_new and key in self._stale:
+        if not is_new and key in self.stale.listed:
             log.warning("%s is in a checkpoint, but its directory is missing; creating it empty", key)
         for directory in self.placement.candidates(key):
             path = f"{directory.path}/{key}"
             directory.require_room()  # the full ones come last
             try:
-                self._forget_stale(key)
+                self.stale.remove_now(key, self.high_watermarks)
                 directory.require_in_place()
                 made = self.open_in(directory, key, path, config, topic_id=topic_id)
             except OSError as error:
@@ -209,15 +206,6 @@ class LogRegistry:
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
-
-    def _forget_stale(self, key: TopicPartition) -> None:
-        """Rewrite the checkpoints if needed, so that a new log inherits no offsets from a deleted one."""
-        if self._is_any_stale or key in self._stale:
-            for directory in self.directories:
-                if directory.online:
-                    self.checkpoints.write_all_now(directory, self.high_watermarks)
-            self._stale.clear()
-            self._is_any_stale = False
 
     def delete(self, topic: str, partition: int) -> None:
         """Delete a log: rename its directory to `-delete` now, and unlink it after file.delete.delay.ms.
@@ -270,7 +258,7 @@ class LogRegistry:
         self.damaged_unopened.pop(key, None)
         self.copying.discard(key)
         self.checkpoints.forget_cleaned(key, directory)
-        self._stale.add(key)
+        self.stale.list_all([key])
 
     def _move_away(self, key: TopicPartition, gone: Log, name: str) -> None:
         if self.made_future_logs is not None:
@@ -281,10 +269,7 @@ class LogRegistry:
         self.problems.pop(key, None)
         gone.run = gone.on_damage = None  # a sync or a read may still finish
         self.checkpoints.forget_cleaned(key, gone.directory)
-        if len(self._stale) < STALE_NAMES_MAX:
-            self._stale.add(key)
-        else:
-            self._is_any_stale = True
+        self.stale.add(key)
         gone.directory.log_count -= 1
         gone.directory.check()
         gone.move_directory(f"{gone.directory.path}/{name}")
@@ -496,7 +481,7 @@ class LogRegistry:
         self.checkpoints.unopened_points[directory.path] = loaded.unopened_points
         self.checkpoints.unopened_marks |= loaded.unopened_marks
         self.high_watermarks.update(loaded.high_watermarks)
-        self._stale.update(
+        self.stale.list_all(
             key for key in loaded.checkpointed if key not in self.logs and key not in self.unopened
         )
 

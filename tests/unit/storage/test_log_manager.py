@@ -88,7 +88,7 @@ def test_a_deleted_log_frees_its_name_at_once_and_its_bytes_later() -> None:
 
 
 def test_the_set_of_deleted_log_names_is_bounded_and_a_new_log_inherits_no_checkpoint(monkeypatch) -> None:
-    monkeypatch.setattr("barnabas.storage.log_registry.STALE_NAMES_MAX", 3)
+    monkeypatch.setattr("barnabas.storage.checkpoints.stale_entries.STALE_NAMES_MAX", 3)
     machine = LogManagerHarness()
     manager = machine.start()
     for partition in range(10):
@@ -96,7 +96,7 @@ def test_the_set_of_deleted_log_names_is_bounded_and_a_new_log_inherits_no_check
     manager.registry.checkpoints.write_recovery_points()
     for partition in range(10):
         manager.registry.delete("t", partition)
-    assert len(manager.registry._stale) == 3
+    assert len(manager.registry.stale.listed) == 3
     assert "t 9 7" in machine.text("/a/recovery-point-offset-checkpoint")
     machine.log(manager, partition=9)
     assert "t 9 7" not in machine.text("/a/recovery-point-offset-checkpoint")

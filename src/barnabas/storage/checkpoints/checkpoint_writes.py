@@ -21,14 +21,19 @@ WRITES_MAX = 2
 
 
 class CheckpointWrites:
-    """Writes offset checkpoint files, by default on a worker thread. `run_blocking` must keep the order."""
+    """Writes offset checkpoint files, by default on a worker thread. `run_blocking` must keep the order.
 
-    __slots__ = ("_files", "_is_stopping", "_run_blocking")
+    Attributes:
+        failures: of background writes. A shortage of descriptors or memory leaves the directory online.
+    """
+
+    __slots__ = ("_files", "_is_stopping", "_run_blocking", "failures")
 
     def __init__(self, run_blocking: RunBlocking) -> None:
         self._run_blocking = run_blocking
         self._files: dict[str, _File] = {}  # by path
         self._is_stopping = False
+        self.failures = 0
 
     def stop(self) -> None:
         """Make later checkpoint writes synchronous, for shutdown, when no clients are being served."""
@@ -51,23 +56,30 @@ class CheckpointWrites:
         file.content = number, offsets
         if then is not None:
             file.waiting.append((number, then))
-        if not self._is_stopping and file.writes >= WRITES_MAX:
+        if not self._is_stopping and len(file.writes) >= WRITES_MAX:
             return
-        file.writes += 1
+        file.writes.add(number)
         written = 0
 
         def work() -> None:
             nonlocal written
-            written = file.write(directory)
+            try:
+                written = file.write(directory)
+            finally:  # not only in `done`: until then, newer content would count on a finished write
+                file.writes.discard(number)
 
         def done(error: OSError | None) -> None:
-            file.writes -= 1
+            file.writes.discard(number)
             if error is not None and directory.online:
-                directory.failed(error, f"writing {name}")
+                self.failed(directory, name, error)
             file.notify_waiters(written if directory.online else None)
 
         run = run_inline if self._is_stopping else self._run_blocking
         run(work, done)
+
+    def failed(self, directory: LogDirectory, name: str, error: OSError) -> None:
+        self.failures += 1
+        directory.failed(error, f"writing {name}")
 
     def write_now(self, directory: LogDirectory, name: str, offsets: Mapping[TopicPartition, int]) -> None:
         """Write `offsets` durably before returning. Raises OSError."""
@@ -96,7 +108,7 @@ class _File:
         self.path = path
         self.turns = FileTurns()
         self.content: tuple[int, Mapping[TopicPartition, int]] = (0, {})
-        self.writes = 0
+        self.writes: set[int] = set()  # unfinished
         self.waiting: list[tuple[int, Callable[[], None]]] = []
 
     def write(self, directory: LogDirectory) -> int:

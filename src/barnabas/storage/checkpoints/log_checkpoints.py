@@ -17,12 +17,15 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import Steps
+from barnabas.timing.steps import Steps, wait_for
 
 Offsets = dict[TopicPartition, int]
 Logs = Mapping[TopicPartition, Log]
 
 _LOGS_PER_STEP = 512
+
+_ATTEMPTS_IN_STEPS = 3
+"""A write that is needed, and that other writes have overtaken this often, takes one step."""
 
 
 class LogCheckpoints:
@@ -47,6 +50,7 @@ class LogCheckpoints:
     ) -> None:
         self._directories = directories
         self._logs = logs
+        self._run_blocking = run_blocking
         self.writes = CheckpointWrites(run_blocking)
         self._awaited_starts: dict[str, list[Callable[[], None]]] = {}  # callbacks, by directory
         self._writing_starts: set[str] = set()  # directories with an awaited write running
@@ -131,19 +135,21 @@ class LogCheckpoints:
         """Schedule a write of all recovery points, after writing the leader epochs that changed."""
         self._each_directory(self._recovery_points, checkpoint_file.RECOVERY_POINT_FILE)
 
-    def write_recovery_points_in_steps(self) -> Steps[None]:
-        yield from self.write_epochs()
+    def write_recovery_points_in_steps(self, *, is_needed: bool = False) -> Steps[None]:
+        if not is_needed:
+            yield from self.write_epochs()
         name, of = checkpoint_file.RECOVERY_POINT_FILE, directory_checkpoints.recovery_points
-        yield from self._write_in_steps(name, of, self._recovery_points)
+        yield from self._write_in_steps(name, of, self._recovery_points, is_needed)
 
     def write_log_starts(self) -> None:
         self._each_directory(self._log_starts, checkpoint_file.LOG_START_OFFSET_FILE)
 
-    def write_log_starts_in_steps(self) -> Steps[None]:
+    def write_log_starts_in_steps(self, *, is_needed: bool = False) -> Steps[None]:
         return self._write_in_steps(
             checkpoint_file.LOG_START_OFFSET_FILE,
             lambda _, logs: directory_checkpoints.log_starts(logs, {}),
             self._log_starts,
+            is_needed,
         )
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
@@ -188,12 +194,13 @@ class LogCheckpoints:
         self._each_directory(partial(self._marks, high_watermarks), checkpoint_file.HIGH_WATERMARK_FILE)
 
     def write_high_watermarks_in_steps(
-        self, of: Callable[[Logs], Mapping[tuple[str, int], int]]
+        self, of: Callable[[Logs], Mapping[tuple[str, int], int]], *, is_needed: bool = False
     ) -> Steps[None]:
         return self._write_in_steps(
             checkpoint_file.HIGH_WATERMARK_FILE,
             lambda _, logs: directory_checkpoints.high_watermarks(logs, of(logs)),
             partial(self._marks, {}),
+            is_needed,
         )
 
     def _marks(
@@ -203,6 +210,24 @@ class LogCheckpoints:
         if marks is None:
             marks = directory_checkpoints.high_watermarks(self._in(directory), known)
         return marks | {key: self.unopened_marks[key] for key in sorted(unopened)}
+
+    def rewrite_in_steps(self, marks_of: Callable[[Logs], Mapping[tuple[str, int], int]]) -> Steps[bool]:
+        """Write every checkpoint, and return whether each online directory then has them durably."""
+        failures = self.writes.failures
+        yield from self.write_recovery_points_in_steps(is_needed=True)
+        yield from self.write_log_starts_in_steps(is_needed=True)
+        yield from self.write_high_watermarks_in_steps(marks_of, is_needed=True)
+        for directory in self._directories:
+            if directory.path in self._cleaned:
+                yield None
+                self._write_cleaner_offsets(directory)
+        error = yield from wait_for(partial(self._run_blocking, lambda: None))  # behind the writes
+        return error is None and self.writes.failures == failures
+
+    def rewrite_now(self, marks: Mapping[tuple[str, int], int]) -> None:
+        for directory in self._directories:
+            if directory.online:
+                self.write_all_now(directory, marks)
 
     def write_all_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
         """Write all checkpoints of a directory before returning. Raises OSError.
@@ -288,33 +313,47 @@ class LogCheckpoints:
                 try:
                     self.writes.write_later(directory, name, of(directory))
                 except OSError as error:
-                    directory.failed(error, f"writing {name}")
+                    self.writes.failed(directory, name, error)
 
     def _write_in_steps(
         self,
         name: str,
         of: Callable[[LogDirectory, Logs], Offsets],
         with_unopened: Callable[[LogDirectory, Offsets], Offsets],
+        is_needed: bool,
     ) -> Steps[None]:
+        """Schedule a write. If another one overtakes it, it is dropped, or repeated if it `is_needed`."""
         for directory in self._directories:
-            began = self.writes.newest(directory, name), self.reopened
-            keys, offsets = list(self._logs), {}
             try:
-                for start in range(0, len(keys), _LOGS_PER_STEP):
-                    if start:
-                        yield None
-                    if not directory.online:
+                for _ in range(_ATTEMPTS_IN_STEPS if is_needed else 1):
+                    offsets = yield from self._collect(directory, name, of)
+                    if offsets is not None:
                         break
-                    logs = {
-                        key: known
-                        for key in keys[start : start + _LOGS_PER_STEP]
-                        if (known := self._logs.get(key)) is not None and known.directory is directory
-                    }
-                    offsets.update(of(directory, logs))
-                if directory.online and (self.writes.newest(directory, name), self.reopened) == began:
+                if offsets is None and is_needed and directory.online:
+                    offsets = of(directory, self._in(directory))
+                if offsets is not None:
                     self.writes.write_later(directory, name, with_unopened(directory, offsets))
             except OSError as error:
-                directory.failed(error, f"writing {name}")
+                self.writes.failed(directory, name, error)
+
+    def _collect(
+        self, directory: LogDirectory, name: str, of: Callable[[LogDirectory, Logs], Offsets]
+    ) -> Steps[Offsets | None]:
+        """Return a directory's offsets, or None if they may be outdated or it is offline."""
+        began = self.writes.newest(directory, name), self.reopened
+        keys, offsets = list(self._logs), {}
+        for start in range(0, len(keys), _LOGS_PER_STEP):
+            if start:
+                yield None
+            if not directory.online or (self.writes.newest(directory, name), self.reopened) != began:
+                return None
+            logs = {
+                key: known
+                for key in keys[start : start + _LOGS_PER_STEP]
+                if (known := self._logs.get(key)) is not None and known.directory is directory
+            }
+            offsets.update(of(directory, logs))
+        return offsets if directory.online else None
 
     def _recovery_points(self, directory: LogDirectory, points: Offsets | None = None) -> Offsets:
         if points is None:

@@ -310,6 +310,9 @@ class LogCleaner:
         """List a flushed log's active producers in steps, then start compacting it."""
 
         def steps() -> Steps[None]:
+            # The recovery point must be checkpointed before the swap; see `_on_cleaned`.
+            run.checkpoint_failures = self._registry.checkpoints.writes.failures
+            yield from self._registry.checkpoints.write_recovery_points_in_steps(is_needed=True)
             producers = yield from active_producers(run.log)
             if run.is_ended:
                 self._finish(run)
@@ -334,8 +337,6 @@ class LogCleaner:
             self.trouble.mark_uncleanable(run.key, known, str(error))
             self._finish(run)
             return
-        # The recovery point must be checkpointed before the swap; see `_on_cleaned`.
-        self._registry.checkpoints.write_recovery_points()
         run.cleaning = self._make_cleaning(task)
         log.info(
             "cleaning %s: %d of %d bytes, from offset %d to %d, are dirty",
@@ -360,8 +361,9 @@ class LogCleaner:
             self._run_blocking(lambda: None, lambda _: self._on_checkpointed(run, result))
 
     def _on_checkpointed(self, run: CleaningRun, result: CleaningResult) -> None:
-        if run.is_ended:
-            self._run_blocking(run.remove_files, lambda _: self._finish(run))
+        if run.is_ended or self._registry.checkpoints.writes.failures != run.checkpoint_failures:
+            why = "a checkpoint could not be written"
+            self._run_blocking(run.remove_files, lambda _: self._failed(run, FailureKind.CRASHED, why))
         else:
             self._swap(run, result)
 

@@ -93,3 +93,19 @@ def test_a_write_that_fails_takes_the_directory_offline(monkeypatch: pytest.Monk
     assert directory.online
     thread.work()
     assert not directory.online
+
+
+def test_new_offsets_are_written_although_the_loop_has_not_heard_that_earlier_writes_ended(written) -> None:
+    thread, durable = Thread(), []
+    writes = CheckpointWrites(thread.run)
+    for offset in range(WRITES_MAX):
+        writes.write_later(DIRECTORY, NAME, {KEY: offset})
+    ended, thread.given = thread.given, []
+    for work, _ in ended:
+        work()
+    writes.write_later(DIRECTORY, NAME, {KEY: 9}, lambda: durable.append(written[-1]))
+    for _, done in ended:
+        done(None)
+    while thread.given:
+        thread.work()
+    assert durable == [{KEY: 9}]

@@ -6,8 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from barnabas.storage.checkpoints.checkpoint_file import write_offsets
-from barnabas.storage.log_cleaner import selection
+from barnabas.storage.checkpoints import log_checkpoints
+from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, write_offsets
+from barnabas.storage.log_cleaner import cleaner, selection
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.topic_partition import TopicPartition
 from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness
@@ -321,3 +322,41 @@ def test_many_active_producers_are_collected_in_steps_before_a_cleaning(is_trunc
     assert [len(task.active_producers) for task in machine.tasks] == ([] if is_truncated else [20_000])
     machine.work()
     assert not machine.cleaner.running
+
+
+def test_a_cleaning_collects_the_recovery_points_of_many_logs_in_steps(monkeypatch) -> None:
+    monkeypatch.setattr(log_checkpoints, "_LOGS_PER_STEP", 1)
+    monkeypatch.setattr(cleaner, "PRODUCER_STEPS_PER_PIECE", 1)
+    machine = CleanerHarness()
+    for topic in "abc":
+        machine.log(topic)
+    machine.log("t", 40)
+    machine.cleaner.start()
+    while not machine.cleaner.running:
+        machine._soon.pop(0)()
+    assert not machine.tasks
+    writes = machine.manager.registry.checkpoints.writes
+    while not machine.tasks:
+        writes.write_now(machine.manager.directories[0], RECOVERY_POINT_FILE, {})  # overtakes each attempt
+        machine._soon.pop(0)()
+    assert machine.cleaned_topics == ["t"]
+    assert "t 0 40" in machine.text(f"/a/{RECOVERY_POINT_FILE}")
+
+
+def test_compacted_segments_are_discarded_if_a_shortage_kept_the_recovery_point_from_its_checkpoint() -> None:
+    def refuse(_what: str, path: str) -> None:
+        if RECOVERY_POINT_FILE in path:
+            raise OSError(errno.EMFILE, "too many open files")
+
+    machine = CleanerHarness()
+    log = machine.log("t", 40)
+    before = machine.names(log), log.segments.size
+    machine.disk.on_operation = refuse
+    machine.start()
+    machine.work()
+    assert (machine.names(log), log.segments.size) == before
+    assert (machine.cleaned_topics, machine.offline) == (["t"], [])
+    machine.disk.on_operation = None
+    machine.sleep(BACKOFF_MS)
+    machine.work()
+    assert log.segments.size < before[1]
