@@ -188,6 +188,13 @@ def test_groups_commit_on_a_full_disk_until_it_is_exhausted(disk):
     assert broker.clean
 
 
+def test_the_logs_that_a_reserve_is_for_are_counted_in_steps(disk, monkeypatch):
+    monkeypatch.setattr(disk_space, "_LOGS_PER_STEP", 1)
+    with ThreadedBroker(disk) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", 20)
+        wait_for_reserve(disk, logs=20)
+
+
 def test_a_second_broker_leaves_the_reserve_of_a_running_one(disk):
     with ThreadedBroker(disk / "data"):
         wait_for_reserve(disk / "data")

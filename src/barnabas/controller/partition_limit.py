@@ -25,7 +25,7 @@ class PartitionLimit:
         count_max = brokers.value("partition.max.count")[0]
         assert isinstance(count_max, int)
         self._count_max = count_max
-        self._count = sum([len(topic.partitions) for topic in image.topics.values()])
+        self._count = image.partition_count
 
     def add(self, count: int, *, is_exempt: bool = False) -> None:
         """Count new partitions, or raise POLICY_VIOLATION if they do not fit."""

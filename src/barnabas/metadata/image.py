@@ -66,6 +66,7 @@ class MetadataImage:
         features: finalised levels, `metadata.version` among them; level 0 is absent.
         next_producer_id: first id of the next block; -1 before the first block.
         brokers_version: counts changes of brokers and features, which are in every Metadata response.
+        partition_count: of all topics.
         topics_version: counts changes of topics and partitions.
     """
 
@@ -77,6 +78,7 @@ class MetadataImage:
         "controllers",
         "features",
         "next_producer_id",
+        "partition_count",
         "security",
         "topics",
         "topics_by_id",
@@ -95,7 +97,7 @@ class MetadataImage:
         self.zk_migration_state = 0
         self.security = SecurityRecords()
         self.brokers_version = 0
-        self.topics_version = 0
+        self.topics_version = self.partition_count = 0
         self._pending: list[VersionedRecord] | None = None
 
     def config(self, kind: ConfigResourceType, name: str) -> Mapping[str, str]:
@@ -213,6 +215,7 @@ class MetadataImage:
         directories = tuple(map(bytes, message.directories)) or (DIRECTORY_MIGRATING,) * len(replicas)
         number = message.partition_id
         before = topic.partitions.get(number)
+        self.partition_count += before is None
         topic.partitions[number] = PartitionImage(
             partition=number,
             replicas=replicas,
@@ -265,6 +268,7 @@ class MetadataImage:
     def _replay_remove_topic(self, message: Any, delta: MetadataDelta) -> None:
         topic = self._topic(message)
         del self.topics[topic.name]
+        self.partition_count -= len(topic.partitions)
         del self.topics_by_id[topic.topic_id]
         self.topics_version += 1
         # Deleting a topic implicitly deletes its configs.

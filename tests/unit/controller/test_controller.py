@@ -23,6 +23,9 @@ def same(image: MetadataImage, other: MetadataImage) -> bool:
     return (
         image.topics == other.topics
         and set(image.topics_by_id) == set(other.topics_by_id)
+        and image.partition_count
+        == other.partition_count
+        == sum(len(t.partitions) for t in other.topics.values())
         and image.configs == other.configs
         and image.features == other.features
         and image.next_producer_id == other.next_producer_id

@@ -257,3 +257,22 @@ def test_all_coordinators_share_the_hash_of_a_topic(monkeypatch):
     before = GroupTopics(host.image).metadata_hash(["t"])
     monkeypatch.delattr(topics, "topic_hash")
     assert GroupTopics(host.image).metadata_hash(["t"]) == before
+
+
+def test_a_heartbeat_that_has_used_up_its_repeats_leaves_the_assignment_to_the_next(meanwhile, monkeypatch):
+    members = Members(dict.fromkeys(NAMES, 1))
+    with monkeypatch.context() as patch:
+        patch.setattr(pacing, "REPEATS_MAX", 0)
+        assert members.join("a", *NAMES).error_code == 0
+        assert members.group.assignment_epoch < members.group.group_epoch
+    assert members.settle("a")["a"].keys() == set(NAMES)
+
+
+def test_a_share_heartbeat_that_has_used_up_its_repeats_does_so_too(meanwhile, broker, monkeypatch):
+    requests = ShareRequests("g", "a")
+    with monkeypatch.context() as patch:
+        patch.setattr(pacing, "REPEATS_MAX", 0)
+        joined = broker.client.ask(requests.heartbeat(0, NAMES), 1)
+        for _ in range(3):
+            assert broker.client.ask(requests.heartbeat(joined.member_epoch), 1).assignment is None
+    assert len(broker.client.ask(requests.heartbeat(joined.member_epoch), 1).assignment.topic_partitions) == 4

@@ -234,7 +234,11 @@ class ConsumerGroupUpdate:
     def _assign(self) -> dict[str, Partitions] | None:
         core = self._core
         named = sum([len(member.subscribed_topic_names) for member in self.group.members.values()])
-        specs, counts = self._once("assignor", 2 * self._topic_count + named // 8, self._assignor_input)
+        size = 2 * self._topic_count + named // 8
+        if may_lag(self._topic_count) and self._pacer.would_stall(size):
+            self._pacer.skips_assignment = True
+            return None
+        specs, counts = self._once("assignor", size, self._assignor_input)
         name = self._assignor_name()
         started_us = core.context.clock.monotonic_us()
         is_homogeneous = self._is_homogeneous

@@ -110,6 +110,10 @@ class Pacer:
         self._results[name] = inputs, result
         return result
 
+    def would_stall(self, size: int) -> bool:
+        """Return whether `once` would repeat so long a calculation on the event loop. Skip it if possible."""
+        return size > THREAD_SIZE and self._repeats >= REPEATS_MAX
+
     def record(
         self, name: Hashable, size: int, make: Callable[..., CoordinatorRecord], *inputs: object
     ) -> CoordinatorRecord:

@@ -151,7 +151,7 @@ class ShareMembership:
         count = max(len(group.subscribed), len(topics))
         if may_lag(count) and is_changed:
             group.lacks_state |= pacer.once(
-                "lacks", len(topics), None, lambda: bool(self.uninitialized(group, topics))
+                "lacks", TOPIC_SIZE * len(topics), None, lambda: bool(self.uninitialized(group, topics))
             )
             return True, group.recheck()
         now = (group if group.rechecks else None), group.rechecks  # a new group is another object in each run
@@ -198,7 +198,10 @@ class ShareMembership:
             ids = {names: self._topics.topic_ids(names) for names in set(topics.values())}
             return {name: ids[names] for name, names in topics.items()}
 
-        ids = pacer.once("topic ids", sum(map(len, topics.values())), (topics, metadata_hash), topic_ids)
+        named = sum(map(len, topics.values()))
+        if may_lag(max(len(group.subscribed), *map(len, changed.values()))) and pacer.would_stall(named):
+            return None
+        ids = pacer.once("topic ids", named, (topics, metadata_hash), topic_ids)
         members = {name: MemberSpec(topic_ids=ids[name], target=group.targets.get(name, {})) for name in ids}
         size = sum(len(numbers) + len(members) for numbers in group.initialized.values())
         return self._assigner.run(group.group_id, partial(assign_simple, members, group.initialized), size)

@@ -12,7 +12,7 @@ from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints, Logs
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import StepRunner, Steps
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("barnabas.storage.partition_logs")
 
 STALE_NAMES_MAX = 1000
 """How many deleted partitions are remembered. Beyond it, the next new log rewrites the checkpoints."""
