@@ -1,0 +1,61 @@
+"""Among many partitions a recreated topic opens late. No kill gives it any of the old offsets."""
+
+import random
+import threading
+from contextlib import suppress
+
+import pytest
+
+from barnabas.base.errors import ErrorCode
+from barnabas.storage.checkpoints import checkpoint_file
+from barnabas.storage.checkpoints.stale_entries import INLINE_LOGS_MAX
+from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
+from harness.wire import ClosedError, Wire
+from tests.cluster.requests import delete_records
+
+FILES = (checkpoint_file.RECOVERY_POINT_FILE, checkpoint_file.HIGH_WATERMARK_FILE)
+OFTEN = {
+    "log.flush.offset.checkpoint.interval.ms": "200",
+    "replica.high.watermark.checkpoint.interval.ms": "200",
+}
+
+
+def fill(broker, wire, end):
+    """Give `t` offsets in every checkpoint."""
+    assert wire.produce_values("t", [b"old"] * (50 - end)) == 0
+    (deleted,) = wire.ask(delete_records("t", 40), 1).topics
+    assert deleted.partitions[0].low_watermark == 40
+    wait_until(lambda: all("\nt 0 50\n" in (broker.data_dir / one).read_text() for one in FILES), "offsets")
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_a_topic_that_is_recreated_during_a_kill_has_exactly_its_new_records(tmp_path):
+    draw = random.Random(1)
+    with BarnabasBroker(tmp_path, overrides=OFTEN) as broker:
+        with Wire(broker.port) as wire:
+            wire.make_topic("many", INLINE_LOGS_MAX + 1)
+            wire.make_topic("t", flush_messages="1")
+        for _ in range(20):
+            with Wire(broker.port) as wire:
+                fill(broker, wire, wire.end_offset("t"))
+                wire.delete_topic("t")
+                killer = threading.Timer(draw.random() ** 2 / 4, broker.kill)
+                killer.start()
+                acknowledged = 0
+                with suppress(ClosedError, ConnectionError):
+                    wire.make_topic("t", flush_messages="1")
+                    assert wire.produce_values("t", [b"new"]) == 0
+                    acknowledged = 1
+                killer.join()
+            broker.start(120)
+            with Wire(broker.port) as wire:
+                found = wire.fetch("t", 0)
+                if not acknowledged and found.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                    wire.make_topic("t", flush_messages="1")
+                    found = wire.fetch("t", 0)
+                assert (found.error_code, found.log_start_offset) == (0, 0)
+                assert acknowledged <= found.high_watermark <= 1
+                assert bytes(found.records or b"").count(b"new") == found.high_watermark
+        broker.kill()
