@@ -18,7 +18,7 @@ STALE_NAMES_MAX = 1000
 """How many deleted partitions are remembered. Beyond it, the next new log rewrites the checkpoints."""
 
 INLINE_LOGS_MAX = 5000
-"""Up to this many logs, a rewrite takes about 25 ms and delays nothing."""
+"""Up to this many logs, a rewrite is short enough for one step."""
 
 Marks = Mapping[tuple[str, int], int]
 
