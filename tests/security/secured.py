@@ -57,7 +57,7 @@ class Secured(ExitStack):
     def in_flight(self):
         """Return how many requests on SASL_PLAINTEXT are parked or held."""
         connections = self.running.broker._listeners["SASL_PLAINTEXT"].traffic.connections
-        return sum(connection.requests_in_flight > 0 for connection in list(connections))
+        return sum(connection.is_busy for connection in list(connections))
 
     def metrics(self):
         families = security_families(local_client.ask(self.running.broker.local_socket_path, "statistics"))
