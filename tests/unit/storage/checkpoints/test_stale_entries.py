@@ -14,6 +14,7 @@ from barnabas.system.worker import run_inline
 from barnabas.timing.steps import StepRunner
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.replica_setup import LOCAL_ID, Broker
+from tests.support.seeded_entropy import SeededEntropy
 from tests.support.storage_setup import batch
 
 FILES = (
@@ -32,6 +33,7 @@ class Host:
         self.calls, self.writes, self.ticks, self.ids, self.turns = deque(), deque(), 0, 0, 0
         manager = self.machine.start(run_blocking=self.run_blocking)
         self.registry, self.checkpoints = manager.registry, manager.registry.checkpoints
+        self.registry._entropy = SeededEntropy(1)  # a name that is deleted twice needs two -delete names
         self.hosted = HostedPartitions(
             local_id=LOCAL_ID, image=self.image, log_manager=self.registry, now_ms=self.tick,
             log_config_for=lambda _: self.machine.config, call_soon=self.calls.append,
