@@ -164,6 +164,8 @@ def test_retention_disabling_and_record_or_topic_deletion_remove_remote_segments
     wait_for_offset(wire, topic, EARLIEST, start)
     wait_until(lambda: remote_segments(broker, topic_id) == left, "the deletion")
     assert list(wire.scan(topic, start)) == STORED[start // 2 :]
+    if topic == "time":  # as in Apache Kafka, the last uploaded offset outlasts its segment
+        assert wire.lookup(topic, LATEST_TIERED).offset in (17, 19)
     wire.delete_topic(topic)
     wait_until(lambda: not files(broker.directory, f"store/*/{topic_id}"), "the topic's deletion")
 

@@ -47,6 +47,11 @@ class History:
         found = at < len(self.segments) and self.segments[at].base_offset <= offset
         return self.segments[at] if found else None
 
+    @property
+    def uploaded_end(self) -> int:
+        """The end offset of the last uploaded segment, even if retention has deleted it; 0 without any."""
+        return self.segments[-1].end_offset if self.segments else self.manifest.uploaded_end_offset
+
     def last_with_snapshot(self) -> RemoteSegment | None:
         """Return the newest segment that has a producer snapshot, or None."""
         return next((s for s in reversed(self.segments) if s.snapshot_crc32c >= 0), None)

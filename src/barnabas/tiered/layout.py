@@ -106,6 +106,7 @@ class Manifest:
     Attributes:
         leader_epoch, epochs: the current epoch and the epoch history of the leader that wrote it.
         topic: the name; informational.
+        uploaded_end_offset: once all segments are deleted, the end offset of the last one; else 0.
     """
 
     sequence: int = 0
@@ -114,9 +115,13 @@ class Manifest:
     epochs: tuple[EpochEntry, ...] = ()
     segments: tuple[RemoteSegment, ...] = ()
     topic: str = ""
+    uploaded_end_offset: int = 0
 
     def encode(self) -> bytes:
-        return _encode_with_checksum({name: getattr(self, name) for name in self.__dataclass_fields__})
+        body = {name: getattr(self, name) for name in self.__dataclass_fields__}
+        if not self.uploaded_end_offset:
+            del body["uploaded_end_offset"]
+        return _encode_with_checksum(body)
 
     @classmethod
     def decode(cls, content: Buffer, key: str) -> Self:
@@ -128,7 +133,8 @@ class Manifest:
             segments = tuple(RemoteSegment._make(_integers(row)) for row in body["segments"])
             if not all(0 <= segment.base_offset < segment.end_offset for segment in segments):
                 raise ValueError("a segment has no offsets")
-            return cls(sequence, epoch, start, epochs, segments, str(body["topic"]))
+            (uploaded_end,) = _integers([body.get("uploaded_end_offset", 0)], 0)
+            return cls(sequence, epoch, start, epochs, segments, str(body["topic"]), uploaded_end)
 
 
 def _encode_with_checksum(body: dict[str, Any]) -> bytes:

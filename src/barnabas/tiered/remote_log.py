@@ -198,9 +198,9 @@ class RemoteLog:
         if timestamp == lookup.EARLIEST_LOCAL_TIMESTAMP:
             return self._at(local_start)
         if timestamp in (lookup.LATEST_TIERED_TIMESTAMP, lookup.EARLIEST_PENDING_UPLOAD_TIMESTAMP):
-            segments = self._history().segments
+            end = min(self._history().uploaded_end, log.log_end_offset)
             if timestamp == lookup.LATEST_TIERED_TIMESTAMP:
-                return self._at(segments[-1].end_offset - 1) if segments else _NOTHING
+                return self._at(end - 1) if end else _NOTHING
             return self._at(self.task.copied_end)
         if start == local_start or (timestamp < 0 and timestamp != lookup.MAX_TIMESTAMP):
             return search_local()

@@ -223,8 +223,9 @@ class PartitionTask:
             leader_epoch=self.replica.leader_epoch,
             log_start_offset=start,
             epochs=tuple(self.log.leader_epochs.entries),
-            segments=tuple(segments),
+            segments=(listed := tuple(segments)),
             topic=self.log.topic,
+            uploaded_end_offset=0 if listed else history.uploaded_end,
         )
         yield from self._call(partial(self.objects.commit, manifest))
         self.log.advance_log_start(min(start, self.replica.high_watermark))
@@ -306,7 +307,7 @@ class PartitionTask:
                 check=self._check,
             )
         except CorruptBatchError as error:
-            # The remote tier has no gaps, so only a repair helps, or another replica as the leader.
+            # The remote tier must have no gaps, so uploads wait for a repair or for another leader.
             self._check()
             log.report_damage(f"a segment cannot be uploaded: {error.message}")
             raise
