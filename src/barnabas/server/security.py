@@ -134,7 +134,7 @@ def restrict(
         revision = services.image.security.quotas_revision
         services.quotas = services.quotas or make_quotas(settings, services.image, services.clock)
         if services.quotas or services.authorizer:
-            _install_guards(services)
+            _install_guards(services, is_controller=settings.is_controller_only)
         if services.quotas:
             quotas_changed(services.quotas)
 
@@ -142,12 +142,13 @@ def restrict(
     services.controller.subscribe(follow)
 
 
-def _install_guards(services: Services) -> None:
-    from barnabas.handlers.authorization.rules import RULES
+def _install_guards(services: Services, *, is_controller: bool) -> None:
+    from barnabas.handlers.authorization.rules import CONTROLLER_RULES, RULES
     from barnabas.handlers.guards import serve_guarded
     from barnabas.handlers.mutation_quota import MUTATION_GUARDS
 
-    table = {int(key): rule if services.authorizer else () for key, rule in RULES.items()}
+    rules = CONTROLLER_RULES if is_controller else RULES
+    table = {int(key): rule if services.authorizer else () for key, rule in rules.items()}
     if services.quotas is not None:
         table |= {key: table[key] + guards for key, guards in MUTATION_GUARDS.items()}
     if services.peers is not None:

@@ -2,6 +2,7 @@
 
 import random
 from collections import Counter
+from functools import partial
 
 import pytest
 
@@ -20,6 +21,7 @@ from barnabas.server.controller_node import ControllerNode
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.timing.timer_wheel import TimerWheel
+from harness.security import AUTHORIZER, acl_request
 from harness.wire import decode_response, frame_of
 from tests.support.seeded_entropy import SeededEntropy
 
@@ -46,8 +48,8 @@ class Cluster:
         creation = TopicCreation(name="t", assignments={0: (1, 2, 3)}, configs={"min.insync.replicas": "2"})
         self.topic_id = self.controller.create_topics([creation])[0].topic_id
 
-    def start(self):
-        settings = load_settings(overrides=["process.roles=controller", "node.id=100", "log.dirs=/c"])
+    def start(self, *more):
+        settings = load_settings(overrides=["process.roles=controller", "node.id=100", "log.dirs=/c", *more])
         self.node = ControllerNode(
             settings, clock=self.clock, disk=self.disk, entropy=self.entropy, wheel=self.wheel
         )
@@ -384,3 +386,45 @@ def test_the_quorum_remembers_only_the_latest_thousand_observers(cluster):
     topic = m.DescribeQuorumRequestTopicData(topic_name="__cluster_metadata", partitions=partitions)
     observers = cluster.ask(m.DescribeQuorumRequest(topics=[topic])).topics[0].partitions[0].observers
     assert {one.replica_id for one in observers} == set(range(1001)) - {1}
+
+
+def _read_metadata_log(cluster):
+    partition = m.FetchRequestFetchPartition(current_leader_epoch=-1, partition_max_bytes=1000)
+    topic = m.FetchRequestFetchTopic(topic_id=METADATA_TOPIC_ID, partitions=[partition])
+    return cluster.ask(m.FetchRequest(topics=[topic])).error_code
+
+
+def _describe_controllers(cluster):
+    return cluster.ask(m.DescribeClusterRequest(endpoint_type=2)).error_code
+
+
+def _alter(resource_type, name, value, cluster):
+    config = m.IncrementalAlterConfigsRequestAlterableConfig(name=name, value=value)
+    resource = m.IncrementalAlterConfigsRequestAlterConfigsResource(
+        resource_type=resource_type, resource_name="100" if resource_type == 8 else "", configs=[config]
+    )
+    request = m.IncrementalAlterConfigsRequest(resources=[resource], validate_only=True)
+    return cluster.ask(request).responses[0].error_code
+
+
+@pytest.mark.parametrize("granted", ["alter", "alter_configs", "cluster_action", "describe"])
+@pytest.mark.parametrize(
+    ("ask", "needed"),
+    [
+        (_read_metadata_log, "cluster_action"),
+        (_describe_controllers, "alter"),
+        (partial(_alter, 8, "root", "INFO"), "cluster_action"),
+        (partial(_alter, 4, "log.retention.ms", "1"), "alter_configs"),
+    ],
+    ids=["Fetch", "DescribeCluster", "logger", "broker default"],
+)
+def test_the_controller_needs_the_permissions_that_kafkas_controller_needs(ask, needed, granted):
+    cluster = Cluster()
+    cluster.node.stop()
+    cluster.start(
+        *(f"{key}={value}" for key, value in AUTHORIZER.items() if key != "super.users"),
+        "allow.everyone.if.no.acl.found=true",
+    )
+    (result,) = cluster.ask(acl_request(f"* allow {granted} cluster")).results
+    assert result.error_code == E.NONE
+    assert ask(cluster) == (E.NONE if granted == needed else E.CLUSTER_AUTHORIZATION_FAILED)

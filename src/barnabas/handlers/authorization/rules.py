@@ -145,3 +145,11 @@ RULES: Final[Mapping[int, tuple[Guard, ...]]] = {
         ApiKey.DELETE_SHARE_GROUP_STATE,
     ),
 }
+
+CONTROLLER_RULES: Final[Mapping[int, tuple[Guard, ...]]] = {
+    **RULES,
+    ApiKey.FETCH: (cluster(Op.CLUSTER_ACTION),),
+    ApiKey.DESCRIBE_CLUSTER: (cluster(Op.ALTER),),
+    ApiKey.INCREMENTAL_ALTER_CONFIGS: (topics.configs(Op.ALTER_CONFIGS, "responses", Op.CLUSTER_ACTION),),
+}
+"""The checks of the embedded controller. As in Apache Kafka, three APIs differ from a broker's."""

@@ -15,12 +15,15 @@ from barnabas.security.resources import Operation, Resource
 _CONFIG_OWNERS = {ConfigResourceType.TOPIC: Resource.TOPIC, ConfigResourceType.GROUP: Resource.GROUP}
 
 
-def configs(operation: Operation, returned: str) -> Guard:
+def configs(operation: Operation, returned: str, for_loggers: Operation | None = None) -> Guard:
     """Return a check that needs `operation` on each topic or group, and on the cluster for other configs."""
 
     def verdict(context: RequestContext, entry: Any) -> ApiError | None:
         owner = _CONFIG_OWNERS.get(entry.resource_type, Resource.CLUSTER)
-        return Need(operation, owner, "resource_name").verdict(context, entry)
+        is_logger = entry.resource_type == ConfigResourceType.BROKER_LOGGER
+        return Need(for_loggers if is_logger and for_loggers else operation, owner, "resource_name").verdict(
+            context, entry
+        )
 
     return each("resources", returned, verdict)
 
