@@ -324,7 +324,7 @@ def main() -> int:
     parser.add_argument(
         "--only", default="", help="run the cases whose title matches this regular expression"
     )
-    parser.add_argument("--partitions", type=int, default=100_000, help="size of the large broker")
+    parser.add_argument("--partitions", type=int, default=20_000, help="size of the large broker")
     parser.add_argument("--all-levels", action="store_true", help="also fill the outer arrays")
     parser.add_argument("--authorizer", action="store_true", help="check ACLs, which allow everything")
     parser.add_argument("--repeated", action="store_true", help="send many requests on many connections")

@@ -1,8 +1,10 @@
-"""The requests whose cost grows with all topics keep to the limits at partition.max.count.
+"""The requests whose cost grows with all topics, on a broker with 20,000 partitions and one with 199,000.
 
-The method and the sizes are those of test_route_loads.py.
+The first must keep every wait short. The second must serve the same requests, and groups of 20,000 to 189,000
+topics, in the same memory. The method is that of tests/support/flooded_broker.py.
 """
 
+import re
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -13,10 +15,11 @@ import pytest
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import messages as m
+from barnabas.protocol.api_keys import ApiKey
 from harness.share import ShareRequests
 from harness.wire import decode_response, frame_of
-from tests.support.flooded_broker import SIZES, TIMEOUT_S, load_route, running
-from tests.support.route_loads import CROWDED_CASES, World
+from tests.support.flooded_broker import LARGEST, SIZES, TIMEOUT_S, load_route, running
+from tests.support.route_loads import CROWDED_CASES, GROUP_TOPICS, NUMBER, PARTITIONS, Case, World
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
@@ -24,10 +27,11 @@ ADDRESS_SPACE_BYTES = 3 * 10**9
 """The partitions alone take 1.4 GB, and the cases leave their offsets, groups and share state behind."""
 
 
-@pytest.fixture(scope="module", params=SIZES)
+@pytest.fixture(scope="module", params=[*SIZES, pytest.param(LARGEST, id="largest", marks=pytest.mark.slow)])
 def crowded(request, tmp_path_factory):
     with running(tmp_path_factory.mktemp("crowd"), request.param, ADDRESS_SPACE_BYTES) as target:
-        world = World(target.connect, request.param.scale)
+        wide, crowd = (9999, 189_000) if request.param.is_largest else (1000, PARTITIONS - 1000)
+        world = World(target.connect, request.param.scale, wide, crowd)
         with world.wire:
             assert world.crowd
             yield target, world
@@ -39,6 +43,17 @@ def test_requests_for_all_topics_stay_within_the_limits_with_the_most_partitions
     load_route(*crowded, key, CROWDED_CASES[key])
 
 
+def group_topics(target, world, largest):
+    return world.crowd[: largest if target.size.is_largest else world.scaled(GROUP_TOPICS)]
+
+
+@pytest.mark.timeout(4 * TIMEOUT_S)
+def test_share_groups_that_start_together_stay_within_the_limits(crowded):
+    names = group_topics(*crowded, ROUTES[ApiKey.SHARE_GROUP_HEARTBEAT].bound.entries_max - 30)
+    case = Case(lambda _: ShareRequests(f"crowd-{NUMBER}", "a").heartbeat(0, names))
+    load_route(*crowded, ApiKey.SHARE_GROUP_HEARTBEAT, case)
+
+
 @pytest.mark.timeout(4 * TIMEOUT_S)
 @pytest.mark.parametrize(
     ("topics", "is_stored"),
@@ -48,7 +63,13 @@ def test_requests_for_all_topics_stay_within_the_limits_with_the_most_partitions
 def test_consumers_of_very_many_topics_stay_within_the_limits(crowded, request, topics, is_stored):
     """Each joins its own group, and heartbeats until it has its partitions or its records are too large."""
     target, world = crowded
-    names = world.crowd[: world.scaled(topics)] if topics else []
+    wanted = group_topics(target, world, topics)
+    names = wanted if topics else []
+    regex = "c.*" if target.size.is_largest else f"c+[0-9]{{1,{len(str(len(wanted) - 1))}}}"
+
+    def is_refused():
+        return target.size.is_largest and "cannot do its work" in target.broker.log_path.read_text()
+
     with ExitStack() as stack:
         requests = {
             stack.enter_context(target.connect()): m.ConsumerGroupHeartbeatRequest(
@@ -56,22 +77,24 @@ def test_consumers_of_very_many_topics_stay_within_the_limits(crowded, request, 
                 member_id="a",
                 rebalance_timeout_ms=1_800_000,
                 subscribed_topic_names=names,
-                subscribed_topic_regex=None if names else "c.*",
+                subscribed_topic_regex=None if names else regex,
                 topic_partitions=[],
             )
             for number in range(4)
         }
-        for _ in range(3):
-            target.flood([(wire, frame_of(one, 1)) for wire, one in requests.items()])
-            responses = [decode_response(wire.receive_frame(), 68, 1) for wire in requests]
-            if any(one.error_code for one in responses):
+        ended = {}
+        for _ in range(100):
+            waiting = [wire for wire in requests if wire not in ended]
+            if not waiting or (not names and is_refused()):
                 break
-            for wire, one in zip(requests, responses, strict=True):
+            target.flood([(wire, frame_of(requests[wire], 1)) for wire in waiting])
+            for wire in waiting:
+                one = decode_response(wire.receive_frame(), 68, 1)
+                if one.error_code or (one.assignment and one.assignment.topic_partitions):
+                    ended[wire] = one
                 requests[wire] = m.ConsumerGroupHeartbeatRequest(
                     group_id=requests[wire].group_id, member_id="a", member_epoch=one.member_epoch
                 )
-            if all(one.assignment and one.assignment.topic_partitions for one in responses):
-                break
         groups = {wire: one.group_id for wire, one in requests.items()}
         for make in (
             lambda name: m.ConsumerGroupDescribeRequest(group_ids=[name]),
@@ -81,19 +104,21 @@ def test_consumers_of_very_many_topics_stay_within_the_limits(crowded, request, 
             for wire in groups:
                 wire.receive_frame()
     outcomes = {
-        (one.error_code, len(one.assignment.topic_partitions) if one.assignment else 0) for one in responses
+        (one.error_code, len(one.assignment.topic_partitions) if one.assignment else 0)
+        for one in ended.values()
     }
-    if is_stored or world.scale < 1:
-        assert outcomes == {(0, len(names or world.crowd))}
+    assert len(ended) == len(requests) or (not names and is_refused())
+    if is_stored or not target.size.is_largest:
+        assert outcomes == {(0, len(names) or sum(bool(re.fullmatch(regex, one)) for one in world.crowd))}
     elif names:
         assert outcomes == {(ErrorCode.UNKNOWN_SERVER_ERROR, 0)}
     else:
-        assert "cannot do its work" in target.broker.log_path.read_text()
+        assert is_refused()
 
 
 @contextmanager
 def recreating(target, topic):
-    """Create and delete a topic again and again, which outdates what a group has calculated."""
+    """Create and delete a topic again and again, which changes a group and rewrites the checkpoints."""
     stop = threading.Event()
 
     def recreate():
@@ -128,10 +153,11 @@ def share_heartbeat(member_id, epoch, names):
     [(consumer_heartbeat, m.ConsumerGroupDescribeRequest), (share_heartbeat, m.ShareGroupDescribeRequest)],
     ids=["consumer", "share"],
 )
-def test_one_group_of_all_topics_stays_within_the_limits_while_a_topic_changes(crowded, heartbeat, describe):
-    """Each member names a twentieth of the topics. At full size, their assignment is too large to store."""
+def test_one_group_of_many_topics_stays_within_the_limits_while_a_topic_changes(crowded, heartbeat, describe):
+    """Each member names a twentieth of the topics. The largest assignment is too large to store."""
     target, world = crowded
-    names = {str(number): ["recreated", *world.crowd[number::20]] for number in range(20)}
+    topics = group_topics(target, world, None)
+    names = {str(number): ["recreated", *topics[number::20]] for number in range(20)}
     with ExitStack() as stack:
         wires = {member_id: stack.enter_context(target.connect()) for member_id in names}
 

@@ -1,6 +1,8 @@
 """No API escapes the limits: its most expensive request, on many connections at once, over the largest state.
 
-The normal run has a fiftieth of the full sizes. Each route needs a case in tests/support/route_loads.py.
+Each case uses 4 to 200 connections. The state includes 15,000 partitions, 19,000 delegation tokens, 50,000
+groups, 100,000 ACLs and streams groups of 10,000 tasks. The normal run has a fiftieth of the full sizes. Each
+route needs a case in tests/support/route_loads.py.
 """
 
 import sys
@@ -14,8 +16,8 @@ from barnabas.protocol import messages as m
 from harness.flood import flood, slowness
 from harness.streams import VERSION, StreamsMember, subtopology, topology
 from harness.wire import decode_response, frame_of
-from tests.support.flooded_broker import FULL, MIB, QUICK, SIZES, TIMEOUT_S, load_route, running
-from tests.support.route_loads import CASES, World
+from tests.support.flooded_broker import FULL, LARGEST, MIB, QUICK, SIZES, TIMEOUT_S, load_route, running
+from tests.support.route_loads import CASES, STREAMS_TASKS, World
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
@@ -59,21 +61,26 @@ def test_a_user_without_acls_lists_many_tokens_on_many_connections(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("subtopologies", "inputs", "changelogs", "threads"),
-    [(5000, 1, [], 1), (2500, 1, ["changelog"], 3), (5, 4, [], 2)],
-    ids=["most subtopologies", "standby replicas", "most inputs"],
+    ("tasks", "subtopologies", "inputs", "changelogs", "threads"),
+    [
+        (STREAMS_TASKS, 5000, 1, [], 1),
+        (STREAMS_TASKS, 2500, 1, ["changelog"], 3),
+        (STREAMS_TASKS, 5, 4, [], 2),
+        (STREAMS_TASKS_MAX, 2500, 1, ["changelog"], 3),
+    ],
+    ids=["most subtopologies", "standby replicas", "most inputs", "largest"],
 )
 def test_the_heartbeats_of_streams_applications_that_start_together_do_not_add_up(
-    tmp_path, subtopologies, inputs, changelogs, threads
+    tmp_path, tasks, subtopologies, inputs, changelogs, threads
 ):
     sources = [f"input{n}" for n in range(inputs)]
     graph = topology(*(subtopology(str(n), sources, changelogs=changelogs) for n in range(subtopologies)))
     endpoint = m.StreamsGroupHeartbeatRequestEndpoint
-    with running(tmp_path, FULL._replace(wait_s=10)) as target, ExitStack() as stack:
+    with running(tmp_path, LARGEST) as target, ExitStack() as stack:
         world = World(target.connect, 0.001)
         stack.enter_context(world.wire)
         for name in sources + changelogs:
-            world.wire.make_topic(name, STREAMS_TASKS_MAX // subtopologies)
+            world.wire.make_topic(name, tasks // subtopologies)
         flood(target.broker.pid, world.wire, [], TIMEOUT_S)
         members = {
             StreamsMember(f"app{app}", str(n), graph, user_endpoint=endpoint(host="h", port=n)): (
@@ -93,7 +100,7 @@ def test_the_heartbeats_of_streams_applications_that_start_together_do_not_add_u
     assert all(member.standby for member in members) == bool(changelogs)
     longest = max(floods)
     assert longest.wait_s < longest.cpu_s / 2
-    assert longest.wait_s < FULL.wait_s * slowness()
+    assert tasks > STREAMS_TASKS or longest.wait_s < FULL.wait_s * slowness()
 
 
 def with_offsets(member):

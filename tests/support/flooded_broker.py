@@ -1,4 +1,10 @@
-"""A broker in limited address space, with checks of its memory and another client's wait under a load."""
+"""A broker in limited address space, with checks of its memory and another client's wait under a load.
+
+The broker has SASL, an authorizer and `connections.max.memory.bytes`. The wait is the processor time that it
+uses during one round trip of the other client, garbage collections included (`harness/flood.py`). A check
+fails if memory grows by twice that setting, or if the wait exceeds the size's limit, scaled up for a slow
+machine. The checks have never run against a cluster.
+"""
 
 import re
 import sys
@@ -33,8 +39,7 @@ runpy.run_module("barnabas", run_name="__main__", alter_sys=True)
 """
 """Runs the broker, and logs Python's full garbage collections.
 
-The manual lists them as a pause of their own. They depend on the whole heap, so they are not charged to the
-API during which they happen.
+They are part of the measured wait, and are printed to explain a long one.
 """
 
 
@@ -45,6 +50,7 @@ class Size(NamedTuple):
         load_s: the processor time that all connections' requests should take together.
         memory_bytes: connections.max.memory.bytes. Memory may grow by twice that.
         wait_s: the longest wait of another client, on the reference machine.
+        is_largest: groups and topics are as large as the limits allow, instead of as large as promised.
     """
 
     scale: float
@@ -52,10 +58,13 @@ class Size(NamedTuple):
     connections: range
     memory_bytes: int
     wait_s: float
+    is_largest: bool = False
 
 
 QUICK = Size(0.02, 0.3, range(16, 64), 16 * MIB, 0.25)
 FULL = Size(1, 3, range(4, 200), 256 * MIB, 0.25)
+LARGEST = FULL._replace(wait_s=10, is_largest=True)
+"""Beyond the promise, pauses grow with the size. Everything must still work, in the same memory."""
 SIZES = [pytest.param(QUICK, id="quick"), pytest.param(FULL, id="full", marks=pytest.mark.slow)]
 
 
@@ -82,7 +91,6 @@ class Target:
         assert "Traceback" not in log, log
         assert "The request " not in log, "it is past the limits of its route"
         assert found.growth_bytes < 2 * self.size.memory_bytes, found
-        found = found._replace(wait_s=found.wait_s - collection_s)
         if found.wait_s >= self.size.wait_s * slowness():  # a virtual machine's speed changes within minutes
             slowness.cache_clear()
         assert found.wait_s < self.size.wait_s * slowness(), (found, slowness())

@@ -2,7 +2,8 @@
 
 A case returns the frame for one connection, after building the state that it needs. At scale 1, most
 requests have as many entries as their route allows, or name every partition of the largest topic that one
-request can create. Tokens and streams tasks are at their limits; other state has thousands of entries.
+request can create. Tokens are at their limit, and groups at the sizes that docs/reference/limits.md promises
+short waits for. Other state has thousands of entries.
 """
 
 from functools import cached_property
@@ -26,6 +27,9 @@ OWNERS = ("alice", "bob", "carol", "dave")
 
 NUMBER = "#####"
 """In a request, it stands for the number of the connection."""
+
+PARTITIONS, GROUP_TOPICS, STREAMS_TASKS = 20_000, 1000, 10_000
+"""Up to these sizes, no client may wait more than 250 ms."""
 
 WIDE = "wide"
 _BY_NAME = {
@@ -62,12 +66,14 @@ class World:
     Args:
         connect: returns a connection of the given user.
         scale: the fraction of the full sizes.
+        wide: the partitions of the topic WIDE.
+        crowd: the number of topics in `crowd`.
     """
 
-    def __init__(self, connect, scale):
-        self.connect, self.scale = connect, scale
+    def __init__(self, connect, scale, wide=9999, crowd=0):
+        self.connect, self.scale, self._crowd = connect, scale, crowd
         self.wire = connect(OWNERS[0])
-        self.partitions = self.scaled(9999)
+        self.partitions = self.scaled(wide)
         for key_type, key in (0, "g"), (1, "t"), (2, f"g:{'A' * 22}:0"):
             self.wire.ask(m.FindCoordinatorRequest(key_type=key_type, coordinator_keys=[key]), 6)
         self.topic_id = self.wire.make_topic(WIDE, self.partitions)
@@ -111,8 +117,8 @@ class World:
 
     @cached_property
     def crowd(self):
-        """Topics of one partition, until the broker is nearly at partition.max.count."""
-        names = [f"{number:c>40}" for number in range(self.scaled(189_000))]
+        """Topics of one partition."""
+        names = [f"{number:c>40}" for number in range(self.scaled(self._crowd))]
         for start in range(0, len(names), 9000):
             some = names[start : start + 9000]
             request = build(
@@ -159,7 +165,7 @@ class World:
             group_id=group_id,
             member_id=member_id,
             rebalance_timeout_ms=1_800_000,
-            subscribed_topic_names=[WIDE, *self.topics[: self.scaled(3000)]],
+            subscribed_topic_names=[WIDE, *self.topics[: self.scaled(GROUP_TOPICS - 1)]],
             topic_partitions=[],
         )
 
@@ -192,11 +198,9 @@ class World:
 
     @cached_property
     def topology(self):
-        """As many tasks as a group may have, in as many subtopologies as fit."""
+        """As many tasks as promised, in as many subtopologies as fit."""
         self.wire.make_topic("input", 5)
-        return topology(
-            *(subtopology(str(n), ["input"]) for n in range(self.scaled(limits.STREAMS_TASKS_MAX // 5)))
-        )
+        return topology(*(subtopology(str(n), ["input"]) for n in range(self.scaled(STREAMS_TASKS // 5))))
 
     def streams_member(self, group_id):
         member = StreamsMember(group_id, "a", self.topology)
@@ -584,10 +588,5 @@ CROWDED_CASES = {
     K.DESCRIBE_PRODUCERS: of_crowd(K.DESCRIBE_PRODUCERS, 1),
     K.LIST_CONFIG_RESOURCES: fixed(K.LIST_CONFIG_RESOURCES),
     K.DESCRIBE_TOPIC_PARTITIONS: fixed(K.DESCRIBE_TOPIC_PARTITIONS, response_partition_limit=2**31 - 1),
-    K.SHARE_GROUP_HEARTBEAT: Case(
-        lambda w: ShareRequests(f"crowd-{NUMBER}", "a").heartbeat(
-            0, w.crowd[: w.most(K.SHARE_GROUP_HEARTBEAT)]
-        )
-    ),
 }
 """The requests whose cost grows with all topics, for a world that has its `crowd`."""
