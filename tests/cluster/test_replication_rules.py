@@ -353,19 +353,3 @@ def test_a_leader_without_session_slots_replicates_every_partition():
                 stage.result(1, requests.produce(stage.topic_id, number, build_batch([b"a"]))).error_code
                 == E.NONE
             )
-
-
-@mock.patch.object(ProducerStates, "has_large_snapshot", True)
-def test_leaders_and_followers_encode_a_large_producer_snapshot_before_they_roll():
-    draft = ProducerStates.draft_snapshot
-    with (
-        Stage() as stage,
-        mock.patch.object(ProducerStates, "draft_snapshot", autospec=True, side_effect=draft) as drafted,
-    ):
-        stage.create(internal_segment_bytes="1000")
-        logs = [stage.replica(node).log for node in (1, 2, 3)]
-        assert stage.produce(bytes(600)) == E.NONE
-        assert not drafted.called
-        assert stage.produce(bytes(600)) == E.NONE
-        assert {call.args[0] for call in drafted.call_args_list} == {log.producers for log in logs}
-        assert [log.producers.snapshot_offsets for log in logs] == [{1}] * 3

@@ -82,7 +82,7 @@ class DeletionWorkload:
                 )  # fmt: skip
                 manager.retention.begin()
                 while manager.retention.has_step:
-                    manager.retention.run_step()
+                    manager.steps.run(manager.retention.expire())
                 log.config = CONFIG
             case 2:
                 self.clock.advance_ms(self.dice.randrange(70_000))

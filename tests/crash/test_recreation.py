@@ -1,4 +1,4 @@
-"""Among many partitions a recreated topic opens late. No kill gives it any of the old offsets."""
+"""Among many partitions, rewriting the checkpoints takes a while. No kill gives a new topic old offsets."""
 
 import random
 import threading
@@ -8,7 +8,6 @@ import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.storage.checkpoints import checkpoint_file
-from barnabas.storage.checkpoints.stale_entries import INLINE_LOGS_MAX
 from harness.broker import BarnabasBroker
 from harness.waiting import wait_until
 from harness.wire import ClosedError, Wire
@@ -35,7 +34,7 @@ def test_a_topic_that_is_recreated_during_a_kill_has_exactly_its_new_records(tmp
     draw = random.Random(1)
     with BarnabasBroker(tmp_path, overrides=OFTEN) as broker:
         with Wire(broker.port) as wire:
-            wire.make_topic("many", INLINE_LOGS_MAX + 1)
+            wire.make_topic("many", 5001)
             wire.make_topic("t", flush_messages="1")
         for _ in range(20):
             with Wire(broker.port) as wire:

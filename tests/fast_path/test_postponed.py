@@ -116,7 +116,7 @@ def test_pipelined_requests_keep_their_order_and_survive_the_end_of_their_stream
             responses = [client.receive().responses[0].partition_responses[0] for _ in range(count)]
             assert [one.base_offset for one in responses] == list(range(1, count + 1))
         eventually(lambda: all(watcher.end_offset("t", one) == count + 1 for one in range(3)), "all appends")
-    assert broker.broker._threads._decompressors.threads
+    assert broker.broker._threads._pools["decompressor"].threads
     for client in (watcher, *clients):
         client.close()
     broker.stop()

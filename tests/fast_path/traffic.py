@@ -389,11 +389,6 @@ class Script:
     def roll(self):
         self.rng.choice(self.partitions()).log.roll()
 
-    def draft_snapshots(self):
-        """The fast path must tell a draft which producers it changes, or the next snapshot differs."""
-        for partition in self.partitions():
-            list(partition.log.producers.draft_snapshot())
-
     def evict(self):
         for segment in self.rng.choice(self.partitions()).log.segments:
             segment.continue_in(segment.directory)  # closes the file
@@ -440,8 +435,6 @@ class Script:
             self.broker.settle()
         if draw < 0.15:
             self.list_latest_offsets()
-        if draw > 0.9:
-            self.draft_snapshots()
         clients = [self.exporter, *self.producers, *(reader.client for reader in self.readers)]
         responses = [(len(client.responses), client.responses[-1:]) for client in clients]
         return (

@@ -14,11 +14,13 @@ from types import FunctionType
 
 import pytest
 
+from barnabas.protocol import messages as m
 from barnabas.sim.disk import MemoryDisk
 from barnabas.system.poller import EPOLLIN
 from barnabas.system.region import FileSlice
 from tests.golden.released_api import RECORDS
 from tests.support import replica_setup
+from tests.support.consumer_members import Members
 from tests.support.storage_setup import batch
 from tests.unit.net.doubles import Bench, framed, leased
 
@@ -161,3 +163,24 @@ def test_the_released_search_of_a_quarantine_still_finds_batches():
     disk.open(f"/t-0/{0:020d}.log.1.quarantine", create=True).write_at(0, batches)
     assert find_batches(disk, "/t-0", 1, may_skip=False) == b"".join(batches[1:])
     assert find_batches(disk, "/t-0", 1, may_skip=True) == batches[1]
+
+
+def test_the_released_ways_to_divide_work_still_do_the_work():
+    from barnabas.coordinator.consumer.heartbeat import heartbeat
+    from barnabas.coordinator.model.group import GroupClient
+    from barnabas.coordinator.runtime.pacing import Pacer
+    from barnabas.timing.steps import run_in_slices
+
+    members, pacer = Members(), Pacer()
+    request = m.ConsumerGroupHeartbeatRequest(
+        group_id="g", member_id="a", member_epoch=members.join("a").member_epoch
+    )
+    groups, client = members.host.shard.consumers, GroupClient(client_id="c", host="/h")
+    outcome = pacer.run(lambda: heartbeat(groups._core, client, request, 1, 0, pacer=pacer))
+    assert (outcome.response.member_id, list(pacer.catch_up())) == ("a", [])
+    assert [len(one.members) for one in groups.describe(["g", "unknown"])] == [1, 0]
+    seen, calls = [], []
+    run_in_slices((seen.append(number) for number in range(3)), calls.append, steps_max=2)
+    assert seen == [0, 1]
+    calls.pop()()
+    assert (seen, calls) == ([0, 1, 2], [])

@@ -24,13 +24,12 @@ from typing import Any
 from barnabas.config.settings import Settings
 from barnabas.protocol import frames, messages
 from barnabas.server import broker as broker_module
-from barnabas.server import component_configs, worker_threads
+from barnabas.server import component_configs, log_cleaning, worker_threads
 from barnabas.server.broker import Broker
 from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
-from barnabas.system import worker
 from barnabas.system.region import FileSlice
 from tests.support.connections import SocketlessConnection
 from tests.support.seeded_entropy import SeededEntropy
@@ -153,7 +152,7 @@ class SimulatedThreads:
     def close(self, *, wait: bool = True, drain: bool = False) -> None:
         """Stop the workers: a single thread drains its queue, a pool finishes only jobs that had begun."""
         while self._queue:
-            if drain or self._machine.random.randrange(2):
+            if drain or self._is_ordered or self._machine.random.randrange(2):
                 self.step()
             else:
                 self._queue.clear()
@@ -227,7 +226,7 @@ def simulated_parts(machine: SimulatedMachine) -> Iterator[None]:
     replaced = (
         (broker_module, "Reactor", SimulatedLoop),
         (worker_threads, "WorkerPool", pool),
-        (worker, "WorkerPool", pool),
+        (log_cleaning, "WorkerPool", pool),
     )
     kept = [getattr(module, name) for module, name, _ in replaced]
     try:

@@ -188,8 +188,7 @@ def test_groups_commit_on_a_full_disk_until_it_is_exhausted(disk):
     assert broker.clean
 
 
-def test_the_logs_that_a_reserve_is_for_are_counted_in_steps(disk, monkeypatch):
-    monkeypatch.setattr(disk_space, "_LOGS_PER_STEP", 1)
+def test_the_logs_that_a_reserve_is_for_are_counted(disk):
     with ThreadedBroker(disk) as broker, Wire(broker.port) as wire:
         wire.make_topic("t", 20)
         wait_for_reserve(disk, logs=20)

@@ -59,7 +59,7 @@ LONG_REQUESTS_MAX = 2
 """Requests of one API that run at once beyond their first step: as many as there are worker threads."""
 
 STEP_BYTES_PER_US = 256
-"""What a request is assumed to allocate while it runs: a few small objects in a microsecond."""
+"""The memory that a running request is assumed to allocate per microsecond: a few small objects."""
 
 INLINE_ENTRIES_MAX = 16_384
 """A message with more array entries is decoded or encoded on a worker thread."""
@@ -126,6 +126,10 @@ Below it, and with snappy and lz4, waking two threads and passing the GIL costs 
 
 INLINE_ASSIGNMENT_SIZE_MAX = 20_000
 """An assignment's size is its partitions plus each member's topics. Larger ones run on a worker thread."""
+
+SHARED_BATCH_TARGETS_SIZE_MAX = 10_000
+"""Larger target assignments get a batch of their own, because a member's assignment might not fit beside
+them. The size counts tasks, or four for each topic and one for every four partitions."""
 
 PENDING_ASSIGNMENTS_SIZE_MAX = 1_000_000
 """The total size of assignments on worker threads, and of their results that wait for a heartbeat."""

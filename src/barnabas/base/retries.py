@@ -1,12 +1,14 @@
-"""Tells passing errors from permanent ones, for the work that a broker retries by itself.
+"""Decides whether work is retried, and after how long.
 
 A passing error ends without anybody's help, so the work is retried. A permanent one needs other input or an
 operator. It is logged, and the work is changed, given up, or retried rarely and apart from other work.
 """
 
-from typing import Final
+from typing import Final, TypeVar
 
 from barnabas.base.errors import ErrorCode
+
+Delay = TypeVar("Delay", int, float)
 
 _PASSING: Final = frozenset(
     {
@@ -32,7 +34,12 @@ _PASSING: Final = frozenset(
         ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     }
 )
-"""The unknown and the existing topic are among them, because brokers learn of a change one after another."""
+"""These include the errors for an unknown or existing topic, because brokers get metadata with a delay."""
+
+
+def next_backoff(last: Delay, least: Delay, most: Delay) -> Delay:
+    """Return the delay before the next retry: twice the `last` one (0 for none), within the bounds."""
+    return min(max(2 * last, least), most)
 
 
 def is_passing(code: int) -> bool:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.retries import next_backoff
 from barnabas.client.connection import Connection
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.protocol import messages
@@ -78,7 +79,7 @@ class Backoff:
         if self._on_retry is not None:
             self._on_retry(error)
         self._sleep(self._pause)
-        self._pause = min(self._pause * 2, _LONGEST_PAUSE_S)
+        self._pause = next_backoff(self._pause, _FIRST_PAUSE_S, _LONGEST_PAUSE_S)
 
 
 class Retry:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
+from barnabas.base.retries import next_backoff
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.client.address import address_text
 from barnabas.client.errors import error_name
@@ -139,7 +140,7 @@ class MetadataObserver:
             _log.warning("controller %s: %s; retrying", controller, why)
         self._quorum.rotate()
         least_ms = self._settings.integer("controller.quorum.retry.backoff.ms")
-        self._backoff_ms = max(min(2 * self._backoff_ms, _BACKOFF_MS_MAX), least_ms, 1)
+        self._backoff_ms = max(next_backoff(self._backoff_ms, 1, _BACKOFF_MS_MAX), least_ms)
         self._quorum.connector.call_later(self._backoff_ms, again)
 
     def _identified(self, response: m.DescribeClusterResponse) -> None:
@@ -148,7 +149,9 @@ class MetadataObserver:
             raise MetadataError(f"{where} is a broker listener, not a controller listener")
         if response.error_code and self.cluster_id is None:
             why = f"{error_name(response.error_code)} instead of its cluster id (CLUSTER_ID can supply it)"
-            if response.error_code == ErrorCode.UNSUPPORTED_VERSION:  # also while it loads its metadata
+            if (
+                response.error_code == ErrorCode.UNSUPPORTED_VERSION
+            ):  # a controller that is still loading returns it too
                 why = TOO_OLD
             self._try_another(why, partial(self.start, None))
             return

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import next_backoff
 from barnabas.client.errors import error_name
 from barnabas.cluster.channel import Channel, OnResponse
 from barnabas.cluster.peers import Peers
@@ -238,7 +239,7 @@ class ReplicaFetcher:
         return one.is_paused
 
     def _next_backoff_ms(self, backoff_ms: int) -> int:
-        return min(2 * backoff_ms or _FIRST_BACKOFF_MS, self._settings.integer("replica.fetch.backoff.ms"))
+        return next_backoff(backoff_ms, _FIRST_BACKOFF_MS, self._settings.integer("replica.fetch.backoff.ms"))
 
     # Responses
 
@@ -285,7 +286,7 @@ class ReplicaFetcher:
                         yield from self._truncate(one, offset, diverging.end_offset)
                     else:
                         if data.records:
-                            yield from self._prepare_write(one, data.records)
+                            yield from self._prepare_write(one)
                         if (start := _earlier_start(one.partition, data.records)) is not None:
                             yield from self._restart(one, start)
                         try:
@@ -300,8 +301,8 @@ class ReplicaFetcher:
             self._call_later(backoff_ms, partial(self._resume, partitions))
         self._fetch()
 
-    def _prepare_write(self, one: Following, records: Any = b"") -> Steps[None]:
-        """Sync the topic id and any truncation, and encode a roll's snapshot, so that an append is quick.
+    def _prepare_write(self, one: Following) -> Steps[None]:
+        """Sync the topic id and any truncation, so that an append is quick.
 
         Raises:
             ApiError: NOT_LEADER_OR_FOLLOWER if the partition has changed meanwhile.
@@ -315,8 +316,6 @@ class ReplicaFetcher:
             yield from wait_for(partial(logs.store_topic_id, log, is_wanted))
         if log.durability.is_cut_unsynced and is_wanted():
             yield from wait_for(partial(logs.sync_cut, log))
-        if is_wanted() and log.is_slow_roll_due(records):
-            yield from log.producers.draft_snapshot()
         if not is_wanted() or log.log_end_offset != one.requested:
             raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 

@@ -6,7 +6,6 @@ from typing import Any
 
 from barnabas.fetch import request as fetch_request
 from barnabas.fetch.service import FetchService
-from barnabas.handlers.api.gathered_groups import ask_all
 from barnabas.net.output import COPY_ALL, Buffer, copy_head
 from barnabas.offline.doctor.rewriting import SegmentRewrite, rewrite_segment
 from barnabas.replica import replica_manager
@@ -16,6 +15,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk
 from barnabas.system.region import FileSlice
+from barnabas.timing.steps import StepRunner, Steps, gather
 
 
 class Logger(logging.LoggerAdapter[logging.Logger]):
@@ -75,7 +75,16 @@ def fetch_params(context: Any, request: Any, *, selects_replicas: bool) -> Fetch
     return fetch_request.fetch_params(request, context.api_version, max_bytes, client)
 
 
-def ask_once(group_ids: Any, ask: Any, failed: Any, done: Any, size_of: Any) -> None:  # noqa: ARG001
-    """Like `ask_all`, but query a repeated id once. `size_of` is ignored: chunking limits the size."""
-    positions = {group_id: position for position, group_id in enumerate(dict.fromkeys(group_ids))}
-    ask_all(list(positions), ask, failed, lambda parts: done([parts[positions[one]] for one in group_ids]))
+def ask_all(group_ids: Any, ask: Any, failed: Any, done: Any, size_of: Any = None) -> None:  # noqa: ARG001
+    """Call `done` with the result of `ask` for each group. A repeated id is asked for once."""
+
+    def steps() -> Steps[None]:
+        found = yield from gather(
+            group_ids, lambda one, end: ask(one, end, lambda why: end(failed(one, why)))
+        )
+        done([found[one] for one in group_ids])
+
+    StepRunner().run(steps())
+
+
+ask_once = ask_all

@@ -24,6 +24,8 @@ _API_MODULES = """
     group_requests metadata_bytes share_requests share_state transaction_requests transactional_produce
 """
 
+_LONG = ".compat.long_work"
+
 MODULES: dict[str, str] = {
     **{f"handlers.{name}": f".handlers.api.{name}" for name in _API_MODULES.split()},
     "base.dataclass": "dataclasses",
@@ -176,7 +178,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.pacing": "MoveQuota STEP_BYTES_MIN",
         ".timing.token_bucket": "DELAY_MS_MAX=RECHECK_MS",
     },
-    "system.worker": {".compat.pacing": "Worker"},
+    "system.worker": {".compat.pacing": "Worker", _LONG: "CALCULATING"},
     "controller.directory_changes": {".controller.node_records": "offline_records"},
     "base.limits": {
         ".compat.net": "OUTPUT_QUEUE_BYTES_MAX",
@@ -191,11 +193,11 @@ NAMES: dict[str, dict[str, str]] = {
         ".net.connection": "STAGE_ANSWERS_MAX=GATHERED_RESPONSES_MAX",
         ".net.connection_output": "SMALL_ANSWERS_MS=SMALL_RESPONSES_MS WARM_MS_MAX",
     },
-    "net.reactor": {".compat.net": "LET_GO_PER_TURN"},
+    "net.reactor": {".compat.net": "LET_GO_PER_TURN", _LONG: "SENDER_THREADS"},
     "net.output": {".compat.adapters": "read_slice"},
     "system.page_cache": {".system.features": "NOT_SUPPORTED=REFUSED"},
     "storage.producer_state.replay": {".compat.storage": "replay_some"},
-    "storage.producer_state.states": {".compat.storage": "OldDuplicateError"},
+    "storage.producer_state.states": {".compat.storage": "OldDuplicateError", _LONG: "SnapshotDraft"},
     "metadata.features": {".compat.storage": "OLD_DUPLICATES"},
     "storage.log_reader": {".compat.adapters": "LogReader"},
     "storage.segmented_log": {".storage.log": "CleaningClaim SegmentedLog=Log"},
@@ -204,7 +206,11 @@ NAMES: dict[str, dict[str, str]] = {
         ".storage.checkpoints.stale_entries": "STALE_NAMES_MAX",
     },
     "replica.replicated_partition": {".replica.partition": "NO_LEADER ReplicatedPartition=Partition"},
-    "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
+    "handlers.api.gathered_groups": {
+        ".compat.adapters": "ask_all ask_once",
+        "typing": "Ask=Callable Callable Part=Any Sequence TypeVar",
+        ".handlers.api.api_15_describe_groups": "ApiError annotations",
+    },
     "replica.replica_manager": {
         ".replica.list_offsets": "OffsetsByTime end_offset_for_leader_epoch",
         ".replica.offset_requests": "DeleteRecordsPartition DeleteRecordsResult EpochEndOffset "
@@ -214,7 +220,11 @@ NAMES: dict[str, dict[str, str]] = {
     "replica.delayed_delete_records": {".replica.offset_requests": "DeleteRecordsResult"},
     "config.providers": {".config.java_regex": "compile_java"},
     "replica.manager": {".compat.adapters": "ReplicaManager"},
-    "handlers.api.api_01_fetch": {".compat.adapters": "FIRST_WITH_ZSTD fetch_params"},
+    "handlers.api.api_01_fetch": {
+        ".compat.adapters": "FIRST_WITH_ZSTD fetch_params",
+        ".fetch.request": "Callable INITIAL_EPOCH Respond full_partitions",
+        ".handlers.request": "INLINE_ENTRIES_MAX Steps in_thread partial",
+    },
     "replica.fetch": {".compat.fetch": "SharedOutcome", "": "UNTOLD_CLIENT=UNKNOWN_CLIENT"},
     "replica.cold_lookups": {".compat.fetch": "Asked Fetch", ".fetch.service": "Respond"},
     "timing.purgatory": {".compat.fetch": "FIRST_TRIES_MAX Held"},
@@ -247,11 +257,49 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.classic.group": {"": "told_ids=format_member_ids"},
     "coordinator.classic.sessions": {"": "HELD_UP_FROM_MS=STALL_MIN_MS HELD_UP_GRACE_MS=STALL_GRACE_MS"},
     "config.status": {"": "NO_GROUP_TYPE=NOT_IMPLEMENTED", ".compat.config_tables": "NO_TOKENS"},
-    "coordinator.consumer.core": {".coordinator.consumer.epoch_groups": "JOIN REBALANCE SESSION SYNC"},
+    "coordinator.consumer.core": {
+        ".coordinator.consumer.epoch_groups": "JOIN REBALANCE SESSION SYNC",
+        _LONG: "may_lag",
+    },
     "coordinator.consumer.group": {".coordinator.consumer.epoch_group": "ConsumerGroupState FIRST_EPOCH"},
     "coordinator.consumer.migration": {"": "staying=remaining_members held=owned_partitions"},
+    "handlers.authorization.ahead": {_LONG: "decide_ahead=no_steps"},
+    "storage.producer_state.draft": {_LONG: "SnapshotDraft"},
+    "diagnostics.local_fetch_sessions": {_LONG: "SESSIONS_PER_PIECE"},
+    "diagnostics.local_statistics": {_LONG: "IMAGE_PARTITIONS_PER_PIECE PARTITIONS_PER_PIECE"},
+    "diagnostics.transaction_statistics": {_LONG: "IDS_PER_PIECE"},
+    "storage.retention": {_LONG: "LOGS_PER_TURN"},
+    "coordinator.runtime.log_loader": {_LONG: "RECORDS_PER_STEP"},
+    "base.sorting": {_LONG: "sorted_in_parts", ".timing.steps": "Item"},
+    "timing.steps": {_LONG: "run_in_slices run_slice", "": "in_thread_alone=in_thread"},
+    "coordinator.runtime.pacing": {
+        _LONG: "Pacer REPEATS_MAX RUN_SIZE THREAD_SIZE encoded_ahead",
+        ".timing.steps": "T",
+    },
+    "coordinator.runtime.outcome": {_LONG: "EncodedRecord"},
+    "coordinator.consumer.description": {_LONG: "describe"},
+    "coordinator.consumer.regex": {_LONG: "NAMES_PER_STEP"},
+    "coordinator.consumer.topics": {_LONG: "PROMPT_TOPICS_MAX TOPIC_SIZE may_lag"},
+    "coordinator.consumer.update": {".timing.steps": "T"},
+    "coordinator.streams.topology": {_LONG: "ENTRY_SIZE topology_size"},
+    "handlers.api.group_requests": {_LONG: "write_paced", "": "Result=Response"},
+    "fetch.session_partitions": {_LONG: "MARKED_PER_TURN"},
+    "replica.hosted_partitions": {_LONG: "DELETED_PER_TURN OPENED_PER_TURN TURN_MS"},
+    "storage.checkpoints.stale_entries": {
+        _LONG: "INLINE_LOGS_MAX",
+        ".storage.log_registry": "log",
+    },
+    "storage.log_cleaner.cleaner": {_LONG: "LOGS_PASSED_PER_PIECE LOGS_PER_PIECE PRODUCER_STEPS_PER_PIECE"},
     "coordinator.offsets.cleanup": {"": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX"},
-    "coordinator.offsets.fetches": {"": "AnswerRoom=ResponseBudget"},
+    "coordinator.offsets.fetches": {
+        "": "AnswerRoom=ResponseBudget",
+        _LONG: "fetch_all_in_steps",
+        ".timing.steps": "Steps",
+        "collections.abc": "Collection Mapping",
+        "itertools": "chain islice",
+        "operator": "attrgetter",
+        "typing": "NamedTuple",
+    },
     "coordinator.runtime.append_errors": {"": "told_error=client_error"},
     "coordinator.runtime.appender": {".compat.coordinators": "append_request"},
     "coordinator.runtime.runtime": {"": "TELL_LOAD_FROM_US=LOAD_LOG_INTERVAL_US"},
@@ -267,7 +315,8 @@ NAMES: dict[str, dict[str, str]] = {
     "handlers.api.api_08_offset_commit": {"": "TopicAnswer=TopicResponse"},
     "handlers.api.api_09_offset_fetch": {
         "": "GroupAnswer=GroupResponse TopicAnswer=TopicResponse",
-        ".base.uuids": "NULL_UUID",
+        _LONG: "fetch_all_in_steps",
+        ".timing.steps": "Steps gather",
     },
     "handlers.api.api_28_txn_offset_commit": {
         "": "TopicAnswer=TopicResponse PartitionAnswer=PartitionResponse"
@@ -356,19 +405,30 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "replica.appends": {"Appends": {".compat.storage": "reports_old_duplicates"}},
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.change_watch": {"ChangeWatch": {"": "tell=notify"}},
-    "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
+    "storage.checkpoints.log_checkpoints": {
+        "LogCheckpoints": {
+            ".compat.storage": "rewrite_in_steps write_high_watermarks_in_steps write_log_starts_in_steps "
+            "write_recovery_points_in_steps write_some_epochs"
+        }
+    },
     "storage.loading.directory_loading": {"LogOpening": {".compat.storage": "gapless_from"}},
     "storage.flush.scheduler": {"FlushScheduler": {".compat.storage": "flush_due"}},
     "storage.producer_state.entry": {
         "ProducerState": {".compat.storage": "batches is_old_duplicate run_max_timestamp run_start"}
     },
-    "storage.producer_state.states": {"ProducerStates": {".compat.storage": "earlier"}},
+    "storage.producer_state.states": {
+        "ProducerStates": {
+            ".compat.storage": "earlier remove_expired",
+            _LONG: "draft_snapshot=no_steps has_large_snapshot",
+        }
+    },
     "storage.log": {
         "Log": {
             "truncation": "prepare_truncation=prepare restart_after_remote restart_step truncate_fully "
             "truncate_step truncate_to",
             "replacer": "replace_segments=begin step_replacement=step",
             ".compat.storage": "may_lack_start",
+            _LONG: "is_slow_roll_due",
         }
     },
     "storage.log_manager": {
@@ -382,7 +442,29 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "coordinator.classic.rebalance": {"ClassicRebalances": {"": "answer_syncs=respond_to_syncs"}},
     "coordinator.consumer.core": {"ConsumerGroupCore": {"": "start_rebalance=start_rebalance_timeout"}},
     "coordinator.consumer.member": {"ConsumerGroupMember": {"": "away=temporarily_left"}},
-    "coordinator.consumer.update": {"ConsumerGroupUpdate": {"": "wishes_other_assignor=changes_assignor"}},
+    "coordinator.consumer.update": {
+        "ConsumerGroupUpdate": {
+            "": "plan_move=move_member wishes_other_assignor=changes_assignor",
+            _LONG: "finish",
+        }
+    },
+    "coordinator.consumer.epoch_group": {"EpochGroup": {_LONG: "changes"}},
+    "coordinator.consumer.group": {"ConsumerGroup": {_LONG: "recheck rechecks"}},
+    "coordinator.consumer.groups": {"ConsumerGroups": {_LONG: "describe=describe_groups"}},
+    "coordinator.consumer.regex": {"RegexResolution": {_LONG: "step"}},
+    "coordinator.consumer.subscriptions": {
+        "Counts": {_LONG: "add_all has_any"},
+        "Subscriptions": {_LONG: "topic_count"},
+    },
+    "coordinator.consumer.topics": {"GroupTopics": {_LONG: "changes forget"}},
+    "coordinator.share.group": {"ShareGroup": {_LONG: "recheck rechecks subscribe subscribed topics_after"}},
+    "handlers.routes": {"Bound": {_LONG: "inline_entries_max"}},
+    "security.authorizer": {"Authorizer": {_LONG: "reserve"}},
+    "storage.log_cleaner.run": {"CleaningRun": {_LONG: "checkpoint_failures"}},
+    "controller.controller": {"Controller": {_LONG: "delete_topics"}},
+    "replica.hosted_partitions": {"HostedPartitions": {_LONG: "stale_entries"}},
+    "storage.checkpoints.checkpoint_writes": {"CheckpointWrites": {_LONG: "newest"}},
+    "storage.checkpoints.stale_entries": {"StaleEntries": {_LONG: "delays when_rewritten"}},
     "coordinator.runtime.log_loader": {"LogLoader": {"": "bring_in=prefetch"}},
     "coordinator.runtime.runtime": {"CoordinatorRuntime": {"": "topic_is=set_topic"}},
     "coordinator.transactions.coordinator": {
@@ -413,11 +495,27 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "server.log_moves": {"LogMoves": {"": "tell_all=report_all_directories tell=report_directories"}},
     "storage.log_cleaner.trouble": {"CleanerTrouble": {"": "met=run_failed went_well=run_succeeded"}},
     "storage.retention": {
-        "Retention": {"": "wants_turn=has_step look_at_soon=check_soon take_turn=run_step"}
+        "Retention": {"": "wants_turn=has_step look_at_soon=check_soon take_turn=run_step", _LONG: "run_step"}
     },
 }
 """Module -> class -> target -> the members that moved there, written as in NAMES.
 
 A target is the attribute that holds a collaborator, "" for the object itself, or a module with a leading dot.
-That module has a class of the same name, whose members are lent to the released class when first used.
+The members of its class of the same name, or else its own, are lent to the released class when first used.
 """
+
+PARAMETERS: dict[str, dict[str, str]] = {
+    "coordinator.consumer.groups": {"ConsumerGroups.heartbeat": "pacer"},
+    "coordinator.consumer.heartbeat": {"heartbeat": "pacer", "replace_static_member": "pacer"},
+    "coordinator.consumer.resolution": {"note_regex": "defer"},
+    "coordinator.consumer.update": {"ConsumerGroupUpdate.__init__": "pacer"},
+    "coordinator.share.group": {"ShareGroup.__init__": "subscribed rechecks"},
+    "coordinator.share.membership": {"ShareMembership.heartbeat": "pacer"},
+    "coordinator.streams.description": {"partitions_by_endpoint": "pacer"},
+    "coordinator.streams.groups": {"StreamsGroups.layout": "pacer"},
+    "coordinator.streams.heartbeat": {"heartbeat": "pacer"},
+    "handlers.routes": {"Bound.__init__": "inline_entries_max"},
+    "replica.hosted_partitions": {"HostedPartitions.open_waiting": "may_wait"},
+    "storage.checkpoints.stale_entries": {"StaleEntries.__init__": "logs"},
+}
+"""Module -> function -> its removed last parameters. Arguments for them are accepted and ignored."""

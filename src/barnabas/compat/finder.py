@@ -2,13 +2,14 @@
 
 import sys
 from collections.abc import Sequence
+from functools import wraps
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
 from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
-from barnabas.compat.aliases import MEMBERS, MODULES, NAMES
+from barnabas.compat.aliases import MEMBERS, MODULES, NAMES, PARAMETERS
 
 _PACKAGE = "barnabas"
 
@@ -20,7 +21,7 @@ class AliasFinder:
         self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
         package, _, key = name.partition(".")
-        if package != _PACKAGE or not (key in MODULES or key in NAMES or key in MEMBERS):
+        if package != _PACKAGE or not (key in MODULES or key in NAMES or key in MEMBERS or key in PARAMETERS):
             return None
         spec = None if key in MODULES else PathFinder.find_spec(name, path)
         if spec is None or spec.loader is None:
@@ -55,6 +56,24 @@ class _AliasLoader:
             for old, (target, new) in _moves(targets).items():
                 member = _Lent(target, owner, new) if target.startswith(".") else _Forwarded(target, new)
                 setattr(getattr(module, owner), old, member)
+        for path, names in PARAMETERS.get(self._key, {}).items():
+            owner, _, function = path.rpartition(".")
+            holder = getattr(module, owner) if owner else module
+            setattr(holder, function, _ignoring(names.split(), getattr(holder, function)))
+
+
+def _ignoring(names: list[str], function: Any) -> Any:
+    """Wrap a function so that it accepts, and drops, arguments for the last parameters that it had."""
+    count = function.__code__.co_argcount
+
+    @wraps(function)
+    def call(*arguments: Any, **keywords: Any) -> Any:
+        for name in names if keywords else ():
+            keywords.pop(name, None)
+        return function(*arguments[:count], **keywords)
+
+    del call.__wrapped__  # or `inspect` would report the shorter signature
+    return call
 
 
 def _moves(targets: dict[str, str]) -> dict[str, tuple[str, str]]:
@@ -94,7 +113,8 @@ class _Lent:
         self._name = name
 
     def _member(self) -> Any:
-        return vars(getattr(import_module(self._module, _PACKAGE), self._owner))[self._name]
+        module = import_module(self._module, _PACKAGE)
+        return vars(getattr(module, self._owner, module))[self._name]
 
     def __get__(self, instance: object, owner: type) -> Any:
         member = self._member()

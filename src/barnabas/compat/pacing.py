@@ -79,6 +79,3 @@ class Throttle:
 class Worker(WorkerPool):
     def __init__(self, deliver: Callable[[Callable[[], None]], None]) -> None:
         super().__init__(deliver, threads_max=1, name="barnabas-worker")
-
-    def close(self, *, wait: bool = True, drain: bool = True) -> None:
-        super().close(wait=wait, drain=drain)

@@ -11,7 +11,7 @@ from barnabas.storage.producer_state.entry import BATCHES_REMEMBERED, BatchMetad
 from barnabas.storage.producer_state.replay import replay_in_steps
 from barnabas.storage.repair.replacement import FileSource, quarantined_segments
 from barnabas.storage.segments import Segments
-from barnabas.timing.steps import StepRunner
+from barnabas.timing.steps import StepRunner, Steps
 
 OLD_DUPLICATES = "barnabas.old.duplicates"
 """No broker may register this feature: a leader of release 0.4.0 would then overlap idempotent requests."""
@@ -129,6 +129,9 @@ class ProducerStates:
         StepRunner().run(loading)
         return other
 
+    def remove_expired(self: Any, now_ms: int) -> None:
+        StepRunner().run(self.remove_expired_in_steps(now_ms))
+
 
 class LogCheckpoints:
     """Removed members of the `storage` class of this name, which the import hook adds back."""
@@ -140,3 +143,17 @@ class LogCheckpoints:
             return True
         self._epoch_writes = steps
         return False
+
+    def write_recovery_points_in_steps(self: Any, **_: bool) -> Steps[None]:
+        yield from self.write_epochs()
+        self.write_recovery_points()
+
+    def write_log_starts_in_steps(self: Any, **_: bool) -> Steps[None]:
+        yield self.write_log_starts()
+
+    def write_high_watermarks_in_steps(self: Any, of: Any, **_: bool) -> Steps[None]:
+        yield self.write_high_watermarks(of(self._logs))
+
+    def rewrite_in_steps(self: Any, marks_of: Any) -> Steps[bool]:
+        yield self.rewrite_now(marks_of(self._logs))
+        return True

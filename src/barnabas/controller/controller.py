@@ -77,7 +77,6 @@ if TYPE_CHECKING:  # imported with their first request
     from barnabas.controller.partition_changes import PartitionRules
     from barnabas.controller.reassignments import Reassignment, ReassignmentResult
 
-_INLINE_SNAPSHOT_RECORDS_MAX: Final = 1000
 _REMOVALS_PER_BATCH: Final = 5000
 
 PRODUCER_ID_BLOCK: Final = 1000
@@ -269,14 +268,7 @@ class Controller:
 
     def _snapshot_if_due(self) -> None:
         if self._log.snapshot_due() and not self.image.in_transaction and not self._is_snapshotting:
-            records = sum(len(topic.partitions) for topic in self.image.topics.values())
-            security = self.image.security
-            records += len(security.acls) + len(security.scram_credentials) + len(security.quotas)
-            records += len(security.delegation_tokens)
-            if records + sum(map(len, self.image.configs.values())) <= _INLINE_SNAPSHOT_RECORDS_MAX:
-                self._log.write_snapshot(self.image)
-            else:
-                self._steps.run(self._snapshot())
+            self._steps.run(self._snapshot())
 
     def _snapshot(self) -> Steps[None]:
         self._is_snapshotting = True
@@ -364,24 +356,14 @@ class Controller:
             if topic_id not in self.image.topics_by_id:
                 return topic_id
 
-    def delete_topics(
-        self, *, names: Sequence[str] = (), ids: Sequence[bytes] = ()
-    ) -> list[TopicDeletionResult]:
-        """Delete topics; return the results for `names`, followed by those for `ids`.
-
-        A topic in both lists is not deleted and gets one INVALID_REQUEST.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        doomed, results = plan_deletions(self.image, names, ids)
-        self._remove_topics(list(doomed.values()))
-        return results
-
     def delete_topics_in_steps(
         self, names: Sequence[str], ids: Sequence[bytes]
     ) -> Steps[list[TopicDeletionResult]]:
-        """Like `delete_topics`, but commit and yield to the event loop every few thousand partitions."""
+        """Delete topics, with a commit for every few thousand partitions. Raises KAFKA_STORAGE_ERROR.
+
+        The results for `names` are followed by those for `ids`. A topic in both lists is not deleted, and
+        gets one INVALID_REQUEST.
+        """
         doomed, results = plan_deletions(self.image, names, ids)
         topics: list[TopicImage] = []
         for topic in doomed.values():

@@ -22,7 +22,7 @@ GROUP_OFFSET_COLUMNS: Final = ("group", "topic", "partition", "committed_offset"
 """The high watermark is null for a partition that this broker does not lead."""
 
 ROWS_PER_PIECE: Final = 500
-"""Rows per event loop iteration: about half a millisecond."""
+"""Rows that are encoded together, because each call of the JSON encoder has a fixed cost."""
 
 
 def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
@@ -35,10 +35,10 @@ def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
     yield _json(_overall(groups, shards))[:-1]
     yield b',"columns":' + _json(GROUP_COLUMNS) + b',"rows":['
     if with_rows:
-        yield from _rows(_group_rows(shards))
+        yield from json_rows(_group_rows(shards))
     yield b'],"offset_columns":' + _json(GROUP_OFFSET_COLUMNS) + b',"offset_rows":['
     if with_rows:
-        yield from _rows(_offset_rows(services, shards))
+        yield from json_rows(_offset_rows(services, shards))
     yield b"]}"
 
 
@@ -53,7 +53,7 @@ def share_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
     yield _json(totals)[:-1]
     yield b',"columns":["group","topic","partition","progress","high_watermark"],"rows":['
     if with_rows:
-        yield from _rows(_share_rows(services))
+        yield from json_rows(_share_rows(services))
     yield b"]}"
 
 
@@ -105,7 +105,8 @@ def _offset_rows(services: Services, shards: list[GroupShard]) -> Iterator[list[
                     yield [group_id, topic, number, offset.committed_offset, end]
 
 
-def _rows(rows: Iterator[list[Any]]) -> Iterator[bytes]:
+def json_rows(rows: Iterator[object]) -> Iterator[bytes]:
+    """Yield the entries of a JSON array in chunks."""
     separator = b""
     while piece := list(islice(rows, ROWS_PER_PIECE)):
         yield separator + _json(piece)[1:-1]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.diagnostics.local_statistics import _plain
@@ -14,20 +14,16 @@ from barnabas.protocol.api_keys import ApiKey
 if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
 
-_PARTITIONS_PER_STEP: Final = 500
-
 
 def activity(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
     """Yield, as JSON, the record, byte and fetch counters since startup, and Fetch latency statistics."""
     services = local.services
     retired = services.replicas.partitions.retired_traffic
     records, bytes_in, bytes_out = retired.messages_in, retired.bytes_in, retired.bytes_out
-    for number, partition in enumerate(list(services.replicas.partitions), 1):
+    for partition in services.replicas.partitions:
         records += partition.traffic.messages_in
         bytes_in += partition.traffic.bytes_in
         bytes_out += partition.traffic.bytes_out
-        if number % _PARTITIONS_PER_STEP == 0:
-            yield b""
     counters = Counter(records_in=records, bytes_in=bytes_in, bytes_out=bytes_out)
     counters.update({reason.name: count for reason, count in services.replicas.fetch_reasons.items()})
     for listener in local.reactor.listeners:

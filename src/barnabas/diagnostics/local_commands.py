@@ -15,10 +15,12 @@ import json
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.base.errors import ApiError, ProtocolError
+from barnabas.timing.steps import StepRunner, Steps, wait_for
 
 if TYPE_CHECKING:
     from barnabas.handlers.dispatch import Dispatcher
@@ -43,8 +45,9 @@ COMMANDS: Final[Mapping[str, str]] = {
 """Command -> NAME. The module `local_NAME` in this package has a function named after the command."""
 
 
+WAITING: Final = b" "
 WAIT_MS: Final = 1
-"""The delay before resuming a command that yielded an empty chunk, for example while waiting for the disk."""
+"""A command that waits, for example for the disk, yields the chunk WAITING and is resumed after this long."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -69,11 +72,12 @@ Raises:
 class LocalCommands:
     """Handles the requests on the admin socket. `local` must be set before the first one."""
 
-    __slots__ = ("_commands", "answered", "failed", "local")
+    __slots__ = ("_commands", "_steps", "answered", "failed", "local")
 
     local: LocalServices
 
-    def __init__(self) -> None:
+    def __init__(self, steps: StepRunner | None = None) -> None:
+        self._steps = steps or StepRunner()
         self._commands: dict[str, Command] = {}
         self.answered = 0
         self.failed = 0
@@ -97,35 +101,27 @@ class LocalCommands:
             ProtocolError: the frame is not a valid request.
         """
         name, arguments = _parse(bytes(frame))
+        self._steps.run(self._respond(connection, name, arguments))
+
+    def _respond(self, connection: Connection, name: str, arguments: Mapping[str, Any]) -> Steps[None]:
+        chunks = [b'{"result":']
         try:
             result = self._command(name)(self.local, arguments)
+            if not isinstance(result, Iterator):
+                chunks.append(_encoded(result))
+            for chunk in result if isinstance(result, Iterator) else ():
+                if chunk is WAITING:
+                    yield from wait_for(lambda go: self.local.reactor.call_later(WAIT_MS, partial(go, None)))
+                else:
+                    chunks.append(chunk)
+                    yield None
+                if not connection.is_open:
+                    return
         except Exception as error:
             self._respond_error(connection, name, error)
-            return
-        if isinstance(result, Iterator):
-            self._continue(connection, name, result, [b'{"result":'])
         else:
-            self._finish(connection, [b'{"result":', _encoded(result)])
-
-    def _continue(
-        self, connection: Connection, name: str, pieces: Iterator[bytes], chunks: list[bytes]
-    ) -> None:
-        """Collect the command's next chunk and schedule the following one, or respond after the last."""
-        if not connection.is_open:
-            return
-        try:
-            piece = next(pieces, None)
-        except Exception as error:
-            self._respond_error(connection, name, error)
-            return
-        if piece is None:
-            self._finish(connection, chunks)
-            return
-        if piece:
-            chunks.append(piece)
-            self.local.reactor.call_soon(lambda: self._continue(connection, name, pieces, chunks))
-        else:
-            self.local.reactor.call_later(WAIT_MS, lambda: self._continue(connection, name, pieces, chunks))
+            self.answered += 1
+            connection.respond([b"".join((*chunks, b"}"))])
 
     def _command(self, name: str) -> Command:
         found = self._commands.get(name)
@@ -135,10 +131,6 @@ class LocalCommands:
             module = import_module(f"barnabas.diagnostics.local_{COMMANDS[name]}")
             found = self._commands[name] = getattr(module, name)
         return found
-
-    def _finish(self, connection: Connection, chunks: list[bytes]) -> None:
-        self.answered += 1
-        connection.respond([b"".join((*chunks, b"}"))])
 
     def _respond_error(self, connection: Connection, name: str, error: Exception) -> None:
         self.failed += 1

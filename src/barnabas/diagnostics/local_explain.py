@@ -17,6 +17,7 @@ from barnabas.diagnostics.explain import request as explain_fetch
 from barnabas.diagnostics.explain.query import FetchQuery, parse_query
 from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending
 from barnabas.diagnostics.explain.transactions import holder_among
+from barnabas.diagnostics.local_commands import WAITING
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import TRANSACTION_TOPIC
 
@@ -73,7 +74,7 @@ def _warm_up(local: LocalServices, broker: ExplainedBroker, query: FetchQuery) -
         arrived: list[bool] = []
         local.cold_reads.read_all(cold, lambda came=arrived: came.append(True))  # type: ignore[misc]
         while not arrived:
-            yield b""
+            yield WAITING
 
 
 def _broker(local: LocalServices) -> ExplainedBroker:

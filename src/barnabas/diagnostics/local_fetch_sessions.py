@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
+
+from barnabas.diagnostics.group_statistics import json_rows
 
 if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
-
-SESSIONS_PER_PIECE: Final = 100
-"""Sessions per event loop iteration, about 1 ms. A broker may be configured for 100,000 sessions."""
 
 
 def fetch_sessions(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
@@ -22,10 +20,5 @@ def fetch_sessions(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes
     services = local.services
     found = list(services.fetch_sessions.sessions(services.clock.monotonic_ms()))
     yield b"["
-    for start in range(0, len(found), SESSIONS_PER_PIECE):
-        rows = [
-            {item.name: getattr(info, item.name) for item in fields(info)}
-            for info in found[start : start + SESSIONS_PER_PIECE]
-        ]
-        yield (b"," if start else b"") + json.dumps(rows).encode()[1:-1]
+    yield from json_rows({item.name: getattr(info, item.name) for item in fields(info)} for info in found)
     yield b"]"

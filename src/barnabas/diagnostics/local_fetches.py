@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
     from barnabas.handlers.services import Services
 
-_ENTRIES_PER_STEP: Final = 200
 _CLIENTS_MAX: Final = 25
 _RECORDING_US: Final = 30_000_000
 
@@ -94,15 +93,11 @@ def fetches(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
     total = purgatory.statistics().num_delayed_operations
     is_filtered = bool(client or topic)
     candidates = purgatory.owned() if is_filtered else purgatory.owned(skip, skip + limit)
-    parked, matches, work = [], 0 if is_filtered else skip, 0
+    parked, matches = [], 0 if is_filtered else skip
     for fetch in candidates:
-        if work >= _ENTRIES_PER_STEP:
-            work = 0
-            yield b""
-        work += 1
+        yield b""
         if (wait := _wait_of(fetch)) is None:
             continue
-        work += wait.partitions
         if client in wait.client and (not topic or any(one.topic == topic for one in wait.requested)):
             if skip <= matches < skip + limit:
                 parked.append(_describe(services, fetch, wait, topic))

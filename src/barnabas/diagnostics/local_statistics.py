@@ -6,15 +6,13 @@ PARTITION_COLUMNS, which halves their size and encoding time.
 
 from __future__ import annotations
 
-import json
 import os
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from enum import Enum
-from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas import __version__
-from barnabas.diagnostics.group_statistics import group_statistics, share_statistics
+from barnabas.diagnostics.group_statistics import _json, group_statistics, json_rows, share_statistics
 from barnabas.diagnostics.transaction_statistics import transaction_statistics
 from barnabas.replica.partition_state import PartitionState
 
@@ -48,18 +46,12 @@ PARTITION_COLUMNS: Final = (
 LATE_TRANSACTION_MS: Final = 300_000
 """As in Kafka, a transaction is late when it has had no write for the maximum timeout plus this margin."""
 
-PARTITIONS_PER_PIECE: Final = 100
-"""Partitions per event loop iteration: about half a millisecond."""
-
-IMAGE_PARTITIONS_PER_PIECE: Final = 2_000
-
 
 def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
     """Yield all broker metrics as chunks of JSON. `"partitions": false` omits partition and group rows."""
     services = local.services
     yield _json(_overall(local))[:-1]
-    counts = yield from _count_image(services.image)
-    yield b',"cluster":' + _json(counts)
+    yield b',"cluster":' + _json(_count_image(services.image))
     yield b',"groups":'
     yield from group_statistics(services, with_rows=arguments.get("partitions", True))
     yield b',"shares":'
@@ -70,7 +62,8 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
     if arguments.get("partitions", True):
         longest_ms = services.settings.transaction_max_timeout_ms + LATE_TRANSACTION_MS
         late_before_ms = services.clock.wall_ms() - longest_ms
-        yield from _partition_rows(iter(list(services.replicas.partitions)), late_before_ms)
+        rows = (_row(partition, late_before_ms) for partition in list(services.replicas.partitions))
+        yield from json_rows(filter(None, rows))
     yield b"]}"
 
 
@@ -119,35 +112,19 @@ def _overall(local: LocalServices) -> dict[str, object]:
     }
 
 
-def _count_image(image: MetadataImage) -> Generator[bytes, None, dict[str, int]]:
-    """Return cluster-wide topic and partition counts. Yields empty chunks to let the event loop run."""
-    topics = list(image.topics.values())
-    partitions = offline = imbalanced = since_yield = 0
-    for topic in topics:
+def _count_image(image: MetadataImage) -> dict[str, int]:
+    """Return cluster-wide topic and partition counts."""
+    offline = imbalanced = 0
+    for topic in image.topics.values():
         for partition in topic.partitions.values():
             offline += partition.leader < 0
             imbalanced += partition.leader != partition.replicas[0]
-        partitions += len(topic.partitions)
-        since_yield += len(topic.partitions)
-        if since_yield >= IMAGE_PARTITIONS_PER_PIECE:
-            since_yield = 0
-            yield b""
     return {
-        "topics": len(topics),
-        "partitions": partitions,
+        "topics": len(image.topics),
+        "partitions": image.partition_count,
         "offline_partitions": offline,
         "imbalanced_partitions": imbalanced,
     }
-
-
-def _partition_rows(partitions: Iterator[Partition], late_before_ms: int) -> Iterator[bytes]:
-    separator = b""
-    while True:
-        rows = [_row(partition, late_before_ms) for partition in islice(partitions, PARTITIONS_PER_PIECE)]
-        if not rows:
-            return
-        yield separator + _json([row for row in rows if row is not None])[1:-1]
-        separator = b","
 
 
 def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
@@ -189,7 +166,3 @@ def _plain(value: object) -> object:
     if isinstance(value, list | tuple):
         return [_plain(element) for element in value]
     return {name: _plain(getattr(value, name)) for name in type(value).__slots__}  # type: ignore[attr-defined]
-
-
-def _json(value: object) -> bytes:
-    return json.dumps(value, separators=(",", ":")).encode()

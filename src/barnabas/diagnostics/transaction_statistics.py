@@ -8,13 +8,10 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from barnabas.handlers.services import Services
-
-IDS_PER_PIECE: Final = 2_000
-"""Ids per event loop iteration: about half a millisecond."""
 
 
 def transaction_statistics(services: Services) -> Iterator[bytes]:
@@ -27,12 +24,11 @@ def transaction_statistics(services: Services) -> Iterator[bytes]:
 
     by_state: Counter[TransactionState] = Counter()
     oldest_ms: int | None = None
-    for number, one in enumerate(list(transactions.transactions()), 1):
+    for one in list(transactions.transactions()):
         by_state[one.state] += 1
         if one.state is TransactionState.ONGOING:
             oldest_ms = one.start_ms if oldest_ms is None else min(oldest_ms, one.start_ms)
-        if number % IDS_PER_PIECE == 0:
-            yield b""
+        yield b""
     runtime = transactions.statistics()
     metrics = {
         "by_state": {state_name(state): by_state[state] for state in TransactionState},

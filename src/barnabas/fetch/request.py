@@ -46,13 +46,12 @@ def serve_fetch(
     request: messages.FetchRequest,
     fetch_max_bytes: int,
     counting: Callable[[Respond], Respond] | None = None,
-    asked: Sequence[FetchPartition] | None = None,
+    asked: object = None,  # noqa: ARG001 - accepted for compatibility
 ) -> None:
     """Serve a Fetch request in Python; the response goes to `context`, now or after a wait.
 
     Args:
         counting: charges responses to followers to the replication throttle.
-        asked: `full_partitions`, if they were listed ahead.
     Raises:
         ApiError: INVALID_REQUEST for an unknown isolation level.
     """
@@ -82,7 +81,7 @@ def serve_fetch(
             return
     elif request.session_id != INVALID_SESSION_ID:
         sessions.close(request.session_id)
-    fetch = PendingFetch(context, request, params, session, asked=asked)
+    fetch = PendingFetch(context, request, params, session)
     if session is not None and request.topics and not fetch.fits_session(len(session.partitions) > size):
         sessions.close(session.id)  # the client continues with full fetches
         context.respond(messages.FetchResponse(error_code=ErrorCode.FETCH_SESSION_ID_NOT_FOUND))
@@ -95,7 +94,7 @@ def serve_fetch(
 
 
 def full_partitions(request: messages.FetchRequest, version: int) -> Sequence[FetchPartition]:
-    """Return the partitions of a request that is served without its session. It reads no broker state."""
+    """Return the partitions of a request that is served without its session."""
     kind = CachedPartition if request.session_epoch == INITIAL_EPOCH else FetchPartition
     return asked_partitions(request.topics, kind, with_ids=version >= FIRST_WITH_TOPIC_IDS)
 
@@ -156,7 +155,7 @@ class PendingFetch:
         session: FetchSession | None,
         permitted: Permitted | None = None,
         *,
-        asked: Sequence[FetchPartition] | None = None,
+        asked: object = None,  # noqa: ARG002 - accepted for compatibility
     ) -> None:
         self._context = context
         self._session = session
@@ -173,7 +172,7 @@ class PendingFetch:
         if session is None:
             self._epoch = request.session_epoch
             with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
-            requested = asked or full_partitions(request, context.api_version)
+            requested = full_partitions(request, context.api_version)
             self.readable, self._failed = sort_out(
                 requested, image, with_ids=with_ids, in_order=in_order, permitted=permitted
             )

@@ -127,7 +127,7 @@ class FetchService:
             verifier=verifier,
         )
         self.selects_replicas = self.reader.selects_replicas
-        self.quiet_changes = QuietChanges(call_soon)
+        self.quiet_changes = QuietChanges(call_soon, replicas.steps)
 
     def fetch(
         self,

@@ -25,15 +25,13 @@ from barnabas.base.errors import ErrorCode
 from barnabas.replica.fetch import FetchIsolation, FetchPartition, FetchPartitionResult
 from barnabas.replica.quiet_readers import QuietReaders
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA, LogOffsetMetadata
-from barnabas.timing.steps import Steps, run_in_slices
+from barnabas.timing.steps import StepRunner, Steps
 
 if TYPE_CHECKING:
     from barnabas.replica.partition import Partition
 
 
 MARKED_AT_ONCE_MAX = 16
-MARKED_PER_TURN = 256
-"""Sessions marked in one event loop iteration: about 0.1 ms."""
 
 _read_order = attrgetter("turn")
 
@@ -66,16 +64,19 @@ class SessionPartition(FetchPartition):
 class QuietChanges:
     """Makes the fetch sessions that skip a partition read it again once it changes.
 
-    A few sessions are updated at once, many over several event loop iterations.
+    A few sessions are updated at once, many later and in steps.
 
     Args:
         call_soon: runs a function at the end of this iteration or in the next, never at once.
     """
 
-    __slots__ = ("_call_soon", "_waiting")
+    __slots__ = ("_call_soon", "_steps", "_waiting")
 
-    def __init__(self, call_soon: Callable[[Callable[[], None]], None]) -> None:
+    def __init__(
+        self, call_soon: Callable[[Callable[[], None]], None], steps: StepRunner | None = None
+    ) -> None:
         self._call_soon = call_soon
+        self._steps = steps or StepRunner()
         self._waiting: deque[QuietReaders] = deque()
 
     def readers_of(self, partition: Partition) -> QuietReaders:
@@ -95,9 +96,7 @@ class QuietChanges:
             readers.by_session.clear()
             return
         if not self._waiting:
-            self._call_soon(
-                lambda: run_in_slices(self._mark_waiting(), self._call_soon, steps_max=MARKED_PER_TURN)
-            )
+            self._call_soon(lambda: self._steps.run(self._mark_waiting()))
         self._waiting.append(readers)
 
     def catch_up(self, session: SessionPartitions) -> None:

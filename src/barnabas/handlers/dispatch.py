@@ -250,13 +250,11 @@ def _serve(context: RequestContext, request: messages.Message, size_bytes: int) 
 def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -> Steps[None]:
     """Decode a request on a worker thread and serve it, or reject it if it exceeds its API's size limits."""
     route = context.served.route
-    bound = route.bound
+    bound, version = route.bound, context.api_version
 
     def decode(entries_max: int) -> messages.Message | None:
         try:
-            return route.request.decode_from(
-                frame, context.api_version, body_offset, objects_max=entries_max
-            )[0]
+            return route.request.decode_from(frame, version, body_offset, objects_max=entries_max)[0]
         except TooManyEntriesError:
             return None
 
@@ -267,10 +265,6 @@ def _serve_large(context: RequestContext, frame: memoryview, body_offset: int) -
     else:
         context.hold(_decoded_bytes(request, len(frame), bound.entries_max))
         yield None
-        if context.services.authorizer is not None:
-            from barnabas.handlers.authorization.ahead import decide_ahead  # noqa: PLC0415
-
-            yield from decide_ahead(context.services.authorizer, context, request)
         # Nothing would cancel a fetch that parks after its connection has closed.
         if route.spec.key != ApiKey.FETCH or context.connection.is_open:
             _serve(context, request, len(frame))

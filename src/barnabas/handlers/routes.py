@@ -34,13 +34,11 @@ class Bound:
         entries_max: array entries and tagged fields in the request, on all levels together.
         chunkings: how to split it, for each range of versions, oldest first. Without any, the handler must be
             quick at the limits or use `RequestContext.run`.
-        inline_entries_max: a request with more is decoded on a worker thread, and authorized in steps.
     """
 
     entries_max: int
     bytes_max: int = 8 * _MIB
     chunkings: tuple[Chunking, ...] = ()
-    inline_entries_max: int = INLINE_ENTRIES_MAX
 
 
 def _chunking(size: int, request: str, response: str = "", **options: Any) -> Chunking:
@@ -232,11 +230,11 @@ _TABLE = (
     _route(ApiKey.UNREGISTER_BROKER, _SMALL),
     _route(ApiKey.DESCRIBE_TRANSACTIONS, _chunked(4, "transactional_ids", "transaction_states", key=str)),
     _route(ApiKey.LIST_TRANSACTIONS, Bound(100_000)),
-    _route(ApiKey.CONSUMER_GROUP_HEARTBEAT, Bound(100_000, inline_entries_max=4096)),
+    _route(ApiKey.CONSUMER_GROUP_HEARTBEAT, Bound(100_000)),
     _route(ApiKey.CONSUMER_GROUP_DESCRIBE, _chunked(1, "group_ids", "groups")),
     _route(ApiKey.LIST_CONFIG_RESOURCES, _SMALL),
     _route(ApiKey.DESCRIBE_TOPIC_PARTITIONS, Bound(100_000, REQUEST_BYTES_MAX)),
-    _route(ApiKey.SHARE_GROUP_HEARTBEAT, Bound(10_000, inline_entries_max=4096)),
+    _route(ApiKey.SHARE_GROUP_HEARTBEAT, Bound(10_000)),
     _route(ApiKey.SHARE_GROUP_DESCRIBE, _chunked(1, "group_ids", "groups")),
     _route(ApiKey.SHARE_FETCH, _ATOMIC),
     _route(ApiKey.SHARE_ACKNOWLEDGE, _ATOMIC),

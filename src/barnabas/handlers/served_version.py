@@ -2,6 +2,7 @@
 
 from typing import TYPE_CHECKING
 
+from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers.request_times import RequestTimes
 from barnabas.handlers.seats import Seats
 from barnabas.protocol.frames import response_header_packer
@@ -46,7 +47,7 @@ class ServedVersion:
         self.steps = steps or StepRunner()
         bound = route.bound
         self.bytes_max = bound.bytes_max
-        self.inline_entries_max = min(bound.entries_max, bound.inline_entries_max)
+        self.inline_entries_max = min(bound.entries_max, INLINE_ENTRIES_MAX)
         fitting = [one for one in bound.chunkings if one.first_version <= api_version]
         self.chunking = fitting[-1] if fitting else None
         self.route = route

@@ -134,10 +134,6 @@ static void note_in_producer(PyObject *grant, const Batch *batch, int64_t last_o
     int64_t fields[] = {last_sequence, last_offset, batch->last_delta, batch->max_timestamp};
     remember_batch(producer, tuple_like(SLOT(SLOT(grant, grants), batch_metadata), 4, fields));
     SET_INT(producer, last_timestamp, batch->max_timestamp);
-    PyObject *draft = SLOT(SLOT(SLOT(grant, log), producers), _draft);
-    if (draft == Py_None) return;
-    PyObject *changed = SLOT(draft, changed), *producer_id = SLOT(producer, producer_id);
-    if (!PyErr_Occurred()) PySet_Add(changed, producer_id);
 }
 
 void begin_notes(PyObject *grant) {

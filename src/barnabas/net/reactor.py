@@ -51,9 +51,6 @@ STAGE_REQUESTS_MAX = 16
 RECEIVE_BUFFER_BYTES = 4 * READ_CHUNK_BYTES
 """Larger requests are received into memory of their own."""
 
-SENDER_THREADS = 2
-"""Started on demand. They never wait for a peer or a disk, and each moves several GB/s."""
-
 STOP_DEADLINE_MS = 1000
 """How long requests in flight and unsent responses may delay a shutdown."""
 
@@ -107,10 +104,8 @@ class Reactor:
         self.deferred: dict[Callable[[], None], None] = {}
         self.is_gathering = False
         self.gathered: list[Connection] = []
-        self._senders = WorkerPool(
-            self.call_soon_threadsafe, threads_max=SENDER_THREADS, name="barnabas-sender"
-        )
-        self.resolvers = WorkerPool(self.call_soon_threadsafe, threads_max=4, name="barnabas-resolver")
+        self._senders = WorkerPool(self.call_soon_threadsafe, name="barnabas-sender")
+        self.resolvers = WorkerPool(self.call_soon_threadsafe, name="barnabas-resolver")
         self._sockets: dict[int, Callable[[], None]] = {}
         self._poller = make_poller()
         self._wakeup = Wakeup()
@@ -128,9 +123,11 @@ class Reactor:
         )
         self._advancing: list[Connection] = []
         self._backlog: Backlog[Connection] = Backlog()
-        self._latest: tuple[Connection, memoryview, int] | None = None  # served at once, and when
-        self._was_long = self._was_skipped = False  # the last iteration; the backlog, when last due
-        self._is_overdue = False  # it has also left its calls and timers to this one
+        # The last request that was served without queueing, and its start time.
+        self._latest: tuple[Connection, memoryview, int] | None = None
+        # Whether the last iteration exceeded its time, and whether the backlog was skipped when last due.
+        self._was_long = self._was_skipped = False
+        self._is_overdue = False  # whether the last iteration postponed its calls and timers
         self._calls: deque[Callable[[], object]] = deque()
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
@@ -399,14 +396,14 @@ class Reactor:
         return self.monotonic_ms() > self.now_ms + TURN_MS
 
     def _note_latest_cost(self) -> None:
-        """Tell the backlog what the request took that made this iteration long: more like it may follow."""
+        """Report the duration of the request that made this iteration long, since similar ones may follow."""
         if self._latest is not None:
             (connection, frame, began_ms), self._latest = self._latest, None
             took_us = 1000 * (self.monotonic_ms() - began_ms)
             self._backlog.note_cost(lane_of(connection.principal, frame), took_us)
 
     def _offer_turns(self) -> None:
-        """Serve the backlog. A long iteration skips it, but not twice in a row: all of them may be long."""
+        """Serve the backlog. A long iteration skips it, but never twice in a row, or it could starve."""
         if self._is_overdue:
             self._serve_backlog(STEP_US)
         elif self._is_long() and not self._was_skipped:
@@ -579,7 +576,7 @@ class Reactor:
             connection.close("the event loop has ended")
         self._acceptor.close()
         self._senders.close()
-        self.resolvers.close(wait=False)
+        self.resolvers.close()
         self._sockets.clear()
         self._poller.close()
         with self._wake_lock:

@@ -11,7 +11,6 @@ one briefly does in Apache Kafka, and clients retry. Deletions are queued in the
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from functools import partial
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -29,27 +28,20 @@ from barnabas.metadata.image import (
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.partition_traffic import PartitionTraffic
-from barnabas.storage.checkpoints.stale_entries import StaleEntries
 from barnabas.storage.letter_case import NameTakenError
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import DiskFullError, LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.timing.steps import StepRunner, Steps, run_in_slices, run_slice, wait_for
+from barnabas.timing.steps import StepRunner, Steps, next_iteration
 
 logger = logging.getLogger(__name__)
 
-OPENED_PER_TURN = 64
-"""The most partitions opened in one event loop iteration: about 30 ms on an idle disk."""
-
-DELETED_PER_TURN = 256
-"""The most logs deleted in one iteration: about 10 ms."""
-
-TURN_MS = 15
-"""The time limit for opening or deleting in one iteration, because a busy disk can take ten times as long."""
-
 FIRST_TURN_MS = 60
 """The time limit in the iteration that creates partitions, so that a small topic is ready at once."""
+
+_LARGE_CHANGE_PARTITIONS = 2048
+"""A larger change opens no partition at once, because its commit has already taken about FIRST_TURN_MS."""
 
 
 class LogStore(Protocol):
@@ -130,7 +122,6 @@ class HostedPartitions:
         on_opened: called with (topic id, number) of partitions opened or taken offline outside `apply_delta`.
         removals: how many partitions have left `by_name`.
         retired_traffic: the summed counters of removed partitions.
-        stale_entries: if set, a partition that reuses a name stays queued while they delay it.
     """
 
     __slots__ = (
@@ -158,7 +149,6 @@ class HostedPartitions:
         "on_opened",
         "removals",
         "retired_traffic",
-        "stale_entries",
     )
 
     def __init__(
@@ -172,8 +162,7 @@ class HostedPartitions:
         call_soon: Callable[[Callable[[], None]], None] | None = None,
     ) -> None:
         self._call_soon = call_soon
-        self._now_us = lambda: now_ms() * 1000
-        self._steps = StepRunner(self._now_us, call_soon) if call_soon else StepRunner()
+        self._steps = StepRunner(lambda: now_ms() * 1000, call_soon) if call_soon else StepRunner()
         self._local_id = local_id
         self._image = image
         self._log_manager = log_manager
@@ -189,11 +178,10 @@ class HostedPartitions:
         self._waiting: dict[bytes, dict[int, None]] = {}  # to be opened: numbers by topic id, in order
         self._awaiting_space: dict[bytes, dict[int, None]] = {}  # queued again once a disk has room
         self._handed_over: set[Partition] = set()  # former leaders on a full disk
-        self._is_opening = False  # whether `_open_batch` is scheduled
+        self._is_opening = False  # whether `_open_all` is running
         self._to_delete: OrderedDict[tuple[str, int], bool] = OrderedDict()  # False only renames to -stray
         self.directory_ids: Collection[bytes] | None = None
         self.adopts_logs = True
-        self.stale_entries: StaleEntries | None = None
         self.deleted_topic_ids: Collection[bytes] = ()
         self.on_changed: Callable[[Partition], None] = lambda _: None
         self.on_opened: Callable[[list[tuple[bytes, int]]], None] | None = None
@@ -292,24 +280,11 @@ class HostedPartitions:
         """Return the partitions of a topic that are queued to be opened."""
         return self._waiting.get(topic_id, ())
 
-    def open_waiting(self, topic_id: bytes, until_ms: int, *, may_wait: bool = False) -> Steps[None]:
+    def open_waiting(self, topic_id: bytes, until_ms: int) -> Steps[None]:
         """Open a topic's queued partitions ahead of all others, until the monotonic time `until_ms`."""
         while topic_id in self._waiting and self._now_ms() < until_ms:
-            if may_wait and (stale := self._delayed_by(topic_id)):
-                yield from wait_for(lambda resume: stale.when_rewritten(partial(resume, None)))
-            else:
-                self._report_opened(self._open_next(topic_id))
-                yield None
-
-    def _delayed_by(self, topic_id: bytes, number: int | None = None) -> StaleEntries | None:
-        """Return what a new partition must wait for, if anything; by default the topic's next one."""
-        topic, stale = self._image.topics_by_id.get(topic_id), self.stale_entries
-        if topic is None or stale is None or self._call_soon is None:
-            return None
-        name = topic.name, next(iter(self._waiting[topic_id])) if number is None else number
-        if name in self._to_delete:
-            self._delete_log(name)
-        return stale if stale.delays(name, self._steps, self.high_watermarks) else None
+            self._report_opened(self._open_next(topic_id))
+            yield None
 
     def load(self) -> None:
         """Open every partition assigned to this broker, at startup, once the logs are loaded.
@@ -340,9 +315,7 @@ class HostedPartitions:
             for number in topic.partitions:
                 self._remove(topic.name, number, PartitionState.DELETED, touched, delta)
         config: tuple[str, LogConfig] | None = None  # of the last topic: partitions come topic by topic
-        room, begun = OPENED_PER_TURN, self._is_opening
-        if len(delta.partitions_changed) > 32 * OPENED_PER_TURN:
-            room = 0  # committing them has used up this iteration
+        must_queue = self._is_opening or len(delta.partitions_changed) > _LARGE_CHANGE_PARTITIONS
         until_ms = self._now_ms() + FIRST_TURN_MS
         for (topic_id, number), before in delta.partitions_changed.items():
             topic_now = self._image.topics_by_id.get(topic_id)
@@ -354,12 +327,7 @@ class HostedPartitions:
                 self._remove(topic_now.name, number, PartitionState.REMOVED, touched, delta)
                 continue
             is_new = before is None or self._local_id not in before.replicas
-            if is_new:
-                room -= 1
-                if self._call_soon is not None and (room < 0 or begun or self._now_ms() >= until_ms):
-                    self._waiting.setdefault(topic_id, {})[number] = None
-                    continue
-            if (is_new or number in self.waiting(topic_id)) and self._delayed_by(topic_id, number):
+            if is_new and self._call_soon is not None and (must_queue or self._now_ms() >= until_ms):
                 self._waiting.setdefault(topic_id, {})[number] = None
                 continue
             self._stop_waiting(topic_id, number)
@@ -369,32 +337,32 @@ class HostedPartitions:
             if changed is not None:
                 touched.append(changed)
         if self._to_delete and not deleting:
-            self._start_deleting()
+            self._steps.run(self._delete_all())
         self._apply_configs(delta)
         self._continue_opening()
         return touched
 
     def _continue_opening(self) -> None:
-        if not self._waiting or self._is_opening:
-            return
-        if stale := self._delayed_by(next(iter(self._waiting))):
-            stale.when_rewritten(self._continue_opening)
-        else:
-            assert self._call_soon is not None
+        if self._waiting and not self._is_opening:
             self._is_opening = True
-            self._call_soon(self._open_batch)
+            self._steps.run(self._open_all())
 
-    def _open_batch(self) -> None:
-        self._is_opening = False
+    def _open_all(self) -> Steps[None]:
         opened: list[tuple[bytes, int]] = []
-        run_slice(self._open_waiting(opened), self._now_us, TURN_MS * 1000, OPENED_PER_TURN)
-        self._continue_opening()
-        self._report_opened(opened)
 
-    def _open_waiting(self, opened: list[tuple[bytes, int]]) -> Steps[None]:
-        while self._waiting and not self._delayed_by(next(iter(self._waiting))):
-            opened += self._open_next(next(iter(self._waiting)))
-            yield None
+        def report() -> None:
+            self._report_opened(opened.copy())
+            opened.clear()
+
+        try:
+            yield from next_iteration()
+            while self._waiting:
+                if not opened:  # one report for all that this iteration opens, as it can cost a commit
+                    self._steps.call_soon(report)
+                opened += self._open_next(next(iter(self._waiting)))
+                yield None
+        finally:
+            self._is_opening = False
 
     def _open_next(self, topic_id: bytes) -> list[tuple[bytes, int]]:
         number = next(iter(self._waiting[topic_id]))
@@ -597,19 +565,9 @@ class HostedPartitions:
 
     def delete_waiting(self) -> None:
         """Delete all logs queued for removal now; those that a metadata snapshot removed become `-stray`."""
-        for _ in self._delete_in_steps():
-            pass
+        StepRunner().run(self._delete_all())
 
-    def _start_deleting(self) -> None:
-        if self._call_soon is None:
-            self.delete_waiting()
-        else:
-            steps, slice_us = self._delete_in_steps(), TURN_MS * 1000
-            run_in_slices(
-                steps, self._call_soon, steps_max=DELETED_PER_TURN, now_us=self._now_us, slice_us=slice_us
-            )
-
-    def _delete_in_steps(self) -> Steps[None]:
+    def _delete_all(self) -> Steps[None]:
         while self._to_delete:
             self._delete_log(next(iter(self._to_delete)))
             if self._to_delete:

@@ -64,13 +64,9 @@ class Authorizer:
 
     def make_room(self) -> None:
         """Count one more cache entry, first emptying the cache if it is full."""
-        self.reserve(1)
-        self._cached += 1
-
-    def reserve(self, count: int) -> None:
-        """Empty the whole cache if `count` more entries would not fit."""
-        if self._cached + count > _CACHED_MAX:
+        if self._cached >= _CACHED_MAX:
             self._clear()
+        self._cached += 1
 
     def _clear(self) -> None:
         for access in self._clients.values():

@@ -17,6 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from jwt.utils import base64url_decode, base64url_encode
 
+from barnabas.base.retries import next_backoff
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.exchange import Cancel
 from barnabas.system.worker import RunBlocking
@@ -145,8 +146,8 @@ class KeySet:
             elif not can_verify(found[-1]):
                 _log.warning("the OAUTHBEARER key set has no usable signature key, so no token is accepted")
             is_same = found[-1].keys() == self.keys.keys()
-            self._backoff_ms = (
-                min(self._backoff_ms * 2, self._backoff_max_ms) if is_same else self._backoff_min_ms
+            self._backoff_ms = next_backoff(
+                self._backoff_ms if is_same else 0, self._backoff_min_ms, self._backoff_max_ms
             )
             self.keys = found[-1]
             self._call_later(self._backoff_ms, self._download)

@@ -68,7 +68,7 @@ from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.features import PLATFORM_WARNING
 from barnabas.system.imports import retry_lazy_imports
-from barnabas.timing.steps import StepRunner, Steps
+from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 
 if TYPE_CHECKING:
@@ -402,7 +402,6 @@ class Broker:
         self._logs.registry.group_commit.on_released = self._replicas.log_released
         self._replicas.appends.note_writer = self._logs.registry.group_commit.note_writer
         self._logs.registry.group_commit.timing = self._clock, self._wheel
-        self._replicas.partitions.stale_entries = self._logs.registry.stale
         self._logs.registry.retention_high_watermark = self._replicas.partitions.high_watermark
         self._replicas.partitions.on_opened = self._moves.report_directories
         self._dynamic.start()
@@ -511,7 +510,7 @@ class Broker:
         coordinators.load_soon()
 
     def _unlimited_listeners(self) -> frozenset[str]:
-        """Return the listeners exempt from `compatibility.kafka.version`: brokers need new versions."""
+        """Return the listeners that brokers use, which `compatibility.kafka.version` does not limit."""
         return frozenset([self._cluster.peers.connector.listener] if self._cluster else ())
 
     def _unreserved_producer_ids(self) -> set[int]:
@@ -564,7 +563,7 @@ class Broker:
         """Open the admin socket. Clients do not need it, so a failure is only logged."""
         if not isinstance(self._disk, OsDisk):
             return  # a simulated disk cannot hold a socket
-        commands = LocalCommands()
+        commands = LocalCommands(self._steps)
         commands.local = LocalServices(
             services=self._dispatcher.services,
             reactor=self._reactor,
@@ -639,21 +638,11 @@ class Broker:
     # Periodic tasks ------------------------------------------------------------------------------
 
     def _schedule_periodic_tasks(self) -> None:
-        self._checkpoint_high_watermarks_later()
+        high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
+        self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
         self._space.start(self._replicas.partitions)
+        self._logs.steps = self._steps
         self._run_log_tasks()
-
-    def _checkpoint_high_watermarks_later(self) -> None:
-        def checkpoint() -> Steps[None]:
-            of = self._replicas.partitions.high_watermarks
-            try:
-                yield from self._logs.registry.checkpoints.write_high_watermarks_in_steps(of)
-            except Exception:
-                _log.exception("internal error while checkpointing the high watermarks")
-            self._checkpoint_high_watermarks_later()
-
-        interval_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
-        self._reactor.call_later(interval_ms, lambda: self._steps.run(checkpoint()))
 
     def _every(self, interval_ms: int, task: Callable[[], None]) -> None:
         def run() -> None:

@@ -15,7 +15,6 @@ import errno
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
-from functools import partial
 from typing import Final
 
 from barnabas.metadata.image import MetadataDelta
@@ -27,7 +26,6 @@ from barnabas.system.descriptors import SHORTAGES
 from barnabas.system.disk import OsDisk
 from barnabas.system.reserve import Room
 from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import StepRunner, Steps, run_in_slices
 
 _log = logging.getLogger("barnabas.storage.loading.full_disk")
 
@@ -48,7 +46,6 @@ _INODES_PER_STEP: Final = 2000
 
 _CHECK_MS: Final = 5000
 _TIGHT_CHECK_MS: Final = 100
-_LOGS_PER_STEP: Final = 5000
 _LOGS_PER_MS: Final = 10
 """A check visits every log, so with many logs it runs less often."""
 
@@ -61,18 +58,15 @@ class _Volume:
     Attributes:
         floor: with less free, the directory is full.
         margin: what must be free, besides the reserve, for it to be full no longer.
-        log_count, active_bytes: its logs and the size of their active segments, at the last check.
         was_full: at any time since startup.
     """
 
     __slots__ = (
-        "active_bytes",
         "directory",
         "floor",
         "free",
         "held",
         "is_resizing",
-        "log_count",
         "margin",
         "reserves",
         "total",
@@ -84,7 +78,6 @@ class _Volume:
         self.held: Room | None = None
         self.is_resizing = self.was_full = False
         self.reserves = True
-        self.log_count = self.active_bytes = 0
         self.total = self.free = self.floor = self.margin = Room()
 
     def look(self) -> bool:
@@ -167,7 +160,6 @@ class DiskSpace:
                 self._accept_writes(volume.directory)
                 continue
             volume.was_full = True
-            StepRunner().run(self._measure_logs(volume))
             # For the rest of this run. Otherwise producers would resume before all is freed.
             self._logs.registry.deletions.skip_delay(volume.directory.path)
             if volume.free.covers(self._needed(volume)):
@@ -187,22 +179,6 @@ class DiskSpace:
         return any(one.directory.is_full or not one.free.covers(_TIGHT) for one in online)
 
     def _check_all(self) -> None:
-        run_in_slices(self._check_in_steps(), partial(self._call_later, 0), steps_max=1)
-
-    def _measure_logs(self, volume: _Volume) -> Steps[None]:
-        logs, count, active_bytes = self._logs.registry.logs, 0, 0
-        keys = list(logs) if self._reserved_bytes and volume.reserves else []
-        for start in range(0, len(keys), _LOGS_PER_STEP):
-            if start:
-                yield None
-            found = map(logs.get, keys[start : start + _LOGS_PER_STEP])
-            sizes = [one.segments.active.size for one in found if one and one.directory is volume.directory]
-            count, active_bytes = count + len(sizes), active_bytes + sum(sizes)
-        volume.log_count, volume.active_bytes = count, active_bytes
-
-    def _check_in_steps(self) -> Steps[None]:
-        for volume in self._volumes:
-            yield from self._measure_logs(volume)
         for volume in self._volumes:
             if not volume.is_resizing and volume.look():
                 self._check(volume)
@@ -246,11 +222,13 @@ class DiskSpace:
         """Return the size of a directory's reserve: what a startup after a crash may write."""
         if not (self._reserved_bytes and volume.reserves):
             return Room()
-        index_bytes = volume.active_bytes // _LOG_BYTES_PER_INDEX_BYTE
+        directory = volume.directory
+        logs = [one for one in self._logs.registry.logs.values() if one.directory is directory]
+        index_bytes = sum([one.segments.active.size for one in logs]) // _LOG_BYTES_PER_INDEX_BYTE
         base_bytes = min(self._reserved_bytes, volume.total.size_bytes // 16)
         step_bytes = max(base_bytes // 8, 4096)  # so that not every check resizes it
         wanted = Room(base_bytes + index_bytes // step_bytes * step_bytes, _SPARE_INODES_WHEN_TIGHT)
-        wanted = wanted.plus(_PER_LOG, volume.log_count)
+        wanted = wanted.plus(_PER_LOG, len(logs))
         if volume.free.inodes >= _TIGHT.inodes + wanted.inodes:
             wanted = Room(wanted.size_bytes, _SPARE_INODES)
         return wanted.at_most(volume.total.quarter())

@@ -19,16 +19,15 @@ from barnabas.net.contracts import Timer
 from barnabas.net.reactor import Reactor
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.disk import Disk, OsDisk
-from barnabas.system.worker import RunBlocking
+from barnabas.system.worker import POOLS, RunBlocking, WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.storage.compaction.task import Cleaning, CleaningTask
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
     from barnabas.storage.log_cleaner.config import CleanerConfig
     from barnabas.system.child_process import ChildProcess
-    from barnabas.system.worker import WorkerPool
 
-THREADS_MAX: Final = 64
+THREADS_MAX: Final = POOLS["barnabas-cleaner"].threads_max
 """The most concurrent compactions, even if `log.cleaner.threads` is higher."""
 
 FIRST_CHECK_MS: Final = 1_000
@@ -62,7 +61,9 @@ class LogCleaning:
         self._disk = disk
         self._run_blocking = run_blocking
         self._cleaner: LogCleaner | None = None
-        self._threads: WorkerPool | None = None
+        self._threads = WorkerPool(
+            reactor.call_soon_threadsafe, name="barnabas-cleaner", may_run_inline=False
+        )
         self._is_stopped = False
         self._check_count = 0
         self._idle: list[ChildProcess] = []
@@ -95,8 +96,7 @@ class LogCleaning:
     def close(self) -> None:
         """Wait for the cancelled compactions. Call it after the event loop and other threads have stopped."""
         self.stop()
-        if self._threads is not None:
-            self._threads.close()
+        self._threads.close()
         self._close_idle()
         if self._cleaner is not None:
             self._cleaner.abandon()
@@ -118,14 +118,7 @@ class LogCleaning:
 
     def _make(self) -> LogCleaner:
         from barnabas.storage.log_cleaner.cleaner import LogCleaner  # noqa: PLC0415
-        from barnabas.system.worker import WorkerPool  # noqa: PLC0415
 
-        self._threads = WorkerPool(
-            self._reactor.call_soon_threadsafe,
-            threads_max=THREADS_MAX,
-            name="barnabas-cleaner",
-            may_run_inline=False,
-        )
         return LogCleaner(
             self._logs.registry,
             config=_config(self._current_settings()),

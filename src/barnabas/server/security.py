@@ -36,8 +36,7 @@ class NodeSecurity:
         self._settings = settings
         self._reactor = reactor
         self._clock = clock
-        # Its own threads, so that a slow identity provider delays nothing but logins.
-        self._workers = WorkerPool(reactor.call_soon_threadsafe, threads_max=2, name="barnabas-login")
+        self._workers = WorkerPool(reactor.call_soon_threadsafe, name="barnabas-login")
         self._services: Services | None = None
 
     def handler(self, address: ListenerAddress, inner: ConnectionHandler) -> ConnectionHandler:
@@ -92,7 +91,7 @@ class NodeSecurity:
 
     def close(self) -> None:
         """Stop the login threads without waiting for downloads from identity providers."""
-        self._workers.close(wait=False)
+        self._workers.close()
 
 
 def make_authorizer(settings: Settings, image: MetadataImage, clock: Clock) -> Authorizer | None:

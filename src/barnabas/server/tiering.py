@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from barnabas.base.entropy import Entropy
+from barnabas.base.retries import next_backoff
 from barnabas.config.definitions import ConfigError
 from barnabas.config.settings import Settings
 from barnabas.handlers.services import Services
@@ -43,7 +44,7 @@ _ERROR_LOG_INTERVAL_MS = 5000
 @dataclass(slots=True)
 class _Schedule:
     due_ms: int = 0
-    failures: int = 0
+    backoff_ms: int = 0
     is_running: bool = False
 
 
@@ -98,7 +99,7 @@ class Tiering:
         self._interval_ms = settings.integer("remote.log.manager.task.interval.ms")
         self._backoff_ms = settings.integer("remote.log.manager.task.retry.backoff.ms")
         self._backoff_max_ms = settings.integer("remote.log.manager.task.retry.backoff.max.ms")
-        self._closer = self._runner("closer", 1)
+        self._closer = self._runner("closer")
         self._context = self._make_context(settings, entropy, disk)
         self._configure()
         self._tick()
@@ -137,7 +138,7 @@ class Tiering:
             trusts_future_timestamps=self._services.logs.registry.config.trusts_future_timestamps,
         )
 
-    def _runner(self, name: str, threads: int) -> StepRunner:
+    def _runner(self, name: str, threads: int | None = None) -> StepRunner:
         pool = WorkerPool(
             self._reactor.call_soon_threadsafe, threads_max=threads, name=f"barnabas-remote-{name}"
         )
@@ -181,7 +182,7 @@ class Tiering:
     def close(self) -> None:
         """Stop without waiting for store requests, which may hang. Abandoning them is as safe as a crash."""
         while self._pools:
-            self._pools.pop().close(wait=False)
+            self._pools.pop().close()
         self._context.chunks.close()
 
     # Scheduling
@@ -261,9 +262,9 @@ class Tiering:
         self._scan_soon()
 
     def _reschedule(self, schedule: _Schedule, interval_ms: int, *, failed: bool) -> None:
-        backoff_ms = min(self._backoff_ms << min(schedule.failures, 16), self._backoff_max_ms)
-        schedule.due_ms = self._clock.monotonic_ms() + (backoff_ms if failed else interval_ms)
-        schedule.failures = schedule.failures + 1 if failed else 0
+        longer_ms = next_backoff(schedule.backoff_ms, self._backoff_ms, self._backoff_max_ms)
+        schedule.backoff_ms = longer_ms if failed else 0
+        schedule.due_ms = self._clock.monotonic_ms() + (longer_ms if failed else interval_ms)
         schedule.is_running = False
 
     # Monitoring

@@ -1,10 +1,4 @@
-"""The broker's worker thread pools, one for each kind of call that would block the event loop.
-
-A general worker runs background writes and syncs, such as checkpoints and sealed segments. Readers load data
-that is not in the page cache (F44). Flushers run the syncs that producers wait for (flush.messages), which
-must not queue behind a large segment's sync or a consumer's read. A housekeeper deletes files, which is slow
-for large ones. Two threads do CPU-heavy work, and two decompress Produce requests. All start on first use.
-"""
+"""The worker thread pools that every broker has. `system/worker.py:POOLS` says what each is for."""
 
 from __future__ import annotations
 
@@ -18,7 +12,7 @@ _SWITCH_INTERVAL_S = 0.0001
 
 
 class WorkerThreads:
-    """The worker thread pools of one broker.
+    """The worker thread pools of one broker. Each `run` attribute is the `RunBlocking` of one pool.
 
     Args:
         deliver: runs a call on the loop's thread, from any thread.
@@ -26,26 +20,29 @@ class WorkerThreads:
     """
 
     __slots__ = (
-        "_computation_pool",
         "_computing",
-        "_decompressors",
-        "_flushers",
-        "_housekeeper",
-        "_readers",
+        "_pools",
         "_switch_interval_s",
-        "_worker",
+        "run",
+        "run_decompression",
+        "run_housekeeping",
+        "run_reads",
+        "run_syncs",
     )
 
     def __init__(
         self, deliver: Callable[[Callable[[], None]], None], *, read_threads: int, flush_threads: int
     ) -> None:
-        self._worker = WorkerPool(deliver, threads_max=1, name="barnabas-worker")
-        self._readers = WorkerPool(deliver, threads_max=read_threads) if read_threads else None
-        self._flushers = WorkerPool(deliver, threads_max=flush_threads, name="barnabas-flusher")
-        self._housekeeper = WorkerPool(deliver, threads_max=1, name="barnabas-housekeeper")
-        # A request uses one thread at a time, so a single long one leaves the other free.
-        self._computation_pool = WorkerPool(deliver, threads_max=2, name="barnabas-request")
-        self._decompressors = WorkerPool(deliver, threads_max=2, name="barnabas-decompressor")
+        sizes = {"reader": read_threads or None, "flusher": flush_threads}
+        self._pools = {  # in the order of closing
+            kind: WorkerPool(deliver, threads_max=sizes.get(kind), name=f"barnabas-{kind}")
+            for kind in ("request", "decompressor", "worker", "reader", "flusher", "housekeeper")
+        }
+        self.run = self._pools["worker"].run
+        self.run_reads = self._pools["reader"].run if read_threads else self.run
+        self.run_syncs = self._pools["flusher"].run
+        self.run_decompression = self._pools["decompressor"].run
+        self.run_housekeeping = self._pools["housekeeper"].run
         self._computing = 0
         self._switch_interval_s = sys.getswitchinterval()
 
@@ -60,41 +57,11 @@ class WorkerThreads:
 
         self._computing += 1
         sys.setswitchinterval(_SWITCH_INTERVAL_S)
-        self._computation_pool.run(work, finished)
-
-    @property
-    def run(self) -> Callable[[Work, Done], None]:
-        """The function that queues work for the single general worker, then runs `done` on the loop."""
-        return self._worker.run
-
-    @property
-    def run_reads(self) -> Callable[[Work, Done], None]:
-        """The function that runs a disk read on a worker thread, then its callback on the loop."""
-        return self._worker.run if self._readers is None else self._readers.run
-
-    @property
-    def run_syncs(self) -> Callable[[Work, Done], None]:
-        """The function that runs, on a flusher thread, an fsync that requests wait for."""
-        return self._flushers.run
-
-    @property
-    def run_decompression(self) -> Callable[[Work, Done], None]:
-        """The function that runs short work which must not queue behind a long computation."""
-        return self._decompressors.run
-
-    @property
-    def run_housekeeping(self) -> Callable[[Work, Done], None]:
-        """The function that runs slow work on a worker thread: segment deletion and timestamp reads."""
-        return self._housekeeper.run
+        self._pools["request"].run(work, finished)
 
     def close(self) -> None:
         """Stop all threads. Only the general worker finishes its queue, and no more callbacks run."""
-        self._computation_pool.close(wait=False)  # they touch no files
-        self._decompressors.close(wait=False)
         if self._computing:
             sys.setswitchinterval(self._switch_interval_s)
-        self._worker.close(drain=True)
-        if self._readers is not None:
-            self._readers.close()
-        self._flushers.close()
-        self._housekeeper.close()
+        for pool in self._pools.values():
+            pool.close()

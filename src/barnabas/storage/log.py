@@ -19,10 +19,10 @@ from types import MappingProxyType
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.protocol.record_batch import HEADER_BYTES, NO_TIMESTAMP, TIMESTAMP_TYPE_BIT, HeaderFields
+from barnabas.protocol.record_batch import NO_TIMESTAMP, TIMESTAMP_TYPE_BIT, HeaderFields
 from barnabas.storage import log_notes, log_read
 from barnabas.storage.append_info import AppendInfo, FetchDataInfo
-from barnabas.storage.batch_scan import BatchHead, parse_head
+from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.change_watch import ChangeWatch
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.flush.durability import Durability
@@ -668,21 +668,6 @@ class Log:
             self._topic_id_stored = self.topic_id_durable = False
 
     # Rolling -----------------------------------------------------------------------------------
-
-    def is_slow_roll_due(self, records: Buffer) -> bool:
-        """Guess whether appending these unvalidated batches will roll and write a large producer snapshot.
-
-        If so, run `producers.draft_snapshot` first. A wrong guess only costs time.
-        """
-        if not self.producers.has_large_snapshot or len(records) < HEADER_BYTES:
-            return False
-        if (first := parse_head(records, 0, 0)) is None or not self.directory.online:
-            return False
-        incoming = first._replace(size=len(records), last_offset=self.log_end_offset)
-        try:
-            return roll_is_due(self.segments.active, self.config, self.segment_factory.clock, incoming)
-        except OSError:
-            return False  # the append reports it
 
     def _roll_for(self, first_offset: int, size: int) -> LogSegment:
         """Roll and return the new segment. Raise RECORD_LIST_TOO_LARGE if `size` exceeds segment.bytes."""

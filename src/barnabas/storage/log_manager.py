@@ -35,7 +35,7 @@ from barnabas.storage.retention import Retention
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.worker import RunBlocking, run_inline
-from barnabas.timing.steps import Steps, run_slice
+from barnabas.timing.steps import StepRunner, Steps
 
 if TYPE_CHECKING:  # imported when compaction is first needed
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
@@ -63,6 +63,7 @@ class LogManager:
     Attributes:
         was_clean: every directory had a clean shutdown; valid after `start`.
         only_copy: a standalone broker sets it before `start`.
+        steps: runs the periodic tasks; by default each to its end at once.
         cleaner: set by its creator once there is a log to compact.
     """
 
@@ -111,7 +112,8 @@ class LogManager:
         self.was_clean = True
         self.recovery = RecoveryProgress()
         now_ms = clock.monotonic_ms()
-        self._unfinished: dict[str, Steps[None]] = {}  # tasks that need another time slice
+        self.steps = StepRunner()
+        self._running: set[str] = set()  # tasks whose steps have not ended
         self._due_ms = {task: now_ms + interval_ms for task, interval_ms in self._task_intervals()}
         first_ms = now_ms + self.registry.config.initial_task_delay_ms
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
@@ -311,8 +313,8 @@ class LogManager:
                 directory.failed(absence, f"checking {directory.path}")
         self.registry.deletions.run(now_ms)
         run: dict[str, Callable[[], Steps[None] | None]] = {
-            "recovery_points": self.registry.checkpoints.write_recovery_points_in_steps,
-            "log_starts": self.registry.checkpoints.write_log_starts_in_steps,
+            "recovery_points": self._checkpoint_recovery_points,
+            "log_starts": self.registry.checkpoints.write_log_starts,
             "retention": self.retention.begin,
             "producers": self._expire_producers,
             "scrub": lambda: self.scrub.begin() if self.registry.config.scrub_bytes_per_second else None,
@@ -322,12 +324,18 @@ class LogManager:
         for task, interval_ms in self._task_intervals():
             if now_ms >= self._due_ms[task]:
                 self._due_ms[task] = now_ms + interval_ms
-                steps = self._unfinished.pop(task, None) or run[task]()
-                if steps is not None and not run_slice(steps, self._clock.monotonic_us):
-                    self._unfinished[task], self._due_ms[task] = steps, now_ms
+                self.steps.run(self._run_task(task, run[task]))
         if self.retention.has_step:
             self.retention.trusts_future = self.registry.config.trusts_future_timestamps
-            self.retention.run_step()
+            self.steps.run(self.retention.expire())
+
+    def _run_task(self, task: str, start: Callable[[], Steps[None] | None]) -> Steps[None]:
+        if task not in self._running:
+            self._running.add(task)
+            try:
+                yield from start() or ()
+            finally:
+                self._running.remove(task)
 
     @property
     def scrub(self) -> "Scrub":
@@ -343,11 +351,14 @@ class LogManager:
         if self._scrub is not None and (rate := self.registry.config.scrub_bytes_per_second):
             self._scrub.step(rate)
 
+    def _checkpoint_recovery_points(self) -> Steps[None]:
+        yield from self.registry.checkpoints.write_epochs()
+        self.registry.checkpoints.write_recovery_points()
+
     def _expire_producers(self) -> Steps[None]:
         wall_ms = self._clock.wall_ms()
-        for number, known in enumerate(list(self.registry.logs.values())):
-            if number:
-                yield None
+        for known in list(self.registry.logs.values()):
+            yield None
             yield from known.producers.remove_expired_in_steps(wall_ms)
 
     # Shutdown ------------------------------------------------------------------------------------

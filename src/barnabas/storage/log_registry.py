@@ -114,7 +114,7 @@ class LogRegistry:
         self.cache = SegmentCache(config.sealed_index_bytes_max, config.sealed_files_max)
         self.deletions = PendingDeletions(disk, run_housekeeping)
         self.deletions.on_error = self._on_unlink_error
-        self.stale = StaleEntries(self.checkpoints, self.logs)
+        self.stale = StaleEntries(self.checkpoints)
 
     # Logs --------------------------------------------------------------------------------------
 
@@ -156,7 +156,7 @@ class LogRegistry:
             path = f"{directory.path}/{key}"
             directory.require_room()  # the full ones come last
             try:
-                self.stale.remove_now(key, self.high_watermarks)
+                self._forget_stale(key)
                 directory.require_in_place()
                 made = self.open_in(directory, key, path, config, topic_id=topic_id)
             except OSError as error:
@@ -206,6 +206,11 @@ class LogRegistry:
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
+
+    def _forget_stale(self, key: TopicPartition) -> None:
+        if key in self.stale:
+            now = {one: at for one in self.logs if (at := self.retention_high_watermark(one)) is not None}
+            self.stale.remove_now(key, self.high_watermarks | now)
 
     def delete(self, topic: str, partition: int) -> None:
         """Delete a log: rename its directory to `-delete` now, and unlink it after file.delete.delay.ms.
@@ -369,7 +374,6 @@ class LogRegistry:
         del self.unopened[key], self.damaged_unopened[key], checkpoints.unopened_starts[directory.path][key]
         point = checkpoints.unopened_points[directory.path].pop(key, 0)
         self.high_watermarks[key] = min(checkpoints.unopened_marks.pop(key, 0), opened.log_end_offset)
-        checkpoints.reopened += 1
         self.misfits.discard(key)
         self.add(key, opened)
         self.note_repair(opened)

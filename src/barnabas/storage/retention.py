@@ -12,6 +12,7 @@ import logging
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 
 from barnabas.base.clock import Clock
@@ -22,12 +23,13 @@ from barnabas.storage.segment_age import MaxTimestamp, read_max_timestamp
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking, run_inline
+from barnabas.timing.steps import Steps, wait_for
 
 log = logging.getLogger(__name__)
 
-LOGS_PER_TURN = 256
 SEGMENTS_PER_TURN = 16
-"""Each costs four renames, and lowering a log's retention can expire thousands."""
+"""Segments of one log that are deleted together. Each costs four renames, and a lower retention can expire
+thousands."""
 
 _AGES_PER_READ = 16
 """How many segment ages are read together, once a log's first segments have expired."""
@@ -163,7 +165,7 @@ def _with_end_offsets(retained: Log) -> Iterator[tuple[LogSegment, int]]:
 
 
 class Retention:
-    """Deletes expired segments of all logs, in steps. Call `begin`, then `run_step` while `has_step`.
+    """Deletes expired segments of all logs, in steps. Call `begin`, then run `expire`.
 
     Args:
         high_watermark: nothing expires in a partition for which it returns None.
@@ -185,107 +187,72 @@ class Retention:
         self._high_watermark = high_watermark
         self._run_blocking = run_blocking
         self._left: OrderedDict[TopicPartition, None] = OrderedDict()
-        self._reading = False  # a worker thread is reading segment ages
-        self._dropping: set[TopicPartition] = set()  # logs that lost segments in this check
+        self._is_running = False
         self.trusts_future = True
         self.dropped_segments = 0
 
     @property
     def has_step(self) -> bool:
-        """Whether `run_step` has work now. False while a worker thread reads segment timestamps."""
-        return bool(self._left) and not self._reading
+        """Whether logs are queued, and `expire` is not running."""
+        return bool(self._left) and not self._is_running
 
     def begin(self) -> None:
         """Queue all logs for a retention check, unless one is running."""
-        if not self._left and not self._reading:
+        if not self._left and not self._is_running:
             self._left = OrderedDict.fromkeys(self._logs)
-            self._dropping.clear()
 
     def check_soon(self, key: TopicPartition) -> None:
         """Queue one log for retention without waiting for the next periodic check."""
         self._left[key] = None
 
-    def _queue_first(self, key: TopicPartition) -> None:
-        self._left[key] = None
-        self._left.move_to_end(key, last=False)
-
-    def run_step(self) -> None:
-        """Apply retention to the next few queued logs. An I/O error takes its directory offline."""
-        rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
-        dropped = 0
-        unknown: list[tuple[TopicPartition, Log, list[LogSegment]]] = []
-        for _ in range(LOGS_PER_TURN):
-            if not self._left or dropped >= SEGMENTS_PER_TURN:
-                break
-            key, _ = self._left.popitem(last=False)
-            known, high_watermark = self._logs.get(key), self._high_watermark(key)
-            if known is None or not known.directory.online or high_watermark is None:
-                continue
-            if known.cleaning is not None:
-                continue  # the cleaner queues the log again when it is done
-            count = _AGES_PER_READ if key in self._dropping else 1
-            segments = of_unknown_age(known, high_watermark, rules, count)
-            if segments:
-                unknown.append((key, known, segments))
-            else:
-                dropped += self._drop(key, known, high_watermark, rules)
-        self.dropped_segments += dropped
-        if unknown:
-            self._read_ages(unknown)
-
-    def _drop(self, key: TopicPartition, known: Log, high_watermark: int, rules: RetentionRules) -> int:
+    def expire(self) -> Steps[None]:
+        """Apply retention to the queued logs. An I/O error takes its directory offline."""
+        if self._is_running:
+            return
+        self._is_running = True
         try:
-            dropped = delete_expired(known, high_watermark, rules, segments_max=SEGMENTS_PER_TURN)
-        except ApiError as error:
-            log.error("retention of %s: %s", key, error)
-            return 0
-        if dropped:
-            self._dropping.add(key)
-            self._queue_first(key)  # until nothing more expires
-        return dropped
+            while self._left:
+                yield from self._expire_log(self._left.popitem(last=False)[0])
+                yield None
+        finally:
+            self._is_running = False
 
-    def _read_ages(self, unknown: list[tuple[TopicPartition, Log, list[LogSegment]]]) -> None:
-        disk, ages = self._disk, dict[LogSegment, MaxTimestamp]()
-        segment_files = [
-            (segment, segment.directory, segment.base_offset, segment.size)
-            for _, _, segments in unknown
-            for segment in segments
-        ]
-        failures: list[tuple[LogSegment, OSError]] = []
-
-        def work() -> None:
-            for segment, directory, base_offset, size in segment_files:
-                try:
-                    ages[segment] = read_max_timestamp(disk, directory, base_offset, size)
-                except OSError as error:
-                    failures.append((segment, error))
-
-        def done(_: OSError | None) -> None:
-            self._reading = False
-            failed = dict(failures)
-            for key, known, segments in reversed(unknown):
-                if self._logs.get(key) is known and known.directory.online:
-                    self._store_ages(key, known, segments, ages, failed)
-            # Delete what is now known to be expired, then start the next read.
-            self.run_step()
-            if self.has_step:
-                self.run_step()
-
-        self._reading = True
-        self._run_blocking(work, done)
-
-    def _store_ages(
-        self,
-        key: TopicPartition,
-        known: Log,
-        segments: list[LogSegment],
-        ages: Mapping[LogSegment, MaxTimestamp],
-        failed: Mapping[LogSegment, OSError],
-    ) -> None:
-        for segment in segments:
-            if segment in ages:
-                segment.learn_age(*ages[segment])
-            elif segment in known.segments:  # otherwise it was deleted meanwhile
-                log.error("%s", known.directory.failed(failed[segment], f"reading the age of {segment!r}"))
+    def _expire_log(self, key: TopicPartition) -> Steps[None]:
+        ages_per_read = 1  # most logs have no expired segment
+        while (known := self._logs.get(key)) is not None and known.directory.online:
+            high_watermark = self._high_watermark(key)
+            if high_watermark is None or known.cleaning is not None:
+                return  # the cleaner queues the log again when it is done
+            rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
+            if segments := of_unknown_age(known, high_watermark, rules, ages_per_read):
+                if not (yield from self._read_ages(key, known, segments)):
+                    return
+                continue
+            try:
+                dropped = delete_expired(known, high_watermark, rules, segments_max=SEGMENTS_PER_TURN)
+            except ApiError as error:
+                log.error("retention of %s: %s", key, error)
                 return
-        self._queue_first(key)
+            if not dropped:
+                return
+            self.dropped_segments += dropped
+            ages_per_read = _AGES_PER_READ
+            yield None
+
+    def _read_ages(self, key: TopicPartition, known: Log, segments: list[LogSegment]) -> Steps[bool]:
+        """Read the segments' largest timestamps on a worker thread; return False if that failed."""
+        disk, ages = self._disk, list[MaxTimestamp]()
+        files = [(segment.directory, segment.base_offset, segment.size) for segment in segments]
+        error = yield from wait_for(
+            partial(
+                self._run_blocking, lambda: ages.extend(read_max_timestamp(disk, *file) for file in files)
+            )
+        )
+        if self._logs.get(key) is not known or not known.directory.online:
+            return False
+        for segment, age in zip(segments, ages, strict=False):
+            segment.learn_age(*age)
+        if error is not None and (failed := segments[len(ages)]) in known.segments:  # else deleted meanwhile
+            log.error("%s", known.directory.failed(error, f"reading the age of {failed!r}"))
+            return False
+        return True

@@ -18,6 +18,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, ParamSpec, TypeVar
 
+from barnabas.base.retries import next_backoff
+
 if sys.platform != "win32":
     import resource
 
@@ -83,7 +85,7 @@ def retrying(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
                 raise
             TABLE.relieve(error)
         time.sleep(delay_s)
-        delay_s = min(2 * delay_s + 0.001, _RETRY_DELAY_S_MAX)
+        delay_s = next_backoff(delay_s, 0.001, _RETRY_DELAY_S_MAX)
 
 
 class Descriptor:

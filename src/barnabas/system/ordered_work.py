@@ -4,11 +4,13 @@ Log recovery uses it to check segments in parallel and apply the results as if s
 when the work is done.
 """
 
-import threading
+import queue
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Generic, TypeVar
 
-from barnabas.system.worker import start_thread
+from barnabas.system.worker import WorkerPool
 
 T = TypeVar("T")
 
@@ -27,16 +29,12 @@ class OrderedWork(Generic[T]):
     def __init__(self, calls: Sequence[Callable[[], T]], *, threads: int, ahead_max: int) -> None:
         self._calls = calls
         self._ahead_max = max(ahead_max, threads)
-        self._changed = threading.Condition()
-        self._begun = 0  # calls that have been started
+        self._delivered: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
+        self._pool = WorkerPool(self._delivered.put, threads_max=max(1, threads), name="barnabas-recovery")
+        self._begun = 0  # calls that have been queued
         self._wanted = 0  # index of the first result that may still be taken
-        self._outcomes: dict[int, tuple[T | None, BaseException | None]] = {}
-        self._closed = False
-        self._threads = [
-            thread
-            for number in range(min(threads, len(calls)))
-            if (thread := start_thread(self._run, f"barnabas-recovery-{number}"))
-        ]
+        self._outcomes: dict[int, T | Exception] = {}
+        self._move_to(0)
 
     def take(self, number: int, while_waiting: Callable[[], None]) -> T:
         """Wait for call `number` and return its result or raise its error. Earlier results are discarded.
@@ -44,52 +42,33 @@ class OrderedWork(Generic[T]):
         Args:
             while_waiting: called a few times a second.
         """
-        if not self._threads:
-            return self._calls[number]()
-        with self._changed:
-            for passed in range(self._wanted, number):
-                self._outcomes.pop(passed, None)
-            self._wanted = max(self._wanted, number)
-            self._changed.notify_all()
-            while number not in self._outcomes:
-                self._changed.wait(_WAIT_S)
-                while_waiting()
-            value, error = self._outcomes.pop(number)
-            self._wanted = number + 1
-            self._changed.notify_all()
-        if error is not None:
-            raise error
-        return value  # type: ignore[return-value]
+        self._move_to(number)
+        while number not in self._outcomes:
+            with suppress(queue.Empty):
+                self._delivered.get(timeout=_WAIT_S)()
+            while_waiting()
+        outcome = self._outcomes[number]
+        self._move_to(number + 1)
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
 
     def close(self) -> None:
         """Start no more calls, and wait for those in progress."""
-        with self._changed:
-            self._closed = True
-            self._outcomes.clear()
-            self._changed.notify_all()
-        for thread in self._threads:
-            thread.join()
+        self._pool.close()
+        self._outcomes.clear()
 
-    def _run(self) -> None:
-        while (number := self._next()) is not None:
-            value: T | None = None
-            error: BaseException | None = None
+    def _move_to(self, wanted: int) -> None:
+        for passed in range(self._wanted, wanted):
+            self._outcomes.pop(passed, None)
+        self._wanted = max(self._wanted, wanted)
+        for number in range(max(self._begun, wanted), min(wanted + self._ahead_max, len(self._calls))):
+            self._begun = number + 1
+            self._pool.run(partial(self._run, number), lambda _: None)
+
+    def _run(self, number: int) -> None:
+        if number >= self._wanted:
             try:
-                value = self._calls[number]()
-            except Exception as raised:  # `take` raises it again
-                error = raised
-            with self._changed:
-                if number >= self._wanted:
-                    self._outcomes[number] = value, error
-                self._changed.notify_all()
-
-    def _next(self) -> int | None:
-        with self._changed:
-            while True:
-                self._begun = max(self._begun, self._wanted)
-                if self._closed or self._begun >= len(self._calls):
-                    return None
-                if self._begun < self._wanted + self._ahead_max:
-                    self._begun += 1
-                    return self._begun - 1
-                self._changed.wait()
+                self._outcomes[number] = self._calls[number]()
+            except Exception as error:  # `take` raises it again
+                self._outcomes[number] = error

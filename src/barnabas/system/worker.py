@@ -1,7 +1,8 @@
 """Worker threads for calls that would block the event loop, such as fdatasync of a large segment.
 
-Workers touch no broker state: they run a job and return its outcome to the loop through `deliver`. A thread
-is started only when a job arrives and no thread is free, since most brokers never need most of them.
+A job gets immutable or copied input, touches no broker state, and returns one result to the loop through
+`deliver`. Each kind of job has its own pool, so that it does not queue behind another kind. A thread is
+started only when a job arrives and no thread is free, since most brokers never need most of them.
 """
 
 import errno
@@ -10,14 +11,46 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import Final, NamedTuple
 
 Work = Callable[[], None]
 Done = Callable[[OSError | None], None]
 RunBlocking = Callable[[Work, Done], None]
 """`run_blocking(work, done)`: run `work` off the loop, then call `done` on it with the OSError, if any."""
 
-CALCULATING = threading.Lock()
-"""Held by `timing.steps.in_thread_alone`. Like the GIL, it is one for all brokers in a process."""
+
+class Pool(NamedTuple):
+    """A kind of worker threads.
+
+    Attributes:
+        threads_max: the default; settings replace it for some pools.
+        waits: closing waits for the running jobs. False for jobs that can hang or take long.
+        drains: closing also runs the queued jobs.
+    """
+
+    threads_max: int = 1
+    waits: bool = True
+    drains: bool = False
+
+
+POOLS: Final = {
+    "barnabas-worker": Pool(drains=True),  # background writes and syncs, in order
+    "barnabas-reader": Pool(),  # data that is not in the page cache
+    "barnabas-flusher": Pool(),  # syncs that producers wait for
+    "barnabas-housekeeper": Pool(),  # deletions and background reads
+    "barnabas-request": Pool(2, waits=False),  # computations; one long request leaves a thread free
+    "barnabas-decompressor": Pool(2, waits=False),  # Produce requests
+    "barnabas-sender": Pool(2),  # large responses; each moves several GB/s and never waits for a peer
+    "barnabas-resolver": Pool(4, waits=False),  # host names
+    "barnabas-login": Pool(2, waits=False),  # calls to an identity provider
+    "barnabas-cleaner": Pool(64),  # each waits for a compaction
+    "barnabas-mover": Pool(),  # copies between log directories
+    "barnabas-recovery": Pool(),  # segment checks at startup
+    "barnabas-remote-task": Pool(waits=False),  # manifests and deletions in the object store
+    "barnabas-remote-copier": Pool(waits=False),  # uploads
+    "barnabas-remote-reader": Pool(waits=False),  # downloads
+    "barnabas-remote-closer": Pool(waits=False),  # evictions from the download cache
+}
 
 
 def run_inline(work: Work, done: Done) -> None:
@@ -41,7 +74,7 @@ def start_thread(target: Callable[[], None], name: str) -> threading.Thread | No
 
 
 class WorkerPool:
-    """Runs blocking work on up to `threads_max` threads, starting jobs in submission order.
+    """Runs blocking work on the threads of the row `name` of POOLS, starting jobs in submission order.
 
     Args:
         deliver: runs a call on the loop's thread, from any thread.
@@ -52,13 +85,14 @@ class WorkerPool:
         self,
         deliver: Callable[[Callable[[], None]], None],
         *,
-        threads_max: int,
+        threads_max: int | None = None,
         name: str = "barnabas-reader",
         may_run_inline: bool = True,
     ) -> None:
-        assert threads_max >= 1, "a pool without threads"
+        self._row = POOLS.get(name, Pool())
         self._deliver = deliver
-        self._threads_max = threads_max
+        self._threads_max = self._row.threads_max if threads_max is None else threads_max
+        assert self._threads_max >= 1, "a pool without threads"
         self._name = name
         self._may_run_inline = may_run_inline
         self._queue: queue.SimpleQueue[tuple[Work, Done] | None]
@@ -81,17 +115,17 @@ class WorkerPool:
         else:
             self._deliver(partial(self._finished, done, OSError(errno.ENOMEM, "cannot start a thread")))
 
-    def close(self, *, wait: bool = True, drain: bool = False) -> None:
-        """Stop the threads. Queued jobs are dropped unless `drain`; `wait` joins the threads."""
+    def close(self, *, wait: bool | None = None, drain: bool = False) -> None:
+        """Stop the threads as the pool's row says, unless the arguments override it."""
         threads, self._threads = self._threads, []
         if not threads:
             return
         with suppress(queue.Empty):
-            while not drain:
+            while not (drain or self._row.drains):
                 self._queue.get_nowait()
         for _ in threads:
             self._queue.put(None)
-        for thread in threads if wait else ():
+        for thread in threads if (self._row.waits if wait is None else wait) else ():
             thread.join()
 
     def _add_thread(self) -> None:

@@ -24,7 +24,7 @@ def pending_cleanup(services: Services, *, compacts: bool = True) -> Iterator[st
             find(log, high_watermark, rules) for find in (expired_by_time, expired_by_size)
         ):
             logs.retention.check_soon(key)
-            logs.retention.run_step()
+            logs.steps.run(logs.retention.expire())
             yield f"{log.name} has expired segments"
         elif log.config.compact and compacts:
             _roll_if_old(log, now_ms)

@@ -20,6 +20,7 @@ from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.produce import AppendOutcome, AppendPartition
 from barnabas.security.sasl.scram import ITERATIONS_MIN, SALT_BYTES, SCRAM
 from barnabas.testing.seed import Record, Seed, Topic
+from barnabas.timing.steps import StepRunner
 
 
 def apply_seed(services: Services, seed: Seed, warn: Callable[[str], None]) -> None:
@@ -86,6 +87,6 @@ def _write(services: Services, name: str, records: list[Record], *, is_new: bool
         services.replicas.append(acks=0, timeout_ms=0, partitions=[appended], respond=outcomes.append)
         if (result := outcomes.pop().results[0]).error_code:
             if is_empty:  # it holds only part of the seed, and the next startup would not add the rest
-                services.controller.delete_topics(ids=[topic.topic_id])
+                StepRunner().run(services.controller.delete_topics_in_steps((), [topic.topic_id]))
             reason = f"{ErrorCode(result.error_code).name} {result.error_message or ''}"
             raise ValueError(f"a record of topic {name!r} was refused: {reason}".strip())

@@ -17,7 +17,7 @@ from barnabas.tiered.chunks import cut_chunk
 from barnabas.tiered.context import TieredContext
 from barnabas.tiered.layout import BATCHES_NAME, INDEX_NAME, SNAPSHOT_NAME, Chunk, RemoteSegment, SegmentIndex
 from barnabas.tiered.objects import PartitionObjects
-from barnabas.timing.steps import StepRunner, Steps, in_thread, wait_for
+from barnabas.timing.steps import StepRunner, Steps, gather, in_thread
 from barnabas.timing.token_bucket import RECHECK_MS
 
 _PARALLEL_CHUNKS = 4
@@ -128,22 +128,16 @@ def _put_snapshot(objects: PartitionObjects, segment: RemoteSegment, name: str, 
 
 def _run_all(runner: StepRunner, calls: Sequence[Callable[[], Any]]) -> Steps[list[Any]]:
     """Run calls in parallel. When all have ended, return their results or raise the first error."""
-    results: dict[int, Any] = {}
 
-    def run(number: int, resume: Callable[[None], None]) -> Steps[None]:
+    def run(number: int, done: Callable[[Any], None]) -> Steps[None]:
         try:
-            results[number] = yield from in_thread(calls[number])
+            result = yield from in_thread(calls[number])
         except Exception as error:
-            results[number] = error
-        if len(results) == len(calls):
-            resume(None)
+            result = error
+        done(result)
 
-    def start(resume: Callable[[None], None]) -> None:
-        for number in range(len(calls)):
-            runner.run(run(number, resume))
-
-    yield from wait_for(start)
+    results = yield from gather(range(len(calls)), lambda number, done: runner.run(run(number, done)))
     for result in results.values():
         if isinstance(result, Exception):
             raise result
-    return [results[number] for number in range(len(calls))]
+    return list(results.values())

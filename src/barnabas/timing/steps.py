@@ -1,8 +1,9 @@
 """Runs long work, written as a generator, a few milliseconds at a time on the event loop.
 
-A bare `yield` marks a point where other requests may run, so broker state can differ after it. Work that
-cannot be divided and touches no broker state goes to a worker thread with `in_thread`. Short work completes
-inside `StepRunner.run`, exactly like a plain call.
+The generator yields after each item, and `StepRunner` alone decides, by the time used, when other requests
+run. Broker state can therefore differ after each `yield`. Work that cannot be divided goes to a worker thread
+with `in_thread`, and must get only immutable or copied input. Short work completes inside `StepRunner.run`,
+exactly like a plain call.
 """
 
 from collections import deque
@@ -11,7 +12,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from barnabas.base.limits import STEP_US
-from barnabas.system.worker import CALCULATING, RunBlocking, run_inline
+from barnabas.system.worker import RunBlocking, run_inline
 
 T = TypeVar("T")
 Item = TypeVar("Item")
@@ -20,8 +21,6 @@ Wait = Callable[["StepRunner", Callable[[Any], None]], object]
 """Starts something and calls its second argument, at once or later, with the value to resume with."""
 
 Steps = Generator[Wait | None, Any, T]
-
-_ITEMS_PER_STEP = 256
 
 
 def wait_for(start: Callable[[Callable[[Any], None]], object]) -> Steps[Any]:
@@ -79,54 +78,14 @@ def in_thread(work: Callable[[], T]) -> Steps[T]:
     return results.pop()
 
 
-def in_thread_alone(work: Callable[[], T]) -> Steps[T]:
-    """Like `in_thread`, for work on very large collections. A process runs one such calculation at a time.
-
-    Each copy or resize of such a collection holds the GIL. After a system call, the loop waits for the one
-    that is under way. Two threads can hand the GIL to each other instead, so that it waits for many.
-    """
-
-    def alone() -> T:
-        with CALCULATING:
-            return work()
-
-    return in_thread(alone)
-
-
 def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[list[T]]:
-    """Map `function` over `items`, yielding after each 256. Each call must take only microseconds."""
+    """Map `function` over `items`, yielding between them."""
     results: list[T] = []
-    for start in range(0, len(items), _ITEMS_PER_STEP):
-        if start:
+    for item in items:
+        if results:
             yield None
-        results += map(function, items[start : start + _ITEMS_PER_STEP])
+        results.append(function(item))
     return results
-
-
-def run_slice(
-    steps: Steps[None], now_us: Callable[[], int], slice_us: int = STEP_US, steps_max: int | None = None
-) -> bool:
-    """Run a generator, which must not wait, for one time slice or `steps_max` steps; True if it ended."""
-    until_us = now_us() + slice_us
-    return all(count != steps_max and now_us() < until_us for count, _ in enumerate(steps, 1))
-
-
-def run_in_slices(
-    steps: Steps[None],
-    call_soon: Callable[[Callable[[], None]], object],
-    *,
-    steps_max: int,
-    now_us: Callable[[], int] = lambda: 0,
-    slice_us: int = STEP_US,
-) -> None:
-    """Run a generator to its end, one time slice now and one in each later loop iteration.
-
-    For work that must not queue in a `StepRunner`.
-    """
-    if not run_slice(steps, now_us, slice_us, steps_max):
-        call_soon(
-            partial(run_in_slices, steps, call_soon, steps_max=steps_max, now_us=now_us, slice_us=slice_us)
-        )
 
 
 class StepRunner:
@@ -141,7 +100,7 @@ class StepRunner:
     def __init__(
         self,
         now_us: Callable[[], int] = lambda: 0,
-        call_soon: Callable[[Callable[[], None]], None] = lambda call: call(),
+        call_soon: Callable[[Callable[[], Any]], object] = lambda call: call(),
         run_blocking: RunBlocking = run_inline,
     ) -> None:
         self._now_us = now_us
@@ -149,7 +108,7 @@ class StepRunner:
         self.run_blocking = run_blocking
         self._paused: deque[Callable[[], None]] = deque()
 
-    def run(self, steps: Steps[None], value: object = None) -> None:
+    def run(self, steps: Steps[object], value: object = None) -> None:
         """Advance `steps` until it ends, waits or has used its time slice. `steps` must catch its errors."""
         until_us = self._now_us() + STEP_US
         try:
@@ -170,7 +129,7 @@ class StepRunner:
         except StopIteration:
             return
 
-    def _start(self, wait: Wait, steps: Steps[None]) -> list[object]:
+    def _start(self, wait: Wait, steps: Steps[object]) -> list[object]:
         """Start what `steps` waits for. Return [result] if it ended at once, or [] if it ends later."""
         ready: list[object] = []
         deliver: Callable[[object], None] = ready.append
@@ -178,7 +137,7 @@ class StepRunner:
         deliver = partial(self._pause, steps)
         return ready
 
-    def _pause(self, steps: Steps[None], value: object) -> None:
+    def _pause(self, steps: Steps[object], value: object) -> None:
         self._paused.append(partial(self.run, steps, value))
         if len(self._paused) == 1:
             # Twice, so that the sockets are polled first.

@@ -3,7 +3,7 @@
 import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.consumer.regex import NAMES_PER_STEP, RegexResolution, check_regex
+from barnabas.coordinator.consumer.regex import RegexResolution, check_regex
 from tests.support.consumer_members import Members
 
 REFRESH_MS = 600_000
@@ -29,28 +29,18 @@ def test_an_invalid_regex_is_rejected_with_the_reason(regex: str) -> None:
 
 def test_an_expression_must_match_the_whole_name() -> None:
     resolution = RegexResolution(["a.", "(?i)B|c"], ["a", "ab", "abc", "xab", "b", "c", "cc"])
-    assert resolution.step()
+    list(resolution.steps)
     assert resolution.found == {"a.": {"ab"}, "(?i)B|c": {"b", "c"}}
 
 
-def test_a_regex_is_matched_against_a_bounded_number_of_topic_names_per_step() -> None:
-    names = [f"t{number}" for number in range(NAMES_PER_STEP + 1)]
-    resolution = RegexResolution(["t.*"], names)
-    assert not resolution.step()
-    assert len(resolution.found["t.*"]) == NAMES_PER_STEP
-    assert resolution.step()
-    assert resolution.found["t.*"] == set(names)
-
-
-def test_a_large_expression_is_matched_against_few_names_per_step() -> None:
-    resolution = RegexResolution(["(.?){1000}"], [f"t{number}" for number in range(100)])
-    assert not resolution.step()
-    assert len(resolution.found["(.?){1000}"]) == 10
+def test_a_regex_is_matched_against_one_topic_name_per_step() -> None:
+    resolution = RegexResolution(["t.*"], ["t1", "t2", "t3"])
+    assert [len(resolution.found["t.*"]) for _ in resolution.steps] == [1, 2, 3]
 
 
 def test_a_regex_cannot_cause_catastrophic_backtracking() -> None:
     resolution = RegexResolution(["(a+)+b"], ["a" * 249])
-    assert resolution.step()
+    list(resolution.steps)
     assert resolution.found == {"(a+)+b": set()}
 
 

@@ -12,7 +12,7 @@ from barnabas.coordinator.model.group import GroupType
 from barnabas.coordinator.offsets.cleanup import EXPIRE_MORE, TOMBSTONES_MAX, expire_offsets
 from barnabas.coordinator.offsets.commits import commit_offsets, commit_transactional_offsets, delete_offsets
 from barnabas.coordinator.offsets.committed import CommittedOffset, PendingOffsets
-from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_all_in_steps, fetch_offsets
+from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.protocol import messages
@@ -215,25 +215,6 @@ def test_an_offset_with_another_topic_id_is_hidden() -> None:
     assert fetched(groups, [0], topic_id=T_ID) == {0: 1}
     commit(groups, {0: 2}, topic_id=NULL_UUID)
     assert fetched(groups, [0], topic_id=OTHER_ID) == {0: 2}, "nobody knows of which topic"
-
-
-def test_listing_all_offsets_in_steps_shows_no_commit_that_came_after_its_start() -> None:
-    groups = Groups()
-    commit(groups, {0: 1, 1: 2}, metadata="before")
-    everything = messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=G, topics=None)
-
-    def read(function: Any) -> Any:
-        room = ResponseBudget()
-        return groups.read(
-            G, lambda shard, _: function(shard.offsets, everything, require_stable=True, room=room)
-        ).reply
-
-    whole, steps = read(fetch_offsets), read(fetch_all_in_steps)
-    commit(groups, {0: 5, 2: 6}, metadata="after")
-    with pytest.raises(StopIteration) as ended:  # noqa: PT012
-        while True:
-            next(steps)
-    assert ended.value.value == whole != read(fetch_offsets)
 
 
 def test_offset_fetches_fail_once_their_shared_response_size_limit_is_exceeded() -> None:

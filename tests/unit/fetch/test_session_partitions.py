@@ -3,7 +3,7 @@
 import pytest
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch.session_partitions import MARKED_PER_TURN, SessionPartition, SessionPartitions
+from barnabas.fetch.session_partitions import SessionPartition, SessionPartitions
 from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchReason
 from tests.support.replica_setup import (
@@ -17,6 +17,7 @@ from tests.support.replica_setup import (
     replicated,
 )
 from tests.support.session_reader import COUNT, Reader
+from tests.support.slices import slow_runner
 
 
 def quiet_of(broker: Broker, number: int) -> list[SessionPartition]:
@@ -246,9 +247,13 @@ def test_skipped_unchanged_partitions_still_count_in_the_fetch_metric(broker: Br
     assert len(plain.session) == COUNT
 
 
+MARKED_PER_TURN = 250
+
+
 @pytest.fixture
 def crowd(broker: Broker) -> list[Reader]:
     """More sessions on the same partitions than can be marked in one event loop iteration."""
+    broker.fetches.quiet_changes._steps = slow_runner(broker.soon.append, MARKED_PER_TURN)
     made = [Reader(broker) for _ in range(MARKED_PER_TURN + 40)]
     for reader in made:
         reader.reads()

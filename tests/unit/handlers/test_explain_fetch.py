@@ -9,6 +9,7 @@ import pytest
 
 from barnabas.diagnostics.explain.query import FetchQuery, parse_query
 from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending, explain
+from barnabas.diagnostics.local_commands import WAITING
 from barnabas.diagnostics.local_explain import explain as explain_locally
 from barnabas.handlers.services import HandlerSettings
 from barnabas.protocol import messages
@@ -197,7 +198,7 @@ def test_f44_explaining_cold_data_does_not_block_the_event_loop(read_committed: 
     asked = {"topic": TOPIC, "partition": 0, "offset": 20, "read_committed": read_committed}
     pieces = explain_locally(local_services(replicas, replicas.reads), {"fetch": asked})
     turns = 0
-    while (piece := next(pieces)) == b"":
+    while (piece := next(pieces)) is WAITING:
         turns += 1
         assert replicas.helpers, "it waits for nothing"
         replicas.run_workers()

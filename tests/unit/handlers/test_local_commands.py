@@ -7,7 +7,8 @@ import pytest
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.diagnostics import local_commands
-from barnabas.diagnostics.local_commands import LocalCommands
+from barnabas.diagnostics.local_commands import WAITING, LocalCommands
+from tests.support.slices import slow_runner
 
 
 class Loop:
@@ -26,6 +27,10 @@ class Loop:
         for call in calls:
             call()
 
+    def settle(self):
+        while self.calls:
+            self.turn()
+
 
 class Peer:
     def __init__(self):
@@ -39,8 +44,9 @@ class Peer:
 
 @pytest.fixture
 def commands():
-    made = LocalCommands()
-    made.local = SimpleNamespace(reactor=Loop())
+    loop = Loop()
+    made = LocalCommands(slow_runner(loop.call_soon))
+    made.local = SimpleNamespace(reactor=loop)
     return made
 
 
@@ -117,31 +123,30 @@ def test_a_streaming_command_yields_to_the_event_loop_between_chunks(commands):
         yield b"3]"
 
     peer = with_command(commands, walk)
-    assert seen == []
-    for expected in ([0], [0, 1], [0, 1, 2]):
+    for expected in ([], [0], [0, 1], [0, 1, 2]):
         commands.local.reactor.turn()
         assert seen == expected
         assert peer.answer is None
-    commands.local.reactor.turn()
-    commands.local.reactor.turn()
+    commands.local.reactor.settle()
     assert peer.answer == {"result": [0, 1, 2, 3]}
     assert commands.local.reactor.calls == []
 
 
 def test_f44_a_waiting_streaming_command_does_not_spin(commands):
-    peer = with_command(commands, lambda local, arguments: iter([b"", b"7"]))
+    peer = with_command(commands, lambda local, arguments: iter([WAITING, b"7"]))
     loop = commands.local.reactor
     assert loop.calls == []
     [(delay_ms, go_on)] = loop.later
     assert delay_ms > 0
     go_on()
-    loop.turn()
+    loop.settle()
     assert peer.answer == {"result": 7}
 
 
 def test_a_streaming_command_stops_when_its_connection_closes(commands):
     peer = with_command(commands, lambda local, arguments: iter([b"[", b"1,", b"2]"]))
     peer.is_open = False
+    commands.local.reactor.turn()
     commands.local.reactor.turn()
     assert commands.local.reactor.calls == []
     assert peer.answer is None
@@ -153,7 +158,7 @@ def test_a_streaming_command_that_fails_midway_returns_an_error(commands):
         raise ValueError("gone")
 
     peer = with_command(commands, walk)
-    commands.local.reactor.turn()
+    commands.local.reactor.settle()
     assert peer.answer == {"error": "gone"}
 
 

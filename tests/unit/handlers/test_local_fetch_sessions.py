@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from barnabas.diagnostics.local_fetch_sessions import SESSIONS_PER_PIECE, fetch_sessions
+from barnabas.diagnostics.group_statistics import ROWS_PER_PIECE
+from barnabas.diagnostics.local_fetch_sessions import fetch_sessions
 from barnabas.fetch.session_cache import FetchSessionInfo
 
 
@@ -22,7 +23,7 @@ def info(number: int) -> FetchSessionInfo:
     )
 
 
-@pytest.mark.parametrize("count", [0, 1, SESSIONS_PER_PIECE, 2 * SESSIONS_PER_PIECE + 1])
+@pytest.mark.parametrize("count", [0, 1, ROWS_PER_PIECE, 2 * ROWS_PER_PIECE + 1])
 def test_all_sessions_are_listed_in_chunks(count: int) -> None:
     sessions = SimpleNamespace(sessions=lambda now_ms: map(info, range(count)))
     clock = SimpleNamespace(monotonic_ms=lambda: 7)
@@ -30,7 +31,7 @@ def test_all_sessions_are_listed_in_chunks(count: int) -> None:
     pieces = list(fetch_sessions(local, {}))
     told = json.loads(b"".join(pieces))
     assert [session["id"] for session in told] == list(range(count))
-    assert max(map(len, pieces)) < 200 * SESSIONS_PER_PIECE
+    assert max(map(len, pieces)) < 200 * ROWS_PER_PIECE
     for session in told:
         assert session == {
             "id": session["id"], "epoch": 2, "privileged": False, "size": 3, "age_ms": 4000, "idle_ms": 5,

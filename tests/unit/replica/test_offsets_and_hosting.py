@@ -1,5 +1,6 @@
 """ListOffsets, OffsetForLeaderEpoch, DeleteRecords, followers, and which partitions are hosted."""
 
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -15,7 +16,7 @@ from barnabas.metadata.image import (
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation
-from barnabas.replica.hosted_partitions import DELETED_PER_TURN, FIRST_TURN_MS, OPENED_PER_TURN
+from barnabas.replica.hosted_partitions import FIRST_TURN_MS
 from barnabas.replica.offset_requests import (
     DeleteRecordsPartition,
     DeleteRecordsResult,
@@ -255,59 +256,63 @@ def test_hosted_partitions_follow_the_metadata() -> None:
     assert sorted(broker.logs.deleted) == [("events", 0), ("events", 1), ("events", 2)]
 
 
-def test_many_new_partitions_are_opened_over_several_iterations() -> None:
+PER_TURN = 10
+"""Logs that are opened or deleted in a time slice, if each takes a millisecond."""
+
+
+def slow_broker(takes_ms: int = 1) -> Broker:
     setup = Broker(0)
-    opened: list[tuple[bytes, int]] = []
-    setup.manager.partitions.on_opened = opened.extend
-    count = 3 * OPENED_PER_TURN
+    setup.logs.takes_ms = takes_ms
+    return setup
+
+
+def progress(setup: Broker, count: Callable[[], int]) -> list[int]:
+    """Return each value of `count`, from now until the broker is idle."""
+    seen = [count()]
+    while setup.soon:
+        setup.turn()
+        seen.append(count())
+    return list(dict.fromkeys(seen))
+
+
+def test_many_new_partitions_are_opened_over_several_iterations() -> None:
+    setup = slow_broker()
+    reports: list[list[tuple[bytes, int]]] = []
+    hosted, count = setup.manager.partitions, FIRST_TURN_MS + 2 * PER_TURN
+    hosted.on_opened = reports.append
     setup.create("many", OTHER_ID, count)
-    hosted = setup.manager.partitions
-    assert len(hosted) == OPENED_PER_TURN
     last = ("many", count - 1)
     assert hosted.missing_error(*last) is ErrorCode.NOT_LEADER_OR_FOLLOWER, "clients try again"
-    setup.turn()
-    assert len(hosted) == 2 * OPENED_PER_TURN
-    setup.settle()
-    assert len(hosted) == count
-    assert opened == [(OTHER_ID, number) for number in range(OPENED_PER_TURN, count)]
+    assert progress(setup, hosted.__len__) == [FIRST_TURN_MS, FIRST_TURN_MS + PER_TURN, count]
+    assert reports == [
+        [(OTHER_ID, start + number) for number in range(PER_TURN)]
+        for start in (FIRST_TURN_MS, count - PER_TURN)
+    ]
     assert hosted.get(*last).is_leader
 
 
 def test_many_partitions_are_deleted_over_several_iterations() -> None:
-    setup = Broker(0)
-    count = 2 * DELETED_PER_TURN + 5
+    setup = slow_broker()
+    count = 2 * PER_TURN + 5
     setup.create("many", OTHER_ID, count)
     setup.settle()
     setup.replay(messages.RemoveTopicRecord(topic_id=OTHER_ID))
     assert len(setup.manager.partitions) == 0, "nobody reads of them any more"
-    assert len(setup.logs.deleted) == DELETED_PER_TURN
-    setup.turn()
-    assert len(setup.logs.deleted) == 2 * DELETED_PER_TURN
-    setup.settle()
+    assert progress(setup, setup.logs.deleted.__len__) == [PER_TURN, 2 * PER_TURN, count]
     assert setup.logs.deleted == [("many", number) for number in range(count)]
 
 
 def test_a_slow_disk_reduces_the_partitions_opened_or_deleted_per_iteration() -> None:
-    setup = Broker(0)
-    hosted = setup.manager.partitions
-    setup.logs.takes_ms = 6
+    setup = slow_broker(takes_ms=6)
     setup.create("many", OTHER_ID, 30)
-    assert len(hosted) == FIRST_TURN_MS // 6
-    setup.turn()
-    assert len(hosted) == FIRST_TURN_MS // 6 + 3
-    setup.settle()
-    assert len(hosted) == 30
+    assert progress(setup, setup.manager.partitions.__len__) == [*range(FIRST_TURN_MS // 6, 31, 2)]
     setup.replay(messages.RemoveTopicRecord(topic_id=OTHER_ID))
-    assert len(setup.logs.deleted) == 3
-    setup.turn()
-    assert len(setup.logs.deleted) == 6
-    setup.settle()
-    assert len(setup.logs.deleted) == 30
+    assert progress(setup, setup.logs.deleted.__len__) == [*range(2, 31, 2)]
 
 
 def test_a_recreated_topic_does_not_reuse_the_old_logs() -> None:
-    setup = Broker(0)
-    count = 2 * DELETED_PER_TURN
+    setup = slow_broker()
+    count = 2 * FIRST_TURN_MS
     setup.create("many", OTHER_ID, count)
     setup.settle()
     setup.replay(messages.RemoveTopicRecord(topic_id=OTHER_ID))
@@ -319,18 +324,18 @@ def test_a_recreated_topic_does_not_reuse_the_old_logs() -> None:
 
 
 def test_shutdown_finishes_pending_partition_deletions() -> None:
-    setup = Broker(0)
-    setup.create("many", OTHER_ID, DELETED_PER_TURN + 1)
+    setup = slow_broker()
+    setup.create("many", OTHER_ID, PER_TURN + 1)
     setup.settle()
     setup.replay(messages.RemoveTopicRecord(topic_id=OTHER_ID))
     setup.manager.shutdown()
-    assert len(setup.logs.deleted) == DELETED_PER_TURN + 1
+    assert len(setup.logs.deleted) == PER_TURN + 1
 
 
 def test_a_partition_changed_or_deleted_while_queued_for_opening_is_not_opened_again() -> None:
-    setup = Broker(0)
-    setup.create("many", OTHER_ID, 2 * OPENED_PER_TURN)
-    last = 2 * OPENED_PER_TURN - 1
+    setup = slow_broker()
+    setup.create("many", OTHER_ID, 2 * FIRST_TURN_MS)
+    last = 2 * FIRST_TURN_MS - 1
     setup.replay(messages.PartitionChangeRecord(partition_id=last, topic_id=OTHER_ID, leader=LOCAL_ID))
     assert setup.partition(last, "many").is_leader
     kept = setup.partition(last, "many")

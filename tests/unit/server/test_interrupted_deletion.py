@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from barnabas.protocol import messages as m
-from barnabas.replica.hosted_partitions import DELETED_PER_TURN
 from tests.power_loss.machine import ROOT, simulated_parts
+from tests.support.slices import slow_runner
 from tests.support.storage_setup import batch
 from tests.unit.server.simulated_node import SimulatedNode
 
-PARTITIONS = DELETED_PER_TURN + 50
+PARTITIONS = 50
+
+
+def delete_slowly(broker) -> None:
+    partitions = broker.replicas.partitions
+    partitions._steps = slow_runner(partitions._steps.call_soon, 10)
 
 
 def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
@@ -18,6 +23,7 @@ def test_startup_finishes_a_deletion_that_a_kill_interrupted() -> None:
         topic_id = life.create(broker, "t", PARTITIONS)
         for number in (0, PARTITIONS - 1):  # the others have no record, hence no topic id
             life.produce(broker, topic_id, number, batch())
+        delete_slowly(broker)
         request = m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name="t")])
         answer = life.ask(broker, request, 6, until_settled=False)
         assert answer.responses[0].error_code == 0
@@ -40,8 +46,10 @@ def test_a_leftover_log_whose_deletion_record_was_snapshotted_away_becomes_a_str
         topic_id = life.create(broker, "t", PARTITIONS)
         last = PARTITIONS - 1  # not yet deleted when the broker is killed
         life.produce(broker, topic_id, last, batch())
+        delete_slowly(broker)
         request = m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name="t")])
         assert life.ask(broker, request, 6, until_settled=False).responses[0].error_code == 0
+        broker.services.controller.log.write_snapshot(broker.services.image)
         life.machine.kill()
         assert f"t-{last}" in life.machine.disk.list_dir(ROOT)
         for _ in range(2):

@@ -16,6 +16,7 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.system.disk import write_file_durably
+from barnabas.timing.steps import StepRunner
 from tests.support.log_manager_setup import SIZE, LogManagerHarness
 from tests.support.storage_setup import TOPIC_ID, batch
 
@@ -246,12 +247,14 @@ def test_many_rolled_logs_are_flushed_over_several_iterations() -> None:
     logs = [machine.log(manager, partition=number, batches=4) for number in range(4)]
     machine.clock.advance_ms(1000)
     machine.disk.on_operation = lambda *_: machine.clock.advance_ms(10)
+    calls: list = []
+    manager.steps = StepRunner(machine.clock.monotonic_us, calls.append)
     manager.handle_timer(machine.clock.monotonic_ms())
     assert [log.recovery_point for log in logs] == [3, 0, 0, 0]
     machine.disk.on_operation = lambda *_: None
     manager.registry.delete("t", 2)
-    assert manager.next_deadline_ms() <= machine.clock.monotonic_ms()
-    manager.handle_timer(machine.clock.monotonic_ms())
+    while calls:
+        calls.pop(0)()
     assert [log.recovery_point for log in logs] == [3, 3, 0, 3]
     assert not machine.failed
 
@@ -274,7 +277,7 @@ def expire(manager: LogManager) -> int:
     before = manager.retention.dropped_segments
     manager.retention.begin()
     while manager.retention.has_step:
-        manager.retention.run_step()
+        manager.steps.run(manager.retention.expire())
     return manager.retention.dropped_segments - before
 
 
@@ -569,7 +572,7 @@ def test_the_cause_of_an_offline_directory_is_logged_once(
     assert all("flushing t-" in line for line in errors), errors
 
 
-def test_dirty_leader_epoch_files_are_written_over_several_timer_runs_before_the_checkpoint() -> None:
+def test_dirty_leader_epoch_files_are_written_over_several_iterations_before_the_checkpoint() -> None:
     machine = LogManagerHarness()
     manager = machine.start()
     logs = [machine.log(manager, partition=number, batches=2) for number in range(3)]
@@ -577,7 +580,12 @@ def test_dirty_leader_epoch_files_are_written_over_several_timer_runs_before_the
         log.delete_records(1, 2)
     machine.clock.advance_ms(100_000)
     machine.disk.on_operation = lambda *_: machine.clock.advance_ms(20)
-    for left in (2, 1, 0):
-        manager.handle_timer(machine.clock.monotonic_ms())
-        assert sum(log.leader_epochs.dirty for log in logs) == left
+    calls: list = []
+    manager.steps = StepRunner(machine.clock.monotonic_us, calls.append)
+    manager.handle_timer(machine.clock.monotonic_ms())
+    left = [sum(log.leader_epochs.dirty for log in logs)]
+    while calls:
+        calls.pop(0)()
+        left.append(sum(log.leader_epochs.dirty for log in logs))
+    assert list(dict.fromkeys(left)) == [2, 1, 0]
     assert "t 2 " in machine.text("/a/recovery-point-offset-checkpoint")

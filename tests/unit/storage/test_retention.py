@@ -2,6 +2,7 @@
 
 import random
 from collections import deque
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager, LogManagerConfig
 from barnabas.storage.segment_age import read_max_timestamp
-from barnabas.system.worker import Done, Work
+from barnabas.system.worker import Done, Work, run_inline
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
@@ -59,16 +60,14 @@ class RetentionHarness:
         """Run one worker job; return how many were queued."""
         count = len(self.given)
         if self.given:
-            work, done = self.given.popleft()
-            work()
-            done(None)
+            run_inline(*self.given.popleft())
         return count
 
     def search(self) -> None:
         """Run a retention check of all logs."""
         self.manager.retention.begin()
         while self.manager.retention.has_step or self.given:
-            self.manager.retention.run_step()
+            self.manager.steps.run(self.manager.retention.expire())
             self.run_worker()
 
 
@@ -92,7 +91,7 @@ def test_time_indexes_of_sealed_segments_are_read_off_the_event_loop() -> None:
     read: list[str] = []
     machine.disk.on_operation = lambda what, path: read.append(path) if what == "read" else None
     manager.retention.begin()
-    manager.retention.run_step()
+    manager.steps.run(manager.retention.expire())
     assert not [path for path in read if "timeindex" in path]
     assert log.log_start_offset == 0
     assert not manager.retention.has_step, "it goes on by itself"
@@ -113,22 +112,18 @@ def test_the_check_of_a_log_stops_at_its_first_unexpired_segment() -> None:
     assert manager.registry.logs
 
 
-def test_each_iteration_handles_a_bounded_number_of_logs_and_segments(
+def test_each_step_deletes_a_bounded_number_of_segments(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(retention, "LOGS_PER_TURN", 3)
     monkeypatch.setattr(retention, "SEGMENTS_PER_TURN", 4)
     machine = RetentionHarness()
     logs = [machine.log(partition, batches=21) for partition in range(4)]
     machine.clock.advance_ms(WEEK_MS + 1)
     manager = machine.manager
     manager.retention.begin()
-    turns = []
-    while manager.retention.has_step:
-        before = manager.retention.dropped_segments
-        manager.retention.run_step()
-        turns.append(manager.retention.dropped_segments - before)
-    assert max(turns) <= 3 + 4, "a log is begun when there is room for one"
+    totals = [0, *(manager.retention.dropped_segments for _ in manager.retention.expire())]
+    turns = [after - before for before, after in pairwise(totals)]
+    assert max(turns) == 4
     assert sum(turns) == 4 * 11
     assert all(log.size == 0 for log in logs)
 
@@ -263,7 +258,7 @@ def test_a_failed_read_takes_the_directory_offline() -> None:
 
     machine.disk.on_operation = refuse
     manager.retention.begin()
-    manager.retention.run_step()
+    manager.steps.run(manager.retention.expire())
     machine.run_worker()
     assert not manager.directories[0].online
     assert not manager.retention.has_step
@@ -276,7 +271,7 @@ def test_deleting_a_segment_while_its_age_is_read_is_not_a_disk_failure(meanwhil
     manager = machine.restart()
     log = machine.log()
     manager.retention.begin()
-    manager.retention.run_step()
+    manager.steps.run(manager.retention.expire())
     if meanwhile == "dropped":
         log.delete_records(4, 6)
     else:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from barnabas.base.sorting import sorted_in_parts
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 
 
@@ -29,7 +28,7 @@ def assign_range(
     assignment: dict[str, Partitions] = {}
     for member_id in ordered:
         mine = {}
-        for topic_id in sorted_in_parts(members[member_id].topic_ids):  # for a deterministic result
+        for topic_id in sorted(members[member_id].topic_ids):  # for a deterministic result
             share, extra = divmod(partition_counts[topic_id], subscribers[topic_id])
             before = dealt[topic_id]
             dealt[topic_id] = before + 1

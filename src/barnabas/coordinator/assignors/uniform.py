@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from barnabas.base.sorting import sorted_in_parts
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.uniform_mixed import assign_mixed
 
@@ -33,7 +32,7 @@ def _assign_homogeneous(
     topic_ids = next(iter(members.values())).topic_ids
     if not topic_ids:
         return {member_id: {} for member_id in members}
-    free = _unowned(members, sorted_in_parts(topic_ids), partition_counts)
+    free = _unowned(members, sorted(topic_ids), partition_counts)
     quota_min, extras = divmod(sum(partition_counts[topic_id] for topic_id in topic_ids), len(members))
     kept: dict[str, Partitions] = {}
     wanting: dict[str, int] = {}

@@ -17,7 +17,6 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from barnabas.base.sorting import sorted_in_parts
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 
 _ROUNDS_MAX: Final = 16
@@ -57,7 +56,7 @@ class _AssignmentBuilder:
                         self.owners[topic_id][partition] = index
                 else:
                     self._changed.add(index)
-        self._ordered = sorted_in_parts(self.owners, key=self._topic_order)
+        self._ordered = sorted(self.owners, key=self._topic_order)
 
     def _topic_order(self, topic_id: bytes) -> tuple[float, int, tuple[int, ...]]:
         subscribers = len(self._subscribers[topic_id])

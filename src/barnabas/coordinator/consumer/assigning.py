@@ -2,6 +2,7 @@
 
 The old target assignment stays in effect until the thread finishes, as it does within the assignment interval
 (KIP-1263). The next heartbeat of any member uses the result if the assignor's input is unchanged.
+That input must be immutable or a copy, because the group changes while the thread runs.
 """
 
 from collections.abc import Mapping
@@ -14,7 +15,7 @@ from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.assignor import ASSIGNORS
 from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome
-from barnabas.timing.steps import Steps, in_thread_alone
+from barnabas.timing.steps import Steps, in_thread
 
 Targets = TypeVar("Targets")
 
@@ -64,7 +65,7 @@ class Assigner:
 
         `size` counts partitions and subscriptions. Small work runs inline. Large work runs on a worker
         thread, and a later call with the same `inputs`, by default its arguments, gets the result. With
-        `keep`, so do further calls, until `drop_result`.
+        `keep`, the result stays until `drop_result`, so that a failed append does not repeat the work.
         """
         if size <= INLINE_ASSIGNMENT_SIZE_MAX:
             return work()
@@ -72,7 +73,7 @@ class Assigner:
 
         def compute(run: _Run) -> Steps[None]:
             try:
-                run.targets = yield from in_thread_alone(work)
+                run.targets = yield from in_thread(work)
             finally:
                 run.is_running = False
 

@@ -12,7 +12,7 @@ from barnabas.coordinator.consumer.epoch_groups import EpochGroups
 from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import ConsumerGroupMember
 from barnabas.coordinator.consumer.migration import downgrade, may_downgrade, remaining_members
-from barnabas.coordinator.consumer.topics import GroupTopics, may_lag
+from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import Group, GroupContext
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
@@ -74,9 +74,7 @@ class ConsumerGroupCore(EpochGroups[ConsumerGroup]):
                 made.append(records.regex_tombstone(group_id, regex))
                 after.count_regex_topics(resolved.topics, ())
         epoch = group.group_epoch + 1
-        is_lagging = may_lag(after.topic_count)
-        metadata_hash = group.recheck() if is_lagging else self.topics.metadata_hash(after.topics)
-        made.append(records.group_epoch_record(group_id, epoch, metadata_hash))
+        made.append(records.group_epoch_record(group_id, epoch, self.topics.metadata_hash(after.topics)))
         if len(members) == len(group.members):
             # The group is empty: nothing needs assigning, and the next member need not wait.
             made.append(records.target_epoch_record(group_id, epoch, 0))

@@ -40,7 +40,6 @@ class EpochGroup(ABC, Generic[Member, Target]):
     """The state that both group types replay, and their common part of the `Group` interface.
 
     Attributes:
-        changes: counts the records that were replayed into it.
         group_epoch: bumped when members or topics change.
         metadata_hash: of the group's topics at the last bump.
         assignment_epoch: the group epoch that the target assignments were computed for; -1 after its
@@ -54,7 +53,6 @@ class EpochGroup(ABC, Generic[Member, Target]):
         "_state",
         "assigned_at_ms",
         "assignment_epoch",
-        "changes",
         "group_epoch",
         "group_id",
         "members",
@@ -68,7 +66,6 @@ class EpochGroup(ABC, Generic[Member, Target]):
 
     def __init__(self, group_id: str) -> None:
         self.group_id = group_id
-        self.changes = 0
         self.group_epoch = FIRST_EPOCH
         self.metadata_hash = 0
         self.assignment_epoch = FIRST_EPOCH

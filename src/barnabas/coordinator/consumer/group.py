@@ -35,7 +35,6 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
         has_partition_metadata_record: Kafka before 4.1 wrote one; it is deleted at the next change.
         checked_at_epoch: the group epoch when topic metadata was last checked; None forces a check. Not
             stored.
-        rechecks: counts the calls of `recheck`, each of which outdates a hash that is being calculated.
         resolved_topics_created: `ConsumerGroupCore.topics_created` at the last regex resolution; None forces
             one. Not stored.
     """
@@ -46,7 +45,6 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
         "classic_member_count",
         "classic_protocols",
         "has_partition_metadata_record",
-        "rechecks",
         "resolved_regexes",
         "resolved_topics_created",
         "subscriptions",
@@ -64,15 +62,8 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
         self.resolved_regexes: dict[str, ResolvedRegex] = {}
         self.has_partition_metadata_record = False
         self.checked_at_epoch: int | None = None
-        self.rechecks = 0
         self.resolved_topics_created: int | None = None
         self._partition_epochs: dict[bytes, dict[int, int]] = {}
-
-    def recheck(self) -> int:
-        """Make the next heartbeat hash the topics again; return the stored hash."""
-        self.checked_at_epoch = None
-        self.rechecks += 1
-        return self.metadata_hash
 
     # Queries
 

@@ -8,7 +8,6 @@ Reading order: member, group, heartbeat, update, reconcile, core, resolution, cl
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -16,7 +15,7 @@ from barnabas.coordinator.consumer import classic as consumer_group_classic
 from barnabas.coordinator.consumer import heartbeat as consumer_group_heartbeat
 from barnabas.coordinator.consumer import replay as consumer_group_replay
 from barnabas.coordinator.consumer.core import ConsumerGroupCore
-from barnabas.coordinator.consumer.description import describe, describe_in_steps
+from barnabas.coordinator.consumer.description import describe_in_steps
 from barnabas.coordinator.consumer.epoch_group import ConsumerGroupState
 from barnabas.coordinator.consumer.member import MemberState
 from barnabas.coordinator.model.group import Group, GroupClient, GroupContext
@@ -27,7 +26,6 @@ from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:
     from barnabas.coordinator.classic.groups import ClassicGroups
-    from barnabas.coordinator.runtime.pacing import Pacer
     from barnabas.metadata.image_types import MetadataDelta
 
 
@@ -63,8 +61,6 @@ class ConsumerGroups:
         request: messages.ConsumerGroupHeartbeatRequest,
         api_version: int,
         now_ms: int,
-        *,
-        pacer: Pacer | None = None,
     ) -> Outcome[messages.ConsumerGroupHeartbeatResponse]:
         """Join (epoch 0), heartbeat, or leave (-1; -2 for a static member that will return); KIP-848.
 
@@ -73,15 +69,7 @@ class ConsumerGroups:
                 UNKNOWN_MEMBER_ID, FENCED_MEMBER_EPOCH, UNRELEASED_INSTANCE_ID, FENCED_INSTANCE_ID,
                 INVALID_REGULAR_EXPRESSION.
         """
-        return consumer_group_heartbeat.heartbeat(
-            self._core, client, request, api_version, now_ms, pacer=pacer
-        )
-
-    def describe(
-        self, group_ids: Sequence[str]
-    ) -> list[messages.ConsumerGroupDescribeResponseDescribedGroup]:
-        """Describe consumer groups in request order; any other id gets GROUP_ID_NOT_FOUND."""
-        return describe(self._core, group_ids)
+        return consumer_group_heartbeat.heartbeat(self._core, client, request, api_version, now_ms)
 
     def describe_in_steps(self, group_id: str) -> Steps[messages.ConsumerGroupDescribeResponseDescribedGroup]:
         """Return a generator that describes one group a member at a time, or raise GROUP_ID_NOT_FOUND."""
@@ -176,8 +164,9 @@ class ConsumerGroups:
         if not names:
             return
         for group in self._core.all():
-            if group.subscriptions.by_name.has_any(names) or group.subscriptions.by_regex.has_any(names):
-                group.recheck()
+            topics = group.subscriptions.topics
+            if any(name in topics for name in names):
+                group.checked_at_epoch = None
 
     @property
     def rebalances(self) -> int:

@@ -7,9 +7,7 @@ joins or sends a full request.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 from barnabas.base.uuids import random_uuid, uuid_text
@@ -33,10 +31,9 @@ from barnabas.coordinator.consumer.member import (
 from barnabas.coordinator.consumer.migration import upgrade
 from barnabas.coordinator.consumer.reconcile import OwnedPartitions
 from barnabas.coordinator.consumer.resolution import RegexChange, note_regex
-from barnabas.coordinator.consumer.update import ConsumerGroupUpdate, size_of
+from barnabas.coordinator.consumer.update import ConsumerGroupUpdate
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
-from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.protocol import messages
 
 if TYPE_CHECKING:
@@ -49,13 +46,7 @@ Response = messages.ConsumerGroupHeartbeatResponse
 
 
 def heartbeat(
-    core: ConsumerGroupCore,
-    client: GroupClient,
-    request: Request,
-    api_version: int,
-    now_ms: int,
-    *,
-    pacer: Pacer | None = None,
+    core: ConsumerGroupCore, client: GroupClient, request: Request, api_version: int, now_ms: int
 ) -> Outcome[Response]:
     """Handle a ConsumerGroupHeartbeat: a member joins, leaves or moves towards its target assignment.
 
@@ -71,45 +62,31 @@ def heartbeat(
         group = group_to_join(core, request.group_id, made)
     else:
         group = core.group(request.group_id, "Consumer group")
-    if pacer is None or (made and group.members):  # an upgrade has effects at once
-        pacer = Pacer()
     check_room(group, config, request.member_id, request.instance_id)
     if is_joining and request.member_id not in group.members:
         core.context.check_memory(is_new_group=request.group_id not in core.groups)
-    owned = None
-    if request.topic_partitions is not None:
-        owned = pacer.once("owned", len(request.topic_partitions) // 2, None, partial(_owned, request))
+    owned = _owned(request)
     # In version 0 the coordinator generates the member id.
-    member_id = request.member_id or pacer.once(
-        "id", 0, None, lambda: uuid_text(random_uuid(core.context.entropy))
-    )
-    before = _find_member(group, member_id, request, owned, made, pacer=pacer)
-    if names := request.subscribed_topic_names:
-        member = pacer.once(
-            "member", len(names) // 8, before, partial(_updated_member, before, client, request)
-        )
-    else:
-        member = _updated_member(before, client, request)
-    update = ConsumerGroupUpdate(core, group, before, member, made, now_ms, pacer)
+    member_id = request.member_id or uuid_text(random_uuid(core.context.entropy))
+    before = _find_member(group, member_id, request, owned, made)
+    update = ConsumerGroupUpdate(core, group, before, _updated_member(before, client, request), made, now_ms)
     names_changed = update.note_member()
-    deferred: list[Callable[[], None]] = []
-    regex_change = note_regex(core, update, now_ms, client.may_describe, defer=deferred.append)
+    regex_change = note_regex(core, update, now_ms, client.may_describe)
     update.raise_epoch(
         bump=names_changed or regex_change is RegexChange.UPDATED_AND_RESOLVED or update.changes_assignor()
     )
     target_epoch, target = update.find_target()
-    update.plan_move(
+    update.move_member(
         target_epoch,
         target,
         subscription_changed=names_changed or regex_change is not RegexChange.NONE,
         owned=owned,
     )
-    response = _response(request, before, update.member, config.consumer_heartbeat_interval_ms, pacer)
-    update.finish()
-    for start in deferred:
-        start()
     core.start_session(group.group_id, member_id, config.consumer_session_timeout_ms)
-    return Outcome(records=made, response=response)
+    return Outcome(
+        records=made,
+        response=_response(request, before, update.member, config.consumer_heartbeat_interval_ms),
+    )
 
 
 def group_to_join(core: ConsumerGroupCore, group_id: str, made: list[CoordinatorRecord]) -> ConsumerGroup:
@@ -144,8 +121,6 @@ def _find_member(
     request: Request,
     owned: OwnedPartitions | None,
     made: list[CoordinatorRecord],
-    *,
-    pacer: Pacer,
 ) -> ConsumerGroupMember:
     is_joining = request.member_epoch == JOIN_EPOCH
     if request.instance_id is None:
@@ -163,26 +138,19 @@ def _find_member(
         return group.members.get(member_id) or ConsumerGroupMember(member_id=member_id)
     if not existing.uses_classic_protocol:
         check_released(existing, member_id, request.instance_id)
-    return replace_static_member(group, existing, member_id, made, pacer)
+    return replace_static_member(group, existing, member_id, made)
 
 
 def replace_static_member(
-    group: ConsumerGroup,
-    existing: ConsumerGroupMember,
-    member_id: str,
-    made: list[CoordinatorRecord],
-    pacer: Pacer | None = None,
+    group: ConsumerGroup, existing: ConsumerGroupMember, member_id: str, made: list[CoordinatorRecord]
 ) -> ConsumerGroupMember:
     """Return a static member with a new member id; append the records of that replacement to `made`."""
     member = replace(existing, member_id=member_id, member_epoch=JOIN_EPOCH, previous_member_epoch=JOIN_EPOCH)
     group_id = group.group_id
     made.extend(records.member_tombstones(group_id, existing.member_id))
-    add, target = (pacer or Pacer()).record, group.target(existing.member_id)
-    made += (
-        add("old member", len(member.subscribed_topic_names), records.member_record, group_id, member),
-        add("old target", size_of(target), records.target_record, group_id, member_id, target),
-        add("old assignment", size_of(member.assigned), records.current_assignment_record, group_id, member),
-    )
+    made.append(records.member_record(group_id, member))
+    made.append(records.target_record(group_id, member_id, group.target(existing.member_id)))
+    made.append(records.current_assignment_record(group_id, member))
     _log.debug("group %r: member %r replaces %r", group_id, member_id, existing.member_id)
     return member
 
@@ -225,25 +193,19 @@ def _or_default(text: str | None, otherwise: str | None) -> str | None:
 
 
 def _response(
-    request: Request,
-    before: ConsumerGroupMember,
-    after: ConsumerGroupMember,
-    heartbeat_interval_ms: int,
-    pacer: Pacer,
+    request: Request, before: ConsumerGroupMember, after: ConsumerGroupMember, heartbeat_interval_ms: int
 ) -> Response:
     is_full = (
         request.rebalance_timeout_ms != -1
         and (request.subscribed_topic_names is not None or request.subscribed_topic_regex is not None)
         and request.topic_partitions is not None
     )
-    assignment, assigned = None, after.assigned
-    if request.member_epoch == JOIN_EPOCH or is_full or before.assigned != assigned:
-        assignment = pacer.once("response", size_of(assigned) // 2, assigned, partial(_assignment, assigned))
+    sends_assignment = request.member_epoch == JOIN_EPOCH or is_full or before.assigned != after.assigned
     return Response(
         member_id=after.member_id,
         member_epoch=after.member_epoch,
         heartbeat_interval_ms=heartbeat_interval_ms,
-        assignment=assignment,
+        assignment=_assignment(after.assigned) if sends_assignment else None,
     )
 
 

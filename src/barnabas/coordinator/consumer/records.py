@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from barnabas.base.sorting import sorted_in_parts
 from barnabas.coordinator.assignors.assignments import Partitions
 from barnabas.coordinator.consumer.member import ConsumerGroupMember, PartitionEpochs
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
@@ -51,7 +50,7 @@ def member_record(group_id: str, member: ConsumerGroupMember) -> CoordinatorReco
             rack_id=member.rack_id,
             client_id=member.client_id,
             client_host=member.client_host,
-            subscribed_topic_names=sorted_in_parts(member.subscribed_topic_names),
+            subscribed_topic_names=sorted(member.subscribed_topic_names),
             subscribed_topic_regex=member.subscribed_topic_regex,
             rebalance_timeout_ms=member.rebalance_timeout_ms,
             server_assignor=member.server_assignor,
@@ -136,7 +135,7 @@ def regex_record(
     return CoordinatorRecord(
         messages.ConsumerGroupRegularExpressionKey(group_id=group_id, regular_expression=regex),
         messages.ConsumerGroupRegularExpressionValue(
-            topics=sorted_in_parts(topics), version=version, timestamp=resolved_at_ms
+            topics=sorted(topics), version=version, timestamp=resolved_at_ms
         ),
     )
 

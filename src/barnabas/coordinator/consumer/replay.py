@@ -38,7 +38,6 @@ def replay_into(groups: Groups, kind: type[Any], replays: Replays, key: Any, val
     group = _group(groups, kind, key.group_id, value)
     if group is None:
         return
-    group.changes += 1
     if value is None and key.api_key == min(replays):
         _check_empty(group)
         del groups[group.group_id]

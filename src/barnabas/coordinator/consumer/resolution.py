@@ -13,7 +13,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection
 from enum import Enum
-from functools import partial
 from typing import Final
 
 from barnabas.base.errors import ApiError
@@ -27,21 +26,16 @@ from barnabas.coordinator.consumer.regex import (
     ResolvedRegex,
     check_regex,
 )
-from barnabas.coordinator.consumer.topics import TOPIC_SIZE, may_lag
 from barnabas.coordinator.consumer.update import ConsumerGroupUpdate
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
-from barnabas.coordinator.runtime.pacing import Pacer, encoded_ahead
 from barnabas.timing.steps import Steps
 
 _log = logging.getLogger(__name__)
 
 _TIMER: Final = "consumer regex"
-_THREAD_WAIT_MS: Final = 600_000
+_MATCHING_MS_MAX: Final = 600_000
 
 _UNRESOLVED: Final = ResolvedRegex()
-
-_Results = dict[str, tuple[frozenset[str], CoordinatorRecord]]
-"""Regex -> its topics and their record."""
 
 
 class RegexChange(Enum):
@@ -57,14 +51,9 @@ def note_regex(
     update: ConsumerGroupUpdate,
     now_ms: int,
     may_describe: Callable[[str], bool] | None = None,
-    *,
-    defer: Callable[[Callable[[], None]], None] = lambda start: start(),
 ) -> RegexChange:
     """Validate a member's regex and return how it changed; schedule matching it to topics when due.
 
-    Args:
-        defer: gets the call that schedules it. A run that may yet be abandoned must not make that call,
-            because the matching would end before the member is stored, and hold back the next one.
     Raises:
         ApiError: INVALID_REGULAR_EXPRESSION.
     """
@@ -89,7 +78,7 @@ def note_regex(
                 if regex:
                     after.add(regex, step)
         if len(after) and _is_due(core, group, is_new or len(after) != len(group.resolved_regexes), now_ms):
-            defer(partial(_start_resolution, core, group.group_id, list(after), now_ms, may_describe))
+            _start_resolution(core, group.group_id, list(after), now_ms, may_describe)
     return change
 
 
@@ -113,53 +102,35 @@ def _start_resolution(
     now_ms: int,
     may_describe: Callable[[str], bool] | None,
 ) -> None:
-    resolution: RegexResolution | None = None
-    pacer = Pacer()
     topics_created = core.topics_created
     version = core.context.metadata_offset()
 
-    def step(_: int) -> Outcome[None]:
-        nonlocal resolution, pacer
-        if resolution is None:
-            resolution = RegexResolution(regexes, list(core.context.image.topics), may_describe)
-        if not resolution.step():
-            core.context.timers.schedule((_TIMER, group_id), 0, step)
-            return Outcome()
-        outcome = pacer.run(store, resolution.found)
-        if outcome.response is pacer:
-            _hold_back(core, group_id, _THREAD_WAIT_MS)
-            core.context.steps.run(catch_up())
-            return Outcome()
-        pacer = Pacer()  # if the append fails, nothing is kept until the retry
-        return outcome
+    def start(_: int) -> Outcome[None]:
+        _hold_back(core, group_id, _MATCHING_MS_MAX)
+        core.context.steps.run(match())
+        return Outcome()
 
-    def catch_up() -> Steps[None]:
-        yield from pacer.catch_up()
-        core.context.timers.schedule((_TIMER, group_id), 0, step)
+    def match() -> Steps[None]:
+        resolution = RegexResolution(regexes, list(core.context.image.topics), may_describe)
+        yield from resolution.steps
+        resolved = {
+            regex: ResolvedRegex(topics=frozenset(topics), version=version, resolved_at_ms=now_ms)
+            for regex, topics in resolution.found.items()
+        }
+        core.context.timers.schedule(
+            (_TIMER, group_id), 0, lambda _: _resolution_outcome(core, group_id, resolved, topics_created)
+        )
 
-    def store(found: dict[str, set[str]]) -> Outcome[None]:
-        def encode() -> _Results:
-            return {
-                regex: (
-                    frozenset(topics),
-                    encoded_ahead(records.regex_record(group_id, regex, topics, version, now_ms)),
-                )
-                for regex, topics in found.items()
-            }
-
-        results = pacer.once("records", TOPIC_SIZE * sum(map(len, found.values())), None, encode)
-        return _resolution_outcome(core, group_id, results, topics_created)
-
-    core.context.timers.schedule((_TIMER, group_id), 0, step)
+    core.context.timers.schedule((_TIMER, group_id), 0, start)
 
 
 def _hold_back(core: ConsumerGroupCore, group_id: str, delay_ms: int) -> None:
-    """Keep heartbeats from starting a resolution."""
+    """Keep heartbeats from starting a resolution for this long."""
     core.context.timers.schedule((_TIMER, group_id), delay_ms, lambda _: Outcome())
 
 
 def _resolution_outcome(
-    core: ConsumerGroupCore, group_id: str, results: _Results, topics_created: int
+    core: ConsumerGroupCore, group_id: str, resolved: dict[str, ResolvedRegex], topics_created: int
 ) -> Outcome[None]:
     """Return the outcome that stores the regexes' topics and bumps the group epoch if they changed.
 
@@ -169,21 +140,21 @@ def _resolution_outcome(
     if not isinstance(group, ConsumerGroup):
         return Outcome()
     made: list[CoordinatorRecord] = []
-    changes = []
-    for regex, (topics, record) in results.items():
-        if regex in group.subscriptions.regexes:
-            made.append(record)
-            if (before := group.resolved_regexes.get(regex, _UNRESOLVED).topics) != topics:
-                changes.append((before, topics))
-    if may_lag(group.subscriptions.topic_count + sum(len(topics) for _, topics in changes)):
-        metadata_hash = group.recheck() if changes else group.metadata_hash
-    else:
-        after = group.subscriptions.copy()
-        for change in changes:
-            after.count_regex_topics(*change)
-        metadata_hash = core.topics.metadata_hash(after.topics)
+    after = group.subscriptions.copy()
+    bump = False
+    for regex, result in resolved.items():
+        if regex not in group.subscriptions.regexes:
+            continue
+        before = group.resolved_regexes.get(regex, _UNRESOLVED)
+        if before.topics != result.topics:
+            bump = True
+            after.count_regex_topics(before.topics, result.topics)
+        made.append(
+            records.regex_record(group_id, regex, result.topics, result.version, result.resolved_at_ms)
+        )
+    metadata_hash = core.topics.metadata_hash(after.topics)
     epoch = group.group_epoch
-    if changes or metadata_hash != group.metadata_hash:
+    if bump or metadata_hash != group.metadata_hash:
         epoch += 1
         made.append(records.group_epoch_record(group_id, epoch, metadata_hash))
         _log.debug(
@@ -195,7 +166,7 @@ def _resolution_outcome(
         if error is None and isinstance(current, ConsumerGroup):
             current.resolved_topics_created = topics_created
         elif error is not None and not is_passing(error.code):
-            # The same records would fail again. A later heartbeat matches the topics and regexes of its time.
+            # The same records would fail again, so a later heartbeat matches the regexes afresh.
             _hold_back(core, group_id, RESOLVE_INTERVAL_MIN_MS)
 
     return Outcome(records=made, appended=appended)

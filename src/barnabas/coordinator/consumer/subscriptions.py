@@ -7,7 +7,6 @@ change before anything is written.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from itertools import chain
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -29,15 +28,8 @@ class Counts:
         else:
             self._counts.pop(name, None)
 
-    def add_all(self, names: Iterable[str], step: int) -> None:
-        for name in names:
-            self.add(name, step)
-
     def get(self, name: str) -> int:
         return self._counts.get(name, 0)
-
-    def has_any(self, names: set[str]) -> bool:
-        return not self._counts.keys().isdisjoint(names)  # goes through the smaller one
 
     def copy(self) -> Counts:
         return Counts(dict(self._counts))
@@ -84,11 +76,6 @@ class Subscriptions:
             return _Names(self.by_name)
         return _Names(self.by_name, self.by_regex)
 
-    @property
-    def topic_count(self) -> int:
-        """A topic that is both named and matched counts twice."""
-        return len(self.by_name) + len(self.by_regex)
-
     def copy(self) -> Subscriptions:
         made = Subscriptions()
         made.by_name = self.by_name.copy()
@@ -105,8 +92,8 @@ class Subscriptions:
         old_names = frozenset() if before is None else before.subscribed_topic_names
         new_names = frozenset() if after is None else after.subscribed_topic_names
         if old_names != new_names:
-            self.by_name.add_all(old_names, -1)
-            self.by_name.add_all(new_names, 1)
+            _step(self.by_name, old_names, -1)
+            _step(self.by_name, new_names, 1)
         if before is not None:
             if before.subscribed_topic_regex:
                 self.regexes.add(before.subscribed_topic_regex, -1)
@@ -119,8 +106,8 @@ class Subscriptions:
                 self.assignors.add(after.server_assignor, 1)
 
     def count_regex_topics(self, before: Iterable[str], after: Iterable[str]) -> None:
-        self.by_regex.add_all(before, -1)
-        self.by_regex.add_all(after, 1)
+        _step(self.by_regex, before, -1)
+        _step(self.by_regex, after, 1)
 
     def are_homogeneous(self, member_count: int) -> bool:
         """Whether all members name the same topics, or all use the same regex and name none."""
@@ -144,8 +131,12 @@ class _Names(Collection[str]):
     def __iter__(self) -> Iterator[str]:
         if len(self._counts) == 1:
             return iter(self._counts[0])
-        named, matched = self._counts
-        return chain(named, (name for name in matched if name not in named))
+        return iter(set().union(*self._counts))
 
     def __len__(self) -> int:
         return len(self._counts[0]) if len(self._counts) == 1 else sum(1 for _ in self)
+
+
+def _step(counts: Counts, names: Iterable[str], step: int) -> None:
+    for name in names:
+        counts.add(name, step)

@@ -6,10 +6,6 @@ Apache Kafka's: XXH3 over little-endian fields and UTF-16 strings, as hash4j enc
 
 A topic's hash is cached until its TopicImage is replaced. As in Apache Kafka, broker racks are read when the
 hash is computed and are not watched for changes.
-
-A group of very many topics cannot be hashed in one step, so its stored hash may lag. A change that bumps its
-epoch anyway keeps the old hash. Heartbeats then hash it on a worker thread until a result is still current
-when it arrives. That can bump the epoch once more than Apache Kafka would.
 """
 
 from __future__ import annotations
@@ -20,28 +16,18 @@ from typing import Final
 
 import xxhash
 
-from barnabas.base.sorting import sorted_in_parts
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.image_types import MetadataDelta, TopicImage
-
-TOPIC_SIZE: Final = 4
-"""The work for one topic of a subscription or an assignment, for a `Pacer`."""
-
-PROMPT_TOPICS_MAX = 15_000
-"""The hash of a group that has more topics may lag."""
 
 _MAGIC: Final = 0
 """Version of the hash."""
 
 
 class GroupTopics:
-    """`changes` counts the metadata changes that affected a topic."""
-
-    __slots__ = ("changes", "image")
+    __slots__ = ("image",)
 
     def __init__(self, image: MetadataImage) -> None:
         self.image = image
-        self.changes = 0
 
     def topic_ids(self, names: Iterable[str]) -> frozenset[bytes]:
         """Return the ids of the named topics, skipping those that do not exist."""
@@ -52,7 +38,7 @@ class GroupTopics:
         """Return a signed hash of the topics' metadata, to detect changes; 0 when none of them exists."""
         topics = self.image.topics
         # Topic names are ASCII, so this is Java's order.
-        existing = [topics[name] for name in sorted_in_parts([one for one in names if one in topics])]
+        existing = [topics[name] for name in sorted([one for one in names if one in topics])]
         if not existing:
             return 0
         return _signed(xxhash.xxh3_64_intdigest(b"".join(map(self._packed_hash, existing))))
@@ -62,24 +48,13 @@ class GroupTopics:
         names = {topic.name for topic in (*delta.topics_created.values(), *delta.topics_deleted.values())}
         by_id = self.image.topics_by_id
         names.update(by_id[topic_id].name for topic_id, _ in delta.partitions_changed if topic_id in by_id)
-        self.changes += bool(names)
         return names
 
-    def forget(self, name: str) -> None:
-        """Discard a topic's cached hash."""
-        if topic := self.image.topics.get(name):
-            topic.group_hash = (-1, b"")
-
     def _packed_hash(self, topic: TopicImage) -> bytes:
-        # A worker thread can find a topic to which the event loop is still adding partitions.
         kept, count = topic.group_hash, len(topic.partitions)
         if kept[0] != count:
             kept = topic.group_hash = (count, struct.pack("<Q", topic_hash(topic, self.image)))
         return kept[1]
-
-
-def may_lag(topic_count: int) -> bool:
-    return topic_count > PROMPT_TOPICS_MAX
 
 
 def topic_hash(topic: TopicImage, image: MetadataImage) -> int:

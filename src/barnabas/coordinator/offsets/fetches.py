@@ -6,10 +6,7 @@ RequireStable, their partitions get a retriable error instead (KIP-447).
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from itertools import chain, islice
-from operator import attrgetter
-from typing import NamedTuple
+from collections.abc import Sequence
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import GROUPS_RESPONSE_BYTES_MAX
@@ -17,19 +14,11 @@ from barnabas.base.uuids import NULL_UUID
 from barnabas.coordinator.offsets.committed import CommittedOffset, PartitionOffsets
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets
 from barnabas.protocol import messages
-from barnabas.timing.steps import Steps
 
 NO_OFFSET = -1
 
 _PARTITION_BYTES = 100
 """Size charged per partition, excluding metadata; allows one million partitions per request."""
-
-
-class _Copy(NamedTuple):
-    committed_offset: int
-    leader_epoch: int
-    metadata: str
-    topic_id: bytes = NULL_UUID
 
 
 class ResponseBudget:
@@ -66,8 +55,13 @@ def fetch_offsets(
         ApiError: UNKNOWN_MEMBER_ID or STALE_MEMBER_EPOCH for an invalid member; INVALID_REQUEST if the budget
             is exceeded.
     """
-    response = messages.OffsetFetchResponseOffsetFetchResponseGroup(group_id=request.group_id)
-    committed, unstable = _state(offsets, request, require_stable=require_stable)
+    group_id = request.group_id
+    group = offsets.groups.get(group_id)
+    if group is not None:
+        group.check_offset_fetch(request.member_id, request.member_epoch)
+    response = messages.OffsetFetchResponseOffsetFetchResponseGroup(group_id=group_id)
+    committed = offsets.committed.by_group.get(group_id, {})
+    unstable = offsets.pending.partitions(group_id) if require_stable else {}
     if request.topics is None:
         for name, partitions in committed.items():
             response.topics.append(
@@ -88,59 +82,13 @@ def fetch_offsets(
     return response
 
 
-def fetch_all_in_steps(
-    offsets: GroupOffsets,
-    request: messages.OffsetFetchRequestOffsetFetchRequestGroup,
-    *,
-    require_stable: bool,
-    room: ResponseBudget,
-) -> Steps[messages.OffsetFetchResponseOffsetFetchResponseGroup]:
-    """Return a generator that lists all offsets that the group has now. Both raise as `fetch_offsets`."""
-    committed, pending = _state(offsets, request, require_stable=require_stable)
-    # Commits change offsets in place. Flat lists are several times quicker to make than copies of the topics.
-    names, topics, unstable = list(committed), list(committed.values()), set(pending)
-    sizes, numbers = list(map(len, topics)), list(chain.from_iterable(topics))
-    stored = list(chain.from_iterable(map(dict.values, topics)))
-    columns = [
-        list(map(attrgetter(name), stored)) for name in ("committed_offset", "leader_epoch", "metadata")
-    ]
-    pairs = zip(numbers, map(_Copy, *columns), strict=True)
-
-    def build() -> Steps[messages.OffsetFetchResponseOffsetFetchResponseGroup]:
-        response = messages.OffsetFetchResponseOffsetFetchResponseGroup(group_id=request.group_id)
-        for name, size in zip(names, sizes, strict=True):
-            partitions = dict(islice(pairs, size))
-            response.topics.append(
-                _topic_response(name, NULL_UUID, list(partitions), partitions, unstable=unstable, room=room)
-            )
-            yield None
-        return response
-
-    return build()
-
-
-def _state(
-    offsets: GroupOffsets,
-    request: messages.OffsetFetchRequestOffsetFetchRequestGroup,
-    *,
-    require_stable: bool,
-) -> tuple[Mapping[str, PartitionOffsets], Collection[tuple[str, int]]]:
-    """Check the member; return the group's offsets by topic, and the partitions to report as unstable."""
-    group_id = request.group_id
-    group = offsets.groups.get(group_id)
-    if group is not None:
-        group.check_offset_fetch(request.member_id, request.member_epoch)
-    unstable = offsets.pending.partitions(group_id) if require_stable else ()
-    return offsets.committed.by_group.get(group_id, {}), unstable
-
-
 def _topic_response(
     name: str,
     topic_id: bytes,
     numbers: Sequence[int],
-    committed: Mapping[int, CommittedOffset | _Copy],
+    committed: PartitionOffsets,
     *,
-    unstable: Collection[tuple[str, int]],
+    unstable: dict[tuple[str, int], set[int]],
     room: ResponseBudget,
 ) -> messages.OffsetFetchResponseOffsetFetchResponseTopics:
     room.take(len(numbers), 0)
@@ -176,5 +124,5 @@ def no_offset(
     )
 
 
-def _has_other_topic_id(offset: CommittedOffset | _Copy, topic_id: bytes) -> bool:
+def _has_other_topic_id(offset: CommittedOffset, topic_id: bytes) -> bool:
     return topic_id not in (NULL_UUID, offset.topic_id) and offset.topic_id != NULL_UUID

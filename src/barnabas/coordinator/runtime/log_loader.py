@@ -31,8 +31,6 @@ _log = logging.getLogger(__name__)
 READ_BYTES: Final = 256 * 1024
 """Bytes per read. Cold data is prefetched (F44), so a slow disk does not block the event loop."""
 
-RECORDS_PER_STEP: Final = 32
-
 
 class LoadProgress(Enum):
     DONE = "done"
@@ -192,12 +190,10 @@ class LogLoader:
             self._replay_marker(records, header)
             return
         producer_id = header.producer_id if header.is_transactional else NO_PRODUCER_ID
-        for index, record in enumerate(records):
+        for record in records:
             if record.offset >= start_offset:
                 self._replay_record(record, producer_id)
-            if index % RECORDS_PER_STEP == RECORDS_PER_STEP - 1:
-                yield
-        yield
+            yield
 
     def _replay_marker(self, records: list[Record], header: BatchHeader) -> None:
         for record in records:
@@ -229,7 +225,7 @@ class LogLoader:
         except DecodeError as error:
             self._log_corruption(record.offset, error)
         except MemoryError:
-            raise  # the record is sound, and the load is repeated
+            raise  # the record is not corrupt, so the load is retried
         except Exception:
             # An internal error. Live replay also skips the record, so both reach the same state.
             _log.exception("%s: the record at offset %d could not be replayed", self._log.name, record.offset)

@@ -36,14 +36,6 @@ class CoordinatorRecord:
     value_version: int = 0
 
 
-@dataclass(slots=True, kw_only=True)
-class EncodedRecord(CoordinatorRecord):
-    """A large record whose value was encoded, and its entries counted, before the append."""
-
-    encoded: bytes
-    entries: int
-
-
 @dataclass(slots=True, kw_only=True)  # one per request; not frozen for the same reason
 class Outcome(Generic[Response]):
     """The records to append and the response to send.

@@ -14,7 +14,7 @@ from struct import Struct
 from typing import Final
 
 from barnabas.base.errors import DecodeError
-from barnabas.coordinator.runtime.outcome import CoordinatorRecord, EncodedRecord
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.protocol.messages import RecordTypes
 from barnabas.protocol.structures import Message
 from barnabas.system.disk import Buffer
@@ -52,8 +52,7 @@ class RecordCodec:
         if record.value is None:
             return encoded_key, None
         version = record.value_version
-        value = record.encoded if type(record) is EncodedRecord else record.value.encode(version)
-        return encoded_key, _INT16.pack(version) + value
+        return encoded_key, _INT16.pack(version) + record.value.encode(version)
 
     def decode(self, key: Buffer | None, value: Buffer | None) -> CoordinatorRecord:
         """Decode a record's key and value. Its messages may be views of the buffers.

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from barnabas.base.clock import Clock
+from barnabas.base.retries import next_backoff
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.timing.timer_wheel import Timer, TimerWheel
 
@@ -19,7 +20,7 @@ RETRY_DELAY_MS: Final = 500
 """Backoff before retrying an operation whose append failed; the same as in Apache Kafka."""
 
 PERMANENT_RETRY_DELAY_MS: Final = 10_000
-"""What that grows to after permanent errors, such as too large records. An operator may end them."""
+"""The longest retry delay after a permanent error, such as a record that is too large."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +102,7 @@ class ShardTimers:
         delay_ms = RETRY_DELAY_MS
         if is_permanent:
             if isinstance(operation, _BackedOff):
-                delay_ms = min(2 * operation.delay_ms, PERMANENT_RETRY_DELAY_MS)
+                delay_ms = next_backoff(operation.delay_ms, RETRY_DELAY_MS, PERMANENT_RETRY_DELAY_MS)
                 operation = operation.operation
             operation = _BackedOff(operation, delay_ms)
         self.schedule(key, delay_ms, operation)

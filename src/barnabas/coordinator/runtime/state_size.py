@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.runtime.outcome import CoordinatorRecord, EncodedRecord
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.runtime.shard import NO_PRODUCER_ID
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.protocol.structures import Struct
@@ -34,9 +34,9 @@ _WEIGHTS: Final[dict[str, tuple[int, int]]] = {
     "StreamsGroupTargetAssignmentMemberKey": (_RECORD_BYTES, _STREAMS_ENTRY_BYTES),
     "StreamsGroupCurrentMemberAssignmentKey": (_RECORD_BYTES, _STREAMS_ENTRY_BYTES),
 }
-"""The bytes of a record and of each of its entries, where they stand for more than the record holds.
+"""The bytes charged for a record and for each entry, for the types that take more memory than their content.
 
-A group has its indexes, a member its timers, and a task is a tuple in several sets.
+A group also has indexes, a member has timers, and a task is stored in several sets.
 """
 
 _FLAT_BYTES_MAX: Final = 64
@@ -93,7 +93,7 @@ class StateSize:
         """Return POLICY_VIOLATION at the memory limit if the records add state or are transactional.
 
         Args:
-            encoded_bytes: the size of `encoded`. Far from the limit, it spares the estimate.
+            encoded_bytes: the size of `encoded`. Far below the limit, no closer estimate is made.
         """
         if self._limit.used_bytes + _GROWTH_FACTOR_MAX * encoded_bytes < self._limit.bytes_max:
             return None
@@ -191,9 +191,7 @@ def _is_group_level(record: CoordinatorRecord) -> bool:
 
 
 def _size(record: CoordinatorRecord, key: Buffer, value: Buffer) -> int:
-    entries = 0
-    if len(value) > _FLAT_BYTES_MAX:
-        entries = record.entries if type(record) is EncodedRecord else count_entries(record.value)
+    entries = count_entries(record.value) if len(value) > _FLAT_BYTES_MAX else 0
     record_bytes, entry_bytes = _WEIGHTS.get(type(record.key).__name__, (_RECORD_BYTES, _ENTRY_BYTES))
     return record_bytes + len(key) + len(value) + entry_bytes * entries
 

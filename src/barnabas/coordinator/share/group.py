@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import Partitions
-from barnabas.coordinator.consumer.subscriptions import Counts
 from barnabas.coordinator.model.group import GroupType
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.metadata.image import MetadataImage
@@ -43,8 +42,6 @@ class ShareGroup:
             exists or (topic ids) is being deleted. Only initialized partitions are assigned.
         is_settled: heartbeats need not recheck topic metadata. Not stored.
         lacks_state: subscribed partitions were uninitialized at the last check. Not stored.
-        subscribed: how many members subscribe to each topic.
-        rechecks: counts the calls of `recheck`, each of which outdates a check that is under way.
     """
 
     group_id: str
@@ -59,8 +56,6 @@ class ShareGroup:
     deleting: frozenset[bytes] = frozenset()
     is_settled: bool = False
     lacks_state: bool = False
-    subscribed: Counts = field(default_factory=Counts, compare=False)
-    rechecks: int = field(default=0, compare=False)
 
     type = GroupType.SHARE
     protocol_type = "share"
@@ -82,12 +77,6 @@ class ShareGroup:
         distinct = {member.subscription.topics for name, member in self.members.items() if name != without}
         return frozenset().union(*distinct)
 
-    def topics_after(self, member_id: str, topics: frozenset[str]) -> Counts:
-        """Return the subscribed topics once a member subscribes to `topics` instead."""
-        after = self.subscribed.copy()
-        self._count(after, member_id, topics)
-        return after
-
     def uninitialized(self, topics: Iterable[str], image: MetadataImage) -> Partitions:
         """Return the partitions of these topics that the group has no state for."""
         return {
@@ -96,22 +85,6 @@ class ShareGroup:
             if (topic := image.topics.get(name))
             and (missing := frozenset(topic.partitions).difference(self.initialized.get(topic.topic_id, ())))
         }
-
-    def subscribe(self, member_id: str, subscription: Subscription) -> None:
-        self._count(self.subscribed, member_id, subscription.topics)
-        self.members.setdefault(member_id, ShareMember()).subscription = subscription
-
-    def _count(self, counts: Counts, member_id: str, topics: frozenset[str]) -> None:
-        before = self.members.get(member_id, ShareMember()).subscription.topics
-        if before is not topics:
-            counts.add_all(before - topics, -1)
-            counts.add_all(topics - before, 1)
-
-    def recheck(self) -> int:
-        """Make the next heartbeat check the topics again; return the stored hash."""
-        self.is_settled = False
-        self.rechecks += 1
-        return self.metadata_hash
 
     def check_offset_commit(self, *_args: object, **_options: object) -> None:
         self.check_offset_delete()

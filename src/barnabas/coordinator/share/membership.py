@@ -11,10 +11,9 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.simple import assign_simple
 from barnabas.coordinator.consumer.assigning import Assigner
-from barnabas.coordinator.consumer.topics import TOPIC_SIZE, GroupTopics, may_lag
+from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.model.group import Group, GroupClient, GroupContext
-from barnabas.coordinator.runtime.outcome import Outcome
-from barnabas.coordinator.runtime.pacing import Pacer
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.share import records
 from barnabas.coordinator.share.group import ShareGroup, ShareMember, Subscription
 from barnabas.metadata.image import MetadataDelta
@@ -67,8 +66,6 @@ class ShareMembership:
         request: messages.ShareGroupHeartbeatRequest,
         now_ms: int,
         initialize: Callable[[str], None],
-        *,
-        pacer: Pacer | None = None,
     ) -> Outcome[messages.ShareGroupHeartbeatResponse]:
         """Handle a ShareGroupHeartbeat; call `initialize(group id)` if partitions still need share state."""
         _validate(request)
@@ -95,15 +92,12 @@ class ShareMembership:
             [] if subscription == before else [records.subscription_record(group_id, member_id, subscription)]
         )
 
-        epoch, metadata_hash, pacer = group.epoch, group.metadata_hash, pacer or Pacer()
+        epoch = group.epoch
         if made or not group.is_settled:
-            is_changed, metadata_hash = self._check(group, member_id, topics, topics != before.topics, pacer)
-            if is_changed:
-                epoch += 1
-                made.append(records.epoch_record(group_id, epoch, metadata_hash))
+            epoch = self._next_epoch(group, group.topics(member_id) | topics, topics != before.topics, made)
         target_epoch, targets = group.assignment_epoch, group.targets
         if epoch > target_epoch and not 0 <= now_ms - group.assigned_ms < config.assignment_interval_ms:
-            computed = self._assign(group, {member_id: topics}, metadata_hash, pacer)
+            computed = self._assign(group, {member_id: topics})
             if computed is not None:
                 made += [
                     records.target_record(group_id, name, new)
@@ -114,7 +108,7 @@ class ShareMembership:
                 target_epoch, targets = epoch, computed
 
         assigned = member.assigned
-        # A deleted topic goes at once, even while the assignment interval holds back the next target.
+        # A deleted topic is revoked at once, even while the assignment interval delays the next target.
         has_deleted = not assigned.keys() <= self._context.image.topics_by_id.keys()
         if member.epoch != target_epoch or topics != before.topics or has_deleted:
             topic_ids = self._topics.topic_ids(topics)
@@ -144,42 +138,26 @@ class ShareMembership:
         """Keep heartbeats from initializing a group's state for a while, because it would fail again."""
         self._context.timers.schedule((_REFUSED, group_id), _REFUSED_PAUSE_MS, lambda _: Outcome())
 
-    def _check(
-        self, group: ShareGroup, member_id: str, topics: frozenset[str], is_changed: bool, pacer: Pacer
-    ) -> tuple[bool, int]:
-        """Return whether subscriptions or topics need a new group epoch, and the metadata hash."""
-        count = max(len(group.subscribed), len(topics))
-        if may_lag(count) and is_changed:
-            group.lacks_state |= pacer.once(
-                "lacks", TOPIC_SIZE * len(topics), None, lambda: bool(self.uninitialized(group, topics))
-            )
-            return True, group.recheck()
-        now = (group if group.rechecks else None), group.rechecks  # a new group is another object in each run
-
-        def check() -> tuple[object, int, bool, bool]:
-            names = group.topics_after(member_id, topics)
-            has_unassigned = not is_changed and self._has_unassigned(group, names)
-            return (
-                now,
-                self._topics.metadata_hash(names),
-                has_unassigned,
-                bool(self.uninitialized(group, names)),
-            )
-
-        inputs = None if may_lag(count) else (now, self._topics.changes)
-        then, metadata_hash, has_unassigned, group.lacks_state = pacer.once(
-            "check", TOPIC_SIZE * count, inputs, check
+    def _next_epoch(
+        self, group: ShareGroup, topics: Iterable[str], is_changed: bool, made: list[CoordinatorRecord]
+    ) -> int:
+        """Return the group epoch; if subscriptions or topics changed, bump it, adding a record to `made`."""
+        metadata_hash = self._topics.metadata_hash(topics)
+        group.lacks_state = bool(self.uninitialized(group, topics))
+        group.is_settled = not (
+            is_changed or metadata_hash != group.metadata_hash or self._has_unassigned(group, topics)
         )
-        is_changed = is_changed or has_unassigned or metadata_hash != group.metadata_hash
-        group.is_settled = not is_changed and then == now
-        return is_changed, metadata_hash
+        if group.is_settled:
+            return group.epoch
+        made.append(records.epoch_record(group.group_id, group.epoch + 1, metadata_hash))
+        return group.epoch + 1
 
     def _has_unassigned(self, group: ShareGroup, names: Iterable[str]) -> bool:
         """Whether the target assignment of the group's epoch lacks initialized partitions of these topics."""
         if group.epoch != group.assignment_epoch:
             return False
         assigned: dict[bytes, set[int]] = {}
-        for target in list(group.targets.values()):
+        for target in group.targets.values():
             for topic_id, numbers in target.items():
                 assigned.setdefault(topic_id, set()).update(numbers)
         return any(
@@ -188,23 +166,19 @@ class ShareMembership:
         )
 
     def _assign(
-        self, group: ShareGroup, changed: Mapping[str, frozenset[str]], metadata_hash: int, pacer: Pacer
+        self, group: ShareGroup, changed: Mapping[str, frozenset[str]]
     ) -> dict[str, Partitions] | None:
         if self._assigner.is_running(group.group_id):
             return None
         topics = {**{name: member.subscription.topics for name, member in group.members.items()}, **changed}
-
-        def topic_ids() -> dict[str, frozenset[bytes]]:
-            ids = {names: self._topics.topic_ids(names) for names in set(topics.values())}
-            return {name: ids[names] for name, names in topics.items()}
-
-        named = sum(map(len, topics.values()))
-        if may_lag(max(len(group.subscribed), *map(len, changed.values()))) and pacer.would_stall(named):
-            return None
-        ids = pacer.once("topic ids", named, (topics, metadata_hash), topic_ids)
-        members = {name: MemberSpec(topic_ids=ids[name], target=group.targets.get(name, {})) for name in ids}
+        ids = {names: self._topics.topic_ids(names) for names in set(topics.values())}
+        members = {
+            name: MemberSpec(topic_ids=ids[names], target=dict(group.targets.get(name, {})))
+            for name, names in topics.items()
+        }
         size = sum(len(numbers) + len(members) for numbers in group.initialized.values())
-        return self._assigner.run(group.group_id, partial(assign_simple, members, group.initialized), size)
+        work = partial(assign_simple, members, dict(group.initialized))
+        return self._assigner.run(group.group_id, work, size)
 
     def _start_session(self, group_id: str, member_id: str) -> None:
         def expire(_now_ms: int) -> Outcome[None]:
@@ -220,8 +194,7 @@ class ShareMembership:
     def _remove(self, group: ShareGroup, member_id: str, response: Any) -> Outcome[Any]:
         group_id, epoch = group.group_id, group.epoch + 1
         made = records.member_tombstones(group_id, member_id)
-        after = group.topics_after(member_id, frozenset())
-        metadata_hash = group.recheck() if may_lag(len(after)) else self._topics.metadata_hash(after)
+        metadata_hash = self._topics.metadata_hash(group.topics(member_id))
         made.append(records.epoch_record(group_id, epoch, metadata_hash))
         if len(group.members) == 1:
             made.append(records.target_epoch_record(group_id, epoch, 0))
@@ -235,11 +208,10 @@ class ShareMembership:
                 self._start_session(group.group_id, member_id)
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
-        """If subscribed topics changed, make a group recheck them at its next heartbeat."""
-        if names := self._topics.changed(delta):
+        """If topics or partitions changed, make each group recheck its topics at its next heartbeat."""
+        if delta.topics_deleted or delta.partitions_changed:
             for group in self._share_groups():
-                if group.subscribed.has_any(names):
-                    group.recheck()
+                group.is_settled = False
 
     def _share_groups(self) -> list[ShareGroup]:
         return [group for group in self._groups.values() if isinstance(group, ShareGroup)]

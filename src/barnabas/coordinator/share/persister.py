@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.retries import next_backoff
 from barnabas.base.uuids import uuid_from_text, uuid_text
 from barnabas.coordinator.runtime.internal_topic import InternalTopic
 from barnabas.coordinator.runtime.outcome import Outcome
@@ -24,6 +25,7 @@ Done = Callable[[Any], None]
 _RETRY_MS: Final = 15_000
 """Outlasts the failover from a crashed broker, but not a client's request timeout."""
 
+_BACKOFF_MS_MIN: Final = 25
 _BACKOFF_MS_MAX: Final = 500
 _RETRIABLE: Final = (
     ErrorCode.NOT_COORDINATOR,
@@ -113,7 +115,7 @@ class Persister:
             done,
             lambda error: done(api.failed(key[2], error)),
         )
-        if api.operation is StateShard.read:  # a first ShareFetch that does not wait still gets records
+        if api.operation is StateShard.read:  # so that a first ShareFetch need not wait
             self._runtime.write_shared()
 
     def call(self, api_key: int, key: ShareKey, done: Done, **fields: Any) -> None:
@@ -122,34 +124,22 @@ class Persister:
         `fields` fill its partition entry. `done` gets the partition's result, possibly before this returns.
         """
         api = STATE_APIS[api_key]
-        deadline_ms = self._clock.monotonic_ms() + _RETRY_MS
-        self._attempt(
-            api, key, api.entry(partition=key[2], **fields), done, deadline_ms=deadline_ms, backoff_ms=25
-        )
+        entry, deadline_ms = api.entry(partition=key[2], **fields), self._clock.monotonic_ms() + _RETRY_MS
+        attempt = partial(self._attempt, api, key, entry)
+        attempt(partial(self._retry_or_end, attempt, done, deadline_ms, 0))
 
-    def _attempt(
-        self, api: StateApi, key: ShareKey, entry: Any, done: Done, *, deadline_ms: int, backoff_ms: int
+    def _retry_or_end(
+        self, attempt: Callable[[Done], None], done: Done, deadline_ms: int, backoff_ms: int, result: Any
     ) -> None:
-        def ended(result: Any) -> None:
-            if result.error_code in _RETRIABLE and not self._runtime.is_stopped:
-                due_ms = self._clock.monotonic_ms() + backoff_ms
-                if due_ms < deadline_ms:
-                    longer_ms = min(2 * backoff_ms, _BACKOFF_MS_MAX)
-                    self._wheel.add(
-                        due_ms,
-                        partial(
-                            self._attempt,
-                            api,
-                            key,
-                            entry,
-                            done,
-                            deadline_ms=deadline_ms,
-                            backoff_ms=longer_ms,
-                        ),
-                    )
-                    return
-            done(result)
+        if result.error_code in _RETRIABLE and not self._runtime.is_stopped:
+            backoff_ms = next_backoff(backoff_ms, _BACKOFF_MS_MIN, _BACKOFF_MS_MAX)
+            if (due_ms := self._clock.monotonic_ms() + backoff_ms) < deadline_ms:
+                ended = partial(self._retry_or_end, attempt, done, deadline_ms, backoff_ms)
+                self._wheel.add(due_ms, partial(attempt, ended))
+                return
+        done(result)
 
+    def _attempt(self, api: StateApi, key: ShareKey, entry: Any, ended: Done) -> None:
         def responded(response: Any) -> None:
             results = [one for topic in response.results for one in topic.partitions] if response else []
             ended(

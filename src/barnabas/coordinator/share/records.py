@@ -116,9 +116,8 @@ def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
         member.assigned = _partitions(value.assigned_partitions)
         return
     elif isinstance(value, messages.ShareGroupMemberMetadataValue):
-        topics = frozenset(value.subscribed_topic_names)
-        group.subscribe(
-            key.member_id, Subscription(value.rack_id, value.client_id, value.client_host, topics)
+        group.members.setdefault(key.member_id, ShareMember()).subscription = Subscription(
+            value.rack_id, value.client_id, value.client_host, frozenset(value.subscribed_topic_names)
         )
     elif isinstance(value, messages.ShareGroupMetadataValue):
         group.epoch, group.metadata_hash = value.epoch, value.metadata_hash
@@ -130,13 +129,12 @@ def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
         group.initializing = _partitions(value.initializing_topics)
         group.initialized = _partitions(value.initialized_topics)
         group.deleting = frozenset(bytes(topic.topic_id) for topic in value.deleting_topics)
-    group.recheck()
+    group.is_settled = False
 
 
 def _replay_tombstone(groups: dict[str, Group], group: ShareGroup, key: Any) -> None:
     if isinstance(key, messages.ShareGroupMemberMetadataKey):
-        group.subscribe(key.member_id, Subscription())
-        del group.members[key.member_id]
+        group.members.pop(key.member_id, None)
     elif isinstance(key, messages.ShareGroupTargetAssignmentMemberKey):
         group.targets.pop(key.member_id, None)
     elif isinstance(key, messages.ShareGroupStatePartitionMetadataKey):

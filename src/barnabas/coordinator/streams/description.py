@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Mapping
-from functools import partial
 from typing import Any
 
 from barnabas.config.streams_group import StreamsGroupConfig
-from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.streams.group import NO_OFFSETS, StreamsGroup, TaskOffsets
 from barnabas.coordinator.streams.member import NO_TASKS, StreamsGroupMember, Task, Tasks, by_subtopology
 from barnabas.coordinator.streams.topology import InternalTopic, Topology
@@ -109,11 +107,7 @@ def _member(
 
 
 def partitions_by_endpoint(
-    group: StreamsGroup,
-    updated: StreamsGroupMember,
-    topology: Topology,
-    image: MetadataImage,
-    pacer: Pacer | None = None,
+    group: StreamsGroup, updated: StreamsGroupMember, topology: Topology, image: MetadataImage
 ) -> list[bytes]:
     """Return the input partitions of each member that has an endpoint, once `updated` is written.
 
@@ -131,28 +125,21 @@ def partitions_by_endpoint(
             and (existing := numbers[: bisect_left(numbers, len(topic.partitions))])
         ]
 
-    def encoded(endpoint: tuple[str, int], tasks: Tasks) -> bytes:
-        found = m.StreamsGroupHeartbeatResponseEndpointToPartitions(
-            user_endpoint=m.StreamsGroupHeartbeatResponseEndpoint(host=endpoint[0], port=endpoint[1]),
-            active_partitions=partitions(tasks.active),
-            standby_partitions=partitions(tasks.standby | tasks.warmup),
-        )
-        return m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[found]).encode(0)[
-            _FIRST_ENDPOINT_AT:-1
-        ]
-
-    listed, pacer = [], pacer or Pacer()
+    listed = []
     for member_id, member in group.members_with(updated).items():
         if member.endpoint is None:
             continue
         entry = None if member is updated else group.endpoints.get(member_id)
         if entry is None:
-            tasks, size = member.assigned, member.assigned.size
-            inputs = member.endpoint, tasks, topology, group.layout
-            entry = pacer.once(
-                ("endpoint", member_id), size, inputs, partial(encoded, member.endpoint, tasks)
+            (host, port), tasks = member.endpoint, member.assigned
+            found = m.StreamsGroupHeartbeatResponseEndpointToPartitions(
+                user_endpoint=m.StreamsGroupHeartbeatResponseEndpoint(host=host, port=port),
+                active_partitions=partitions(tasks.active),
+                standby_partitions=partitions(tasks.standby | tasks.warmup),
             )
-            if member is not updated and len(entry) <= _CACHED_BYTES_MAX * (4 + size):
+            alone = m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[found]).encode(0)
+            entry = alone[_FIRST_ENDPOINT_AT:-1]
+            if member is not updated and len(entry) <= _CACHED_BYTES_MAX * (4 + sum(map(len, tasks))):
                 group.endpoints[member_id] = entry
         listed.append(entry)
     return listed

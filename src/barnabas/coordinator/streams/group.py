@@ -130,7 +130,7 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
             return  # most members of a rebalance only move to the next epoch
         if before is not None:
             self.endpoints.pop(before.member_id, None)
-        # Several and not one owner: after compaction, a task's next owner can be replayed before its last.
+        # After compaction, the new holder of a task can be replayed before the old one gives it up.
         holders, old, new = self.holders, _held(before), _held(after)
         for holder, tasks in old.items():
             for task in tasks.difference(new.get(holder, ())):

@@ -17,13 +17,12 @@ from barnabas.coordinator.consumer.replay import replay_into
 from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.model.group import Group, GroupContext
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
-from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.streams import records
 from barnabas.coordinator.streams.group import NO_OFFSETS, StreamsGroup, TaskOffsets
 from barnabas.coordinator.streams.layout import Layout, lay_out
 from barnabas.coordinator.streams.member import NO_TASKS, StreamsGroupMember, Tasks
 from barnabas.coordinator.streams.sticky import TaskMemberSpec, assign_sticky
-from barnabas.coordinator.streams.topology import ENTRY_SIZE, Topology
+from barnabas.coordinator.streams.topology import Topology
 from barnabas.metadata.image import MetadataDelta
 from barnabas.protocol import messages
 
@@ -150,14 +149,12 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
 
     # Assignment
 
-    def layout(self, group: StreamsGroup, topology: Topology, pacer: Pacer | None = None) -> Layout:
+    def layout(self, group: StreamsGroup, topology: Topology) -> Layout:
         """Return the layout for the current topics. Raises as `lay_out`."""
         if group.layout is None or group.topics_changed or topology is not group.topology:
             metadata_hash = self._topics.metadata_hash(topology.required_topics)
             if group.layout is None or group.layout.metadata_hash != metadata_hash:
-                size = ENTRY_SIZE * (len(topology.subtopologies) + len(topology.required_topics))
-                work = partial(lay_out, topology, self.context.image.topics, metadata_hash)
-                group.layout = (pacer or Pacer()).once("layout", size, (metadata_hash, topology), work)
+                group.layout = lay_out(topology, self.context.image.topics, metadata_hash)
                 group.endpoints.clear()
             group.topics_changed = False
         return group.layout
@@ -202,10 +199,12 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
         if self._assigner.is_running(group.group_id):
             return None
         specs = {
-            name: TaskMemberSpec(member.process_id, member.assigned, offsets.get(name, NO_OFFSETS).offsets)
+            name: TaskMemberSpec(
+                member.process_id, member.assigned, dict(offsets.get(name, NO_OFFSETS).offsets)
+            )
             for name, member in members.items()
         }
-        counts, replicas = group.layout.task_counts, self.config(group.group_id).num_standby_replicas
+        counts, replicas = dict(group.layout.task_counts), self.config(group.group_id).num_standby_replicas
         stateful = {name for name, part in topology.subtopologies.items() if part.changelogs}
         size = sum(counts.values()) * (1 + replicas) + sum(1 + len(spec.offsets) for spec in specs.values())
         # Tasks and offsets only guide the assignor, and change too often to discard a result for.

@@ -2,29 +2,27 @@
 
 A null request field means unchanged. A heartbeat updates the member, checks the topology against the topics,
 bumps the group epoch if either changed, assigns if that is due, and moves the member towards its target. Its
-records are appended as one batch. With thousands of tasks, it takes several runs (`runtime/pacing.py`), and
-new targets are appended first.
+records are appended as one batch.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from functools import partial
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.limits import SHARED_BATCH_TARGETS_SIZE_MAX
 from barnabas.coordinator.classic.group import ClassicGroup
 from barnabas.coordinator.consumer import checks
 from barnabas.coordinator.consumer.checks import JOIN_EPOCH
 from barnabas.coordinator.consumer.member import STATIC_LEAVE_EPOCH, MemberState
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
-from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.streams import records
 from barnabas.coordinator.streams.description import partitions_by_endpoint
 from barnabas.coordinator.streams.group import NO_OFFSETS, GroupMetadata, StreamsGroup, TaskOffsets
-from barnabas.coordinator.streams.groups import StreamsGroups
+from barnabas.coordinator.streams.groups import StreamsGroups, changed_target_records
 from barnabas.coordinator.streams.layout import Layout, Status
 from barnabas.coordinator.streams.member import (
     NO_TASKS,
@@ -35,7 +33,7 @@ from barnabas.coordinator.streams.member import (
     tags_of,
 )
 from barnabas.coordinator.streams.reconcile import reconcile
-from barnabas.coordinator.streams.topology import InternalTopic, Topology, check_topology, topology_size
+from barnabas.coordinator.streams.topology import InternalTopic, Topology, check_topology
 from barnabas.protocol import messages
 
 Request = messages.StreamsGroupHeartbeatRequest
@@ -75,13 +73,7 @@ def check_request(request: Request) -> None:
 
 
 def heartbeat(
-    groups: StreamsGroups,
-    client: GroupClient,
-    request: Request,
-    api_version: int,
-    now_ms: int,
-    *,
-    pacer: Pacer | None = None,
+    groups: StreamsGroups, client: GroupClient, request: Request, api_version: int, now_ms: int
 ) -> Outcome[HeartbeatResult]:
     """Handle a request that passed `check_request`: join (epoch 0), heartbeat, or leave (-1 or -2).
 
@@ -92,7 +84,7 @@ def heartbeat(
     """
     if request.member_epoch < JOIN_EPOCH:
         return _leave(groups, request, now_ms)
-    return _Heartbeat(groups, client, request, now_ms, pacer or Pacer()).run(api_version)
+    return _Heartbeat(groups, client, request, now_ms).run(api_version)
 
 
 def _leave(groups: StreamsGroups, request: Request, now_ms: int) -> Outcome[HeartbeatResult]:
@@ -124,49 +116,34 @@ def _note_shutdown(group: StreamsGroup, request: Request) -> None:
 class _Heartbeat:
     """One heartbeat of a member that joins or stays. Each step needs the unwritten results of the last."""
 
-    def __init__(
-        self, groups: StreamsGroups, client: GroupClient, request: Request, now_ms: int, pacer: Pacer
-    ) -> None:
-        self._groups, self._request, self._now_ms, self._pacer = groups, request, now_ms, pacer
+    def __init__(self, groups: StreamsGroups, client: GroupClient, request: Request, now_ms: int) -> None:
+        self._groups, self._request, self._now_ms = groups, request, now_ms
         self._config = groups.config(request.group_id)
         self._records: list[CoordinatorRecord] = []
         self._status: list[tuple[Status, str]] = []
         self._is_joining = request.member_epoch == JOIN_EPOCH
+        self._owned = None if request.active_tasks is None else Tasks.of(request)
         self._group = self._find_group()
-        self._owned = None
-        if request.active_tasks is not None:
-            lists = request.active_tasks, request.standby_tasks or (), request.warmup_tasks or ()
-            size = sum([len(entry.partitions) for entries in lists for entry in entries])
-            self._owned = pacer.once("owned", size, None, lambda: Tasks.of(request))
         self._before = self._find_member()
         self._member = _updated_member(self._before, client, request)
 
     def run(self, api_version: int) -> Outcome[HeartbeatResult]:
-        groups, group, request, pacer = self._groups, self._group, self._request, self._pacer
+        groups, group, request = self._groups, self._group, self._request
         member_changed = self._note_member()
         topology = self._topology()
-        layout = groups.layout(group, topology, pacer)
-        if layout.problem is None and (owned := self._owned) is not None:
-            pacer.once("check", owned.size // 2, layout, lambda: _check_tasks(owned, layout))
+        layout = groups.layout(group, topology)
+        if layout.problem is None and self._owned is not None:
+            _check_tasks(self._owned, layout)
         offsets = self._offsets(topology)
         epoch = self._group_epoch(topology, layout, bump=member_changed)
         if group.is_empty:
             groups.start_initial_delay(group.group_id)
-        has_moved = self._move_member(*self._target(topology, epoch, offsets))
-        member, tasks = self._member, self._tasks_to_send()
-        endpoints, endpoints_epoch = None, group.endpoints_epoch + self._changes_endpoints()
-        if endpoints_epoch != request.endpoint_information_epoch:
-            endpoints = partitions_by_endpoint(group, member, topology, groups.context.image, pacer)
-        pacer.finish()
-
-        if has_moved and member.state is MemberState.UNREVOKED_PARTITIONS:
-            groups.start_rebalance_timeout(group.group_id, member)
-        elif has_moved:
-            groups.end_rebalance(group.group_id, member.member_id)
+        self._move_member(*self._target(topology, epoch, offsets))
         groups.start_session(group.group_id, request.member_id, self._config.session_timeout_ms)
         _note_shutdown(group, request)
-        group.endpoints_epoch = endpoints_epoch
-        response = self._response(topology, layout, tasks, api_version)
+        response, endpoints = self._response(topology, layout, api_version), None
+        if group.endpoints_epoch != request.endpoint_information_epoch:
+            endpoints = partitions_by_endpoint(group, self._member, topology, groups.context.image)
         result = HeartbeatResult(response, layout.missing, endpoints)
 
         def keep_offsets() -> None:
@@ -177,9 +154,6 @@ class _Heartbeat:
         return Outcome(
             records=self._records, response=result, replayed=keep_offsets if self._is_joining else None
         )
-
-    def _add(self, name: str, size: int, make: Callable[..., CoordinatorRecord], *inputs: object) -> None:
-        self._records.append(self._pacer.record(name, size, make, self._group.group_id, *inputs))
 
     def _find_group(self) -> StreamsGroup:
         """Return the group. A new one is not among the shard's groups until its records are replayed."""
@@ -216,10 +190,11 @@ class _Heartbeat:
         self._records += (
             *records.member_tombstones(group.group_id, left.member_id),
             records.member_record(group.group_id, member),
+            records.target_record(
+                group.group_id, member.member_id, group.targets.get(left.member_id, NO_TASKS)
+            ),
+            records.current_assignment_record(group.group_id, member),
         )
-        target = group.targets.get(left.member_id, NO_TASKS)
-        self._add("inherited target", target.size, records.target_record, member.member_id, target)
-        self._add("inherited tasks", member.assigned.size, records.current_assignment_record, member)
         return member
 
     def _note_member(self) -> bool:
@@ -236,18 +211,14 @@ class _Heartbeat:
 
     def _topology(self) -> Topology:
         """Return the group's topology, which its first member sets."""
-        known, message = self._group.topology, self._request.topology
-        sent, size = None, 0
-        if message is not None:
-            size = self._pacer.once("size", 0, None, lambda: topology_size(message))
-            sent = self._pacer.once("topology", size, None, lambda: Topology.of(message))
+        known, sent = self._group.topology, self._request.topology
         if known is None:
             if sent is None:
                 raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID, "The group has no topology; join it again.")
-            known = sent
+            known = Topology.of(sent)
             self._group.layout = None
-            self._add("topology record", size, records.topology_record, known)
-        elif sent is not None and sent.epoch >= known.epoch and sent != known:
+            self._records.append(records.topology_record(self._group.group_id, known))
+        elif sent is not None and sent.epoch >= known.epoch and Topology.of(sent) != known:
             raise _invalid(
                 "The topology of a streams group cannot be changed. Use a new application.id, or stop the "
                 "application and delete the group, which also deletes its offsets."
@@ -264,12 +235,7 @@ class _Heartbeat:
             return None
         known = self._group.task_offsets.get(self._request.member_id, NO_OFFSETS)
         return TaskOffsets(
-            *(
-                old
-                if new is None
-                else self._pacer.once(name, len(new), topology, partial(_by_task, new, topology))
-                for name, old, new in zip(TaskOffsets._fields, known, sent, strict=True)
-            )
+            *(old if new is None else _by_task(new, topology) for old, new in zip(known, sent, strict=True))
         )
 
     def _group_epoch(self, topology: Topology, layout: Layout, *, bump: bool) -> int:
@@ -300,65 +266,40 @@ class _Heartbeat:
                 delay = "The last assignment is too recent (streams.assignment.interval.ms)."
             else:
                 reported = group.task_offsets | ({} if offsets is None else {member.member_id: offsets})
-                new = None
-                if not self._pacer.skips_assignment:
-                    new = self._groups.assign(group, topology, group.members_with(member), reported)
-                if new is not None:
-                    self._add_targets(old, new, epoch)
+                new = self._groups.assign(group, topology, group.members_with(member), reported)
+                if new is not None and self._add_targets(old, new, epoch):
                     return epoch, new[member.member_id]
-                self._pacer.skips_assignment = True
                 delay = "The assignment is being computed."
         if delay is not None:
             self._status.append((Status.ASSIGNMENT_DELAYED, delay))
         return group.assignment_epoch, old.get(member.member_id, NO_TASKS)
 
-    def _add_targets(self, old: Mapping[str, Tasks], new: Mapping[str, Tasks], epoch: int) -> None:
-        is_alone = not self._records
-        for name, target in new.items():
-            if target != old.get(name):
-                self._add(f"target of {name}", target.size, records.target_record, name, target)
-        self._records.append(records.target_epoch_record(self._group.group_id, epoch, self._now_ms))
-        if is_alone:
-            self._pacer.write_first(self._records)
+    def _add_targets(self, old: Mapping[str, Tasks], new: Mapping[str, Tasks], epoch: int) -> bool:
+        """Add the records of new targets; return whether the member can move to its new target at once."""
+        group = self._group
+        size = sum([target.size for name, target in new.items() if target != old.get(name)])
+        shares_batch = bool(self._records) or size <= SHARED_BATCH_TARGETS_SIZE_MAX
+        # Large targets wait for another heartbeat if this member is still moving to its old target.
+        if shares_batch or self._member.is_reconciled_to(group.assignment_epoch):
+            self._records += changed_target_records(group.group_id, old, new)
+            self._records.append(records.target_epoch_record(group.group_id, epoch, self._now_ms))
+        return shares_batch
 
-    def _move_member(self, target_epoch: int, target: Tasks) -> bool:
-        """Move the member towards its target, and return whether that changed it."""
+    def _move_member(self, target_epoch: int, target: Tasks) -> None:
         group, member = self._group, self._member
         if member.is_reconciled_to(target_epoch):
-            return False
-        moved = self._pacer.once(
-            "reconcile",
-            member.assigned.size + target.size,
-            (group, group.changes, member, target_epoch, target),
-            lambda: reconcile(member, target_epoch, target, group.holders, self._owned),
-        )
+            return
+        moved = reconcile(member, target_epoch, target, group.holders, self._owned)
         if moved == member:
-            return False
+            return
         self._member = moved
-        size = moved.assigned.size + moved.pending_revocation.size
-        self._add("tasks record", size, records.current_assignment_record, moved)
-        return True
+        self._records.append(records.current_assignment_record(group.group_id, moved))
+        if moved.state is MemberState.UNREVOKED_PARTITIONS:
+            self._groups.start_rebalance_timeout(group.group_id, moved)
+        else:
+            self._groups.end_rebalance(group.group_id, moved.member_id)
 
-    def _tasks_to_send(self) -> dict[str, Any]:
-        """Return the response's fields for tasks; none if the client knows its tasks."""
-        tasks = self._member.assigned
-        # A client reports its tasks again after a lost response. Apache Kafka does not repeat that response's
-        # tasks, so there they stay idle, or the member is fenced for not closing them.
-        if not self._is_joining and tasks == self._before.assigned and self._owned in (None, tasks):
-            return {}
-        return self._pacer.once(
-            "tasks", tasks.size, tasks, lambda: tasks.fields(messages.StreamsGroupHeartbeatResponseTaskIds)
-        )
-
-    def _changes_endpoints(self) -> bool:
-        before, member = self._before, self._member
-        return member.endpoint != before.endpoint or (
-            member.endpoint is not None and member.assigned != before.assigned
-        )
-
-    def _response(
-        self, topology: Topology, layout: Layout, tasks: dict[str, Any], api_version: int
-    ) -> Response:
+    def _response(self, topology: Topology, layout: Layout, api_version: int) -> Response:
         group, member, config, status = self._group, self._member, self._config, self._status
         if layout.problem is not None:
             status.append(layout.problem)
@@ -369,6 +310,10 @@ class _Heartbeat:
         if api_version and (lacks := [tag for tag in config.rack_aware_assignment_tags if tag not in tags]):
             keys = ", ".join(f"client.tag.{tag}" for tag in lacks)[:_QUOTED_CHARS_MAX]
             status.append((Status.MISSING_CLIENT_TAGS, f"The group expects these to be set: {keys}."))
+        tasks_changed = member.assigned != self._before.assigned
+        # A client reports its tasks again after a lost response. Apache Kafka does not repeat that response's
+        # tasks, so there they stay idle, or the member is fenced for not closing them.
+        sends_tasks = self._is_joining or tasks_changed or self._owned not in (None, member.assigned)
         response = Response(
             member_id=member.member_id,
             member_epoch=member.member_epoch,
@@ -379,10 +324,12 @@ class _Heartbeat:
                 messages.StreamsGroupHeartbeatResponseStatus(status_code=code, status_detail=detail)
                 for code, detail in status
             ],
-            **tasks,
+            **(member.assigned.fields(messages.StreamsGroupHeartbeatResponseTaskIds) if sends_tasks else {}),
         )
         if api_version and config.keeps_descriptions and member.topology_epoch == topology.epoch:
             response.topology_description_required = self._groups.asks_for_description(group.group_id)
+        if member.endpoint != self._before.endpoint or (tasks_changed and member.endpoint is not None):
+            group.endpoints_epoch += 1
         # Replay builds a new group afresh, at epoch 0.
         if self._groups.groups.get(group.group_id) is group:
             response.endpoint_information_epoch = group.endpoints_epoch

@@ -11,9 +11,6 @@ from barnabas.base.limits import TOPOLOGY_ENTRIES_MAX
 from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.replica.produce import INTERNAL_TOPICS
 
-ENTRY_SIZE = 3
-"""An entry of a topology is as much work as this many tasks."""
-
 
 class InternalTopic(NamedTuple):
     """A repartition or changelog topic. 0 leaves the partitions or the replication factor to the broker."""
@@ -150,11 +147,6 @@ def check_topology(message: Any) -> None:
             ):
                 if not all(0 <= index < len(topics) for index in indexes):
                     raise invalid_topology("A copartition group refers to a topic that is not listed.")
-
-
-def topology_size(message: Any) -> int:
-    """Return about how much work it is to read or write a heartbeat's topology, for a `Pacer`."""
-    return ENTRY_SIZE * sum(map(_entries, message.subtopologies))
 
 
 def _entries(part: Any) -> int:

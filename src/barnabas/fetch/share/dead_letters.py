@@ -19,7 +19,7 @@ from itertools import islice
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.retries import is_passing
+from barnabas.base.retries import is_passing, next_backoff
 from barnabas.config.definitions import TOPIC
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
@@ -44,7 +44,7 @@ _WRITES_PER_QUEUE_MAX: Final = 4
 """Limits memory, and leaves connections to the queue's leader free for other queues."""
 
 _GRACE_MS: Final = 60_000
-"""How long records wait for an operator: a queue or its ACL may be on its way, or being recreated."""
+"""How long records wait after a permanent error, because an operator may be creating the queue or its ACL."""
 
 _TIMEOUT_MS: Final = 15_000
 _POLL_MS: Final = 50
@@ -69,11 +69,11 @@ class _Turns:
 
 @dataclass(slots=True)
 class _Fit:
-    """What a task has learned from its failures. The queue's leader may have other defaults than this broker.
+    """How to build letters after a refusal. The queue's leader may have other defaults than this broker.
 
     Attributes:
         bare_offset: the record whose copy the queue has refused.
-        unreadable_ms: since when reading the source has failed.
+        unreadable_ms: the time at which reading the source began to fail.
     """
 
     records_max: int = _RECORDS_MAX
@@ -156,7 +156,7 @@ class DeadLetterQueues:
                 if backoff_ms == _BACKOFF_MS_MAX:
                     self._report(share, f"records wait for {topic}: {share.queue_error}")
                 yield from _sleep(share, backoff_ms)
-                backoff_ms = min(2 * backoff_ms, _BACKOFF_MS_MAX)
+                backoff_ms = next_backoff(backoff_ms, _POLL_MS, _BACKOFF_MS_MAX)
         share.queue_error = None
         self._running.remove(share)
 
@@ -193,9 +193,9 @@ class DeadLetterQueues:
             self._give_up(share, letters, f"{topic} cannot be written ({error})")
 
     def _may_wait(self, share: SharePartition, topic: str) -> bool:
-        """Note a permanent failure of a group's write; return whether these began less than a minute ago.
+        """Record a permanent write failure of a group; return whether its first one is under a minute old.
 
-        After two minutes without one, the fault may be another, such as a queue that is now being created.
+        The minute starts again after two minutes without a failure, because the cause may have changed.
         """
         now_ms = share.context.clock.monotonic_ms()
         _, first_ms, last_ms = self._failing.get(share.group_id, (topic, now_ms, now_ms))

@@ -76,7 +76,7 @@ def resume(context: RequestContext, request: messages.ProduceRequest, admission:
 def _is_quick(pending: _PendingProduce) -> bool:
     """Return whether a Produce can run inline: it is small and uncompressed, and its logs are ready.
 
-    A log is not ready if it must first sync its topic id, or roll a segment and snapshot many producers.
+    A log is not ready if it must first sync its topic id.
     """
     hosted = pending.context.services.replicas.partitions.by_name
     size_bytes = 0
@@ -90,7 +90,6 @@ def _is_quick(pending: _PendingProduce) -> bool:
             records[_LOW_ATTRIBUTES_POSITION] & CODEC_MASK
             or log.config.compression_type != "producer"
             or not log.topic_id_durable
-            or log.is_slow_roll_due(records)
         ):
             return False
     return size_bytes <= QUICK_BYTES_MAX
@@ -109,7 +108,6 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
             continue
         records, rules = one.records, partition.validation_rules()
         version, now_ms = context.api_version, services.clock.wall_ms()
-        rolls_slowly = records is not None and partition.log.is_slow_roll_due(records)
         try:
             partition.log.prepare_append()
             try:
@@ -120,8 +118,6 @@ def _validate_first(pending: _PendingProduce, then: Callable[[_PendingProduce], 
                 one.validated = yield from in_thread(
                     partial(validate_produced_records, records, rules, api_version=version, now_ms=now_ms)
                 )
-            if rolls_slowly:
-                yield from partition.log.producers.draft_snapshot()
         except ApiError as error:
             # Its tracebacks would keep the decompressed records in memory.
             error.__context__ = None

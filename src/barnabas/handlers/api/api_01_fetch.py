@@ -13,18 +13,11 @@ Versions
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from functools import partial
-
 from barnabas.base.errors import ApiError
-from barnabas.base.limits import INLINE_ENTRIES_MAX
-from barnabas.fetch.request import full_partitions, serve_fetch
+from barnabas.fetch.request import serve_fetch
 from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, failed_partition
-from barnabas.fetch.service import Respond
-from barnabas.fetch.session import INITIAL_EPOCH
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
-from barnabas.timing.steps import Steps, in_thread
 
 
 def handle(context: RequestContext, request: messages.FetchRequest) -> None:
@@ -34,18 +27,7 @@ def handle(context: RequestContext, request: messages.FetchRequest) -> None:
         context.served = context.served.for_followers()
         counting = replication.leader_throttle.counting
     request.max_wait_ms = context.wait_within_login(request.max_wait_ms)
-    if len(request.topics) > INLINE_ENTRIES_MAX and request.session_epoch <= INITIAL_EPOCH:
-        context.run(request, _serve_many_topics(context, request, counting))
-    else:
-        serve_fetch(context, request, context.services.settings.fetch_max_bytes, counting)
-
-
-def _serve_many_topics(
-    context: RequestContext, request: messages.FetchRequest, counting: Callable[[Respond], Respond] | None
-) -> Steps[None]:
-    asked = yield from in_thread(partial(full_partitions, request, context.api_version))
-    if context.connection.is_open:  # nothing would cancel a fetch that parks after its connection has closed
-        serve_fetch(context, request, context.services.settings.fetch_max_bytes, counting, asked)
+    serve_fetch(context, request, context.services.settings.fetch_max_bytes, counting)
 
 
 def error_response(request: messages.FetchRequest, error: ApiError, version: int) -> messages.FetchResponse:

@@ -24,7 +24,6 @@ from itertools import compress
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.base.uuids import NULL_UUID
 from barnabas.controller.topic_changes import PARTITIONS_PER_REQUEST_MAX, TopicCreation
 from barnabas.handlers.api.metadata_bytes import encode_response, encode_topic
@@ -42,14 +41,13 @@ from barnabas.metadata.topic_names import validate_topic_name
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps, in_thread, map_in_steps
+from barnabas.timing.steps import Steps, map_in_steps
 
 _FIRST_WITH_NULL_FOR_ALL = 1
 _FIRST_WITH_STOPPED_REPLICAS = 1
 _FIRST_WITH_LISTENER_NOT_FOUND = 6
 _FIRST_WITH_LOOKUP_BY_ID = 12
-_CHECKS_PER_STEP = 1000
-_CREATIONS_PER_STEP = 32
+_CREATIONS_PER_COMMIT = 32
 _OPENING_MS_MAX = 5000  # the request has no timeout of its own
 _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
@@ -70,14 +68,13 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
     requested_topics = request.topics
     ids: dict[bytes, None] = {}
     distinct: dict[str, None] = {}
-    for number, requested in enumerate(requested_topics or (), 1):
+    for requested in requested_topics or ():
         _check(context, requested)
         if requested.topic_id != NULL_UUID:
             ids[requested.topic_id] = None
         elif requested.name is not None:
             distinct[requested.name] = None
-        if not number % _CHECKS_PER_STEP:
-            yield None
+        yield None
     found: list[TopicImage | bytes]
     if requested_topics is None or (not requested_topics and context.api_version < _FIRST_WITH_NULL_FOR_ALL):
         known = list(services.image.topics.values())
@@ -193,8 +190,8 @@ def _create_missing(
     missing = list(compress(missing, allowed))
     if missing and len(missing) * services.controller.default_partitions() > PARTITIONS_PER_REQUEST_MAX:
         return errors | dict.fromkeys(missing, ErrorCode.POLICY_VIOLATION)
-    for start in range(0, len(missing), _CREATIONS_PER_STEP):
-        batch = missing[start : start + _CREATIONS_PER_STEP]
+    for start in range(0, len(missing), _CREATIONS_PER_COMMIT):
+        batch = missing[start : start + _CREATIONS_PER_COMMIT]
         if services.quotas is not None:
             from barnabas.handlers.mutation_quota import affordable  # noqa: PLC0415
 
@@ -262,8 +259,7 @@ def _encode(
         partitions=partitions,
         topic_authorized_operations=operations,
     )
-    encode = partial(encode_topic, described, context.api_version)
-    return encode() if len(partitions) <= INLINE_ENTRIES_MAX else (yield from in_thread(encode))
+    return encode_topic(described, context.api_version)
 
 
 def _topic_operations(context: RequestContext, request: messages.MetadataRequest, name: str) -> int:

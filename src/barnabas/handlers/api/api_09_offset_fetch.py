@@ -19,11 +19,11 @@ from functools import partial
 from typing import Any, cast
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_all_in_steps, fetch_offsets, no_offset
+from barnabas.base.uuids import NULL_UUID
+from barnabas.coordinator.offsets.fetches import ResponseBudget, fetch_offsets, no_offset
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
-from barnabas.timing.steps import Steps, gather
 
 _FIRST_WITH_ERROR_OF_GROUP = 2
 _FIRST_WITH_GROUPS = 8
@@ -47,16 +47,11 @@ def handle(
         responses[position] = response
         if len(responses) == len(requested):
             in_order = [responses[index] for index in range(len(requested))]
-            whole = (
+            context.respond(
                 messages.OffsetFetchResponse(groups=in_order)
                 if version >= _FIRST_WITH_GROUPS
                 else _single_group_response(in_order[0])
             )
-            if any(group.topics is None for group in requested):
-                entries = sum(1 + len(topic.partitions) for one in in_order for topic in one.topics)
-                context.run(request, context.respond_large(whole, entries))
-            else:
-                context.respond(whole)
 
     room = ResponseBudget()
     for position, group in enumerate(requested):
@@ -83,40 +78,12 @@ def _fetch_group(
 ) -> None:
     image = context.services.image
     version = context.api_version
-
-    def failed(error: ApiError) -> None:
-        on_group_response(_group_error(group, error, version))
-
-    def snapshot(group_id: str, ended: Callable[[Any], None]) -> None:
-        context.services.groups.read(
-            group_id,
-            lambda shard, _: fetch_all_in_steps(
-                shard.offsets, group, require_stable=require_stable, room=room
-            ),
-            ended,
-            ended,
-        )
-
-    def list_all() -> Steps[None]:
-        (steps,) = (yield from gather([group.group_id], snapshot)).values()
-        if isinstance(steps, ApiError):
-            failed(steps)
-            return
-        try:
-            response = yield from steps
-        except ApiError as error:
-            failed(error)
-            return
-        if version >= _FIRST_WITH_TOPIC_IDS:
-            response.topics = yield from _with_ids(image, response.topics)
-        on_group_response(response)
-
-    if group.topics is None:
-        context.run(None, list_all())
-        return
     unknown = _resolve_topics(image, group, by_id=version >= _FIRST_WITH_TOPIC_IDS)
+    wants_all_topics = group.topics is None
 
     def complete(response: GroupResponse) -> None:
+        if wants_all_topics and version >= _FIRST_WITH_TOPIC_IDS:
+            response.topics = _with_ids(image, response.topics)
         response.topics += unknown
         on_group_response(response)
 
@@ -124,7 +91,7 @@ def _fetch_group(
         group.group_id,
         lambda shard, _: fetch_offsets(shard.offsets, group, require_stable=require_stable, room=room),
         complete,
-        failed,
+        lambda error: on_group_response(_group_error(group, error, version)),
     )
 
 
@@ -145,15 +112,12 @@ def _resolve_topics(image: MetadataImage, group: Group, *, by_id: bool) -> list[
     return unknown
 
 
-def _with_ids(image: MetadataImage, topics: list[TopicResponse]) -> Steps[list[TopicResponse]]:
+def _with_ids(image: MetadataImage, topics: list[TopicResponse]) -> list[TopicResponse]:
     """Fill in topic ids, and drop topics that no longer exist."""
-    existing = []
     for topic in topics:
-        if (known := image.topics.get(topic.name)) is not None:
-            topic.topic_id = known.topic_id
-            existing.append(topic)
-        yield None
-    return existing
+        known = image.topics.get(topic.name)
+        topic.topic_id = NULL_UUID if known is None else known.topic_id
+    return [topic for topic in topics if topic.topic_id != NULL_UUID]
 
 
 def _only_group(request: messages.OffsetFetchRequest) -> Group:

@@ -12,13 +12,15 @@ Versions
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.groups.admin import dead_group, describe_classic_group
-from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS, ask_all
+from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
+from barnabas.timing.steps import Steps, gather
 
 _FIRST_WITH_NOT_FOUND: Final = 6
 
@@ -28,21 +30,22 @@ _Group = messages.DescribeGroupsResponseDescribedGroup
 def handle(context: RequestContext, request: messages.DescribeGroupsRequest) -> None:
     groups = context.services.groups
 
-    def done(described: list[_Group]) -> None:
-        if request.include_authorized_operations:
-            for group in described:
-                if group.error_code == ErrorCode.NONE:
-                    group.authorized_operations = GROUP_OPERATIONS
-        context.respond(messages.DescribeGroupsResponse(groups=described))
+    def read(group_id: str, done: Callable[[_Group], None]) -> None:
+        groups.read(
+            group_id,
+            lambda shard, _: describe_classic_group(shard, group_id),
+            done,
+            lambda error: done(_failed(group_id, error, context.api_version)),
+        )
 
-    ask_all(
-        request.groups,
-        lambda group_id, respond, failed: groups.read(
-            group_id, lambda shard, _: describe_classic_group(shard, group_id), respond, failed
-        ),
-        lambda group_id, error: _failed(group_id, error, context.api_version),
-        done,
-    )
+    def respond() -> Steps[None]:
+        found = yield from gather(request.groups, read)
+        for group in found.values():
+            if request.include_authorized_operations and group.error_code == ErrorCode.NONE:
+                group.authorized_operations = GROUP_OPERATIONS
+        context.respond(messages.DescribeGroupsResponse(groups=[found[one] for one in request.groups]))
+
+    context.run(request, respond())
 
 
 def error_response(

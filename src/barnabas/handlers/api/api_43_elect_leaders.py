@@ -14,55 +14,23 @@ Versions
 
 from __future__ import annotations
 
-from functools import partial
-
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import INLINE_ENTRIES_MAX
-from barnabas.controller.elections import ElectionResult, needing_election
+from barnabas.controller.elections import ElectionResult
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
-from barnabas.timing.steps import Steps, in_thread
 
 _KINDS = (0, 1)
 _FIRST_WITH_KINDS = 1
-_OVERTAKEN = (ErrorCode.ELECTION_NOT_NEEDED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
-def handle(
-    context: RequestContext, request: messages.ElectLeadersRequest
-) -> messages.ElectLeadersResponse | None:
+def handle(context: RequestContext, request: messages.ElectLeadersRequest) -> messages.ElectLeadersResponse:
     if request.election_type not in _KINDS:
         raise ApiError(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
-    topics, known = request.topic_partitions, context.services.image.topics
-    if topics is not None:
-        names = [topic.topic for topic in topics]
-        requested = [(topic.topic, number) for topic in topics for number in topic.partitions]
-    elif (
-        len(known) > INLINE_ENTRIES_MAX
-        or sum([len(one.partitions) for one in known.values()]) > INLINE_ENTRIES_MAX
-    ):
-        context.run(request, _elect_all(context, request.election_type))
-        return None
-    else:
-        names, requested = list(known), None
-    return _response(names, context.services.controller.elect_leaders(request.election_type, requested))
-
-
-def _elect_all(context: RequestContext, election_type: int) -> Steps[None]:
-    """Find the partitions in steps, and elect those that still need it in one write."""
-    topics, names = context.services.image.topics, list(context.services.image.topics)
-    needed: list[tuple[str, int]] = []
-    for name in names:
-        if name in topics:
-            needed += needing_election(topics[name], election_type)
-        yield None
-    results = context.services.controller.elect_leaders(election_type, needed)
-    results = [result for result in results if result.error not in _OVERTAKEN]
-    if len(names) <= INLINE_ENTRIES_MAX:
-        response = _response(names, results)
-    else:
-        response = yield from in_thread(partial(_response, names, results))
-    yield from context.respond_large(response, len(names) + len(results))
+    topics = request.topic_partitions
+    requested = None if topics is None else [(topic.topic, n) for topic in topics for n in topic.partitions]
+    results = context.services.controller.elect_leaders(request.election_type, requested)
+    names = [topic.topic for topic in topics] if topics is not None else list(context.services.image.topics)
+    return _response(names, results)
 
 
 def error_response(

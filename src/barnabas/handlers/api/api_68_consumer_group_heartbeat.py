@@ -15,8 +15,7 @@ Versions
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import INLINE_ENTRIES_MAX
-from barnabas.handlers.api.group_requests import group_client, write_paced
+from barnabas.handlers.api.group_requests import group_client, write
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages
@@ -28,19 +27,11 @@ def handle(context: RequestContext, request: messages.ConsumerGroupHeartbeatRequ
     check_enabled(context.services)
     version = context.api_version
     client = group_client(context)
-
-    def respond(response: messages.ConsumerGroupHeartbeatResponse) -> None:
-        if response.assignment and 2 * len(response.assignment.topic_partitions) > INLINE_ENTRIES_MAX:
-            context.run(request, context.respond_large(response))
-        else:
-            context.respond(response)
-
-    write_paced(
+    write(
         context,
-        request,
-        lambda shard, now_ms, pacer: shard.consumers.heartbeat(client, request, version, now_ms, pacer=pacer),
-        respond,
-        lambda error: context.respond(error_response(request, error, version)),
+        request.group_id,
+        lambda shard, now_ms: shard.consumers.heartbeat(client, request, version, now_ms),
+        lambda error: error_response(request, error, version),
     )
 
 

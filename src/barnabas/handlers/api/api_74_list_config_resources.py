@@ -11,14 +11,10 @@ Versions
 
 from __future__ import annotations
 
-from functools import partial
-
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages
-from barnabas.timing.steps import Steps, map_in_steps
 
 _CONFIGURED = (ConfigResourceType.GROUP, ConfigResourceType.CLIENT_METRICS)
 _ALL = (
@@ -31,32 +27,20 @@ _ALL = (
 
 def handle(
     context: RequestContext, request: messages.ListConfigResourcesRequest
-) -> messages.ListConfigResourcesResponse | None:
+) -> messages.ListConfigResourcesResponse:
     if context.api_version == 0:
         kinds: list[int] = [ConfigResourceType.CLIENT_METRICS]
     else:
         kinds = list(dict.fromkeys(request.resource_types)) or list(_ALL)
     if any(kind not in _ALL for kind in kinds):
         raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
-    names = {kind: _names(context, kind) for kind in kinds}
-    if sum(map(len, names.values())) > INLINE_ENTRIES_MAX:
-        context.run(request, _respond(context, names))
-        return None
-    listed = [_resource(kind, name) for kind in kinds for name in names[kind]]
-    return messages.ListConfigResourcesResponse(config_resources=listed)
-
-
-def _respond(context: RequestContext, names: dict[int, list[str]]) -> Steps[None]:
-    listed = []
-    for kind, some in names.items():
-        listed += yield from map_in_steps(partial(_resource, kind), some)
-    yield from context.respond_large(
-        messages.ListConfigResourcesResponse(config_resources=listed), len(listed)
+    return messages.ListConfigResourcesResponse(
+        config_resources=[
+            messages.ListConfigResourcesResponseConfigResource(resource_name=name, resource_type=kind)
+            for kind in kinds
+            for name in _names(context, kind)
+        ]
     )
-
-
-def _resource(kind: int, name: str) -> messages.ListConfigResourcesResponseConfigResource:
-    return messages.ListConfigResourcesResponseConfigResource(resource_name=name, resource_type=kind)
 
 
 def error_response(

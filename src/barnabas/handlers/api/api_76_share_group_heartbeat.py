@@ -10,7 +10,7 @@ Behaviour
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.api.group_requests import group_client, write_paced
+from barnabas.handlers.api.group_requests import group_client, write
 from barnabas.handlers.api.share_requests import checked_member_id, share_groups
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
@@ -20,12 +20,11 @@ def handle(context: RequestContext, request: messages.ShareGroupHeartbeatRequest
     initialize = share_groups(context).lifecycle.initialize
     checked_member_id(request.member_id)
     client = group_client(context)
-    write_paced(
+    write(
         context,
-        request,
-        lambda shard, now_ms, pacer: shard.shares.heartbeat(client, request, now_ms, initialize, pacer=pacer),
-        context.respond,
-        lambda error: context.respond(error_response(request, error, context.api_version)),
+        request.group_id,
+        lambda shard, now_ms: shard.shares.heartbeat(client, request, now_ms, initialize),
+        lambda error: error_response(request, error, context.api_version),
     )
 
 

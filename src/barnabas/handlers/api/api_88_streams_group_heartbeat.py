@@ -14,40 +14,31 @@ Versions
 
 from __future__ import annotations
 
-from functools import partial
-
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.streams.description import with_endpoints
 from barnabas.coordinator.streams.heartbeat import HeartbeatResult, check_request, heartbeat
 from barnabas.coordinator.streams.layout import Status
 from barnabas.coordinator.streams.topology import check_topic_name, topic_names
-from barnabas.handlers.api.group_requests import group_client, write_paced
+from barnabas.handlers.api.group_requests import group_client
 from barnabas.handlers.api.streams_topics import create_internal_topics
 from barnabas.handlers.authorization.checks import topic
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation
-from barnabas.timing.steps import Steps, map_in_steps
+from barnabas.timing.steps import Steps
 
 Request = messages.StreamsGroupHeartbeatRequest
 
 
 def handle(context: RequestContext, request: Request) -> None:
     check_enabled(context.services)
-    if request.topology is None:
-        _write(context, request)
-    else:
-        context.run(request, _join(context, request, topic_names(request.topology)))
-
-
-def _join(context: RequestContext, request: Request, names: list[str]) -> Steps[None]:
-    yield from map_in_steps(check_topic_name, names)
-    yield from map_in_steps(partial(topic(Operation.DESCRIBE), context), names)
-    _write(context, request)
-
-
-def _write(context: RequestContext, request: Request) -> None:
+    if request.topology is not None:
+        names, need = topic_names(request.topology), topic(Operation.DESCRIBE)
+        for name in names:
+            check_topic_name(name)
+        for name in names:
+            need(context, name)
     check_request(request)
     client, version = group_client(context), context.api_version
 
@@ -57,10 +48,9 @@ def _write(context: RequestContext, request: Request) -> None:
         else:
             _respond(context, result)
 
-    write_paced(
-        context,
-        request,
-        lambda shard, now_ms, pacer: heartbeat(shard.streams, client, request, version, now_ms, pacer=pacer),
+    context.services.groups.write(
+        request.group_id,
+        lambda shard, now_ms: heartbeat(shard.streams, client, request, version, now_ms),
         written,
         lambda error: context.respond(error_response(request, error, version)),
     )

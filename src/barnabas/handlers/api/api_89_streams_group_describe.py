@@ -24,7 +24,7 @@ from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps, map_in_steps, wait_for
+from barnabas.timing.steps import Steps, wait_for
 
 _Group = messages.StreamsGroupDescribeResponseDescribedGroup
 
@@ -44,9 +44,7 @@ def handle(context: RequestContext, request: messages.StreamsGroupDescribeReques
         steps, description = found
         group: _Group = yield from steps
         names = [] if group.topology is None else topic_names(group.topology)
-        if not all(
-            (yield from map_in_steps(partial(context.allows, Operation.DESCRIBE, Resource.TOPIC), names))
-        ):
+        if not all(context.allows(Operation.DESCRIBE, Resource.TOPIC, name) for name in names):
             why = "The group has topics that the client is not authorized to describe."
             return _failed(group_id, ApiError(ErrorCode.TOPIC_AUTHORIZATION_FAILED, why))
         if request.include_authorized_operations:

@@ -4,26 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
-from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol.messages import Message
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps, gather, in_thread
 
 Response = TypeVar("Response", bound=Message)
-Result = TypeVar("Result")
 
 _IPV6_GROUPS = 8
-
-_PACED_BYTES = 64
-"""The memory of an unfinished operation's results, for each unit of their size."""
 
 
 def group_client(context: RequestContext) -> GroupClient:
@@ -92,57 +86,3 @@ def write(
     context.services.groups.write(
         group_id, operation, context.respond, lambda error: context.respond(error_response(error))
     )
-
-
-def write_paced(
-    context: RequestContext,
-    request: Any,
-    operation: Callable[[GroupShard, int, Pacer], Outcome[Result]],
-    reply: Callable[[Result], None],
-    failed: Callable[[ApiError], None],
-) -> None:
-    """Run an operation on the shard of the request's group, as often as its `Pacer` needs."""
-    pacer = Pacer()
-
-    def run(shard: GroupShard, now_ms: int) -> Outcome[Any]:
-        return pacer.run(operation, shard, now_ms, pacer)
-
-    def ran(result: Any) -> None:
-        if result is pacer:
-            context.run(request, _run_again(context, request.group_id, pacer, run, (reply, failed)))
-        else:
-            reply(result)
-
-    context.services.groups.write(request.group_id, run, ran, failed)
-
-
-def _run_again(
-    context: RequestContext,
-    group_id: str,
-    pacer: Pacer,
-    run: Callable[[GroupShard, int], Outcome[Any]],
-    callbacks: tuple[Callable[[Any], None], Callable[[ApiError], None]],
-) -> Steps[None]:
-    held, is_waiting = 0, False
-
-    def start(_: str, then: Callable[[Any], None]) -> None:
-        nonlocal held, is_waiting
-
-        def ended(result: Any) -> None:
-            nonlocal is_waiting
-            is_waiting = False
-            then(result)
-
-        is_waiting = True
-        context.services.groups.write(group_id, run, ended, ended)
-        if is_waiting:  # and so not among the long requests
-            size, held = pacer.size - held, pacer.size
-            context.hold(_PACED_BYTES * size)
-
-    yield from in_thread(tuple)  # waits for its turn among the API's long requests before it builds more
-    result: Any = pacer
-    while result is pacer:
-        yield from pacer.catch_up()
-        (result,) = (yield from gather([group_id], start)).values()
-    reply, failed = callbacks
-    (failed if isinstance(result, ApiError) else reply)(result)

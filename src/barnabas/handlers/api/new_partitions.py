@@ -32,9 +32,7 @@ def open_created(context: RequestContext, names: Iterable[str], until_ms: int) -
     for name in names:
         topic = context.services.image.topics.get(name)
         if topic is not None and unopened(context, topic.topic_id):
-            yield from context.services.replicas.partitions.open_waiting(
-                topic.topic_id, until_ms, may_wait=True
-            )
+            yield from context.services.replicas.partitions.open_waiting(topic.topic_id, until_ms)
 
 
 def respond_when_open(

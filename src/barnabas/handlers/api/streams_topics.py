@@ -18,12 +18,12 @@ from barnabas.handlers.mutation_quota import affordable
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation, Resource
-from barnabas.timing.steps import Steps, map_in_steps
+from barnabas.timing.steps import Steps
 
 _log = logging.getLogger(__name__)
 
 _CREATE_TOPICS_VERSION: Final = 7
-_CREATIONS_PER_STEP: Final = 32
+_CREATIONS_PER_COMMIT: Final = 32
 _TOPICS_SHOWN: Final = 3
 _ERROR_CHARS_MAX: Final = 500
 
@@ -33,10 +33,8 @@ def create_internal_topics(
 ) -> Steps[str]:
     """Start creating topics, each at most once in `retry_ms`; return why some cannot be, or nothing."""
     if not context.allows(Operation.CREATE, Resource.CLUSTER, quiet=True):
-        allowed = yield from map_in_steps(
-            lambda topic: context.allows(Operation.CREATE, Resource.TOPIC, topic.name), topics
-        )
-        if denied := [topic.name for topic, may in zip(topics, allowed, strict=True) if not may]:
+        names = [topic.name for topic in topics]
+        if denied := [one for one in names if not context.allows(Operation.CREATE, Resource.TOPIC, one)]:
             return f"The client lacks the Create permission for {_some(denied)}."
     groups = context.services.groups
     if groups.streams_creations_running >= TOPIC_CREATIONS_RUNNING_MAX:
@@ -83,7 +81,7 @@ def _create(context: RequestContext, topics: list[InternalTopic]) -> Steps[None]
 
 
 def _requests(topics: list[InternalTopic]) -> list[list[InternalTopic]]:
-    """Split topics by the controller's limit on partitions, above which it would refuse them all."""
+    """Split topics into requests that each stay within the controller's limit on new partitions."""
     requests: list[list[InternalTopic]] = []
     room = 0
     for topic in topics:
@@ -107,7 +105,7 @@ def _create_here(
         why = "The client is over its controller_mutation_rate."
         results += [(topic.name, ErrorCode.THROTTLING_QUOTA_EXCEEDED, why) for topic in topics[count:]]
         topics = topics[:count]
-    for start in range(0, len(topics), _CREATIONS_PER_STEP):
+    for start in range(0, len(topics), _CREATIONS_PER_COMMIT):
         creations = [
             TopicCreation(
                 name=topic.name,
@@ -115,7 +113,7 @@ def _create_here(
                 replication_factor=topic.replication_factor or -1,
                 configs=dict(topic.configs),
             )
-            for topic in topics[start : start + _CREATIONS_PER_STEP]
+            for topic in topics[start : start + _CREATIONS_PER_COMMIT]
         ]
         results += [
             (one.name, one.error, one.message) for one in services.controller.create_topics(creations)

@@ -24,7 +24,7 @@ class CheckpointWrites:
     """Writes offset checkpoint files, by default on a worker thread. `run_blocking` must keep the order.
 
     Attributes:
-        failures: of background writes. A shortage of descriptors or memory leaves the directory online.
+        failures: counts failed background writes, including those that leave the directory online.
     """
 
     __slots__ = ("_files", "_is_stopping", "_run_blocking", "failures")
@@ -65,7 +65,7 @@ class CheckpointWrites:
             nonlocal written
             try:
                 written = file.write(directory)
-            finally:  # not only in `done`: until then, newer content would count on a finished write
+            finally:  # at once, so that `write_later` does not expect this write to take newer content
                 file.writes.discard(number)
 
         def done(error: OSError | None) -> None:
@@ -86,10 +86,6 @@ class CheckpointWrites:
         file = self._file(directory, name)
         file.content = file.turns.take_number(), offsets
         file.write(directory)
-
-    def newest(self, directory: LogDirectory, name: str) -> int:
-        """Return a number that changes with each write of the file that is asked for."""
-        return self._file(directory, name).content[0]
 
     def _file(self, directory: LogDirectory, name: str) -> _File:
         path = f"{directory.path}/{name}"

@@ -3,9 +3,7 @@
 `directory_checkpoints.py` computes the contents and `checkpoint_writes.py` writes them. This module tracks
 which logs are in each directory, including those that could not be opened.
 
-The periodic writes collect their offsets in steps. They are dropped if another write of the file is asked for
-meanwhile, because whatever makes an offset unsafe, such as a truncation, asks for one. They are also
-dropped if a repair opens a log meanwhile, because they would have neither its old offset nor its new one.
+A write collects all its offsets in one step, so that none is outdated when the write is queued.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -17,15 +15,10 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import Steps, wait_for
+from barnabas.timing.steps import Steps
 
 Offsets = dict[TopicPartition, int]
 Logs = Mapping[TopicPartition, Log]
-
-_LOGS_PER_STEP = 512
-
-_ATTEMPTS_IN_STEPS = 3
-"""A write that is needed, and that other writes have overtaken this often, takes one step."""
 
 
 class LogCheckpoints:
@@ -37,7 +30,6 @@ class LogCheckpoints:
             write repeats them.
         unopened_points: likewise their recovery points, without which the next startup would truncate them.
         unopened_marks: their high watermarks, of all directories.
-        reopened: counts the logs that a repair has opened.
         read_cleaner_offsets: by directory, the cleaner checkpoint as read at startup.
         cleaner_offsets: the first dirty offset of each compacted log.
     """
@@ -50,10 +42,7 @@ class LogCheckpoints:
     ) -> None:
         self._directories = directories
         self._logs = logs
-        self._run_blocking = run_blocking
         self.writes = CheckpointWrites(run_blocking)
-        self._awaited_starts: dict[str, list[Callable[[], None]]] = {}  # callbacks, by directory
-        self._writing_starts: set[str] = set()  # directories with an awaited write running
         self.unopened_starts: dict[str, dict[TopicPartition, int | None]] = {
             directory.path: {} for directory in directories
         }
@@ -61,7 +50,6 @@ class LogCheckpoints:
             directory.path: {} for directory in directories
         }
         self.unopened_marks: dict[TopicPartition, int] = {}
-        self.reopened = 0
         self.read_cleaner_offsets: dict[str, Mapping[TopicPartition, int]] = {}
         self.cleaner_offsets: dict[TopicPartition, int] = {}
         self._cleaned: set[str] = set()  # directories that have a cleaner checkpoint
@@ -135,22 +123,8 @@ class LogCheckpoints:
         """Schedule a write of all recovery points, after writing the leader epochs that changed."""
         self._each_directory(self._recovery_points, checkpoint_file.RECOVERY_POINT_FILE)
 
-    def write_recovery_points_in_steps(self, *, is_needed: bool = False) -> Steps[None]:
-        if not is_needed:
-            yield from self.write_epochs()
-        name, of = checkpoint_file.RECOVERY_POINT_FILE, directory_checkpoints.recovery_points
-        yield from self._write_in_steps(name, of, self._recovery_points, is_needed)
-
     def write_log_starts(self) -> None:
         self._each_directory(self._log_starts, checkpoint_file.LOG_START_OFFSET_FILE)
-
-    def write_log_starts_in_steps(self, *, is_needed: bool = False) -> Steps[None]:
-        return self._write_in_steps(
-            checkpoint_file.LOG_START_OFFSET_FILE,
-            lambda _, logs: directory_checkpoints.log_starts(logs, {}),
-            self._log_starts,
-            is_needed,
-        )
 
     def when_log_starts_are_written(self, changed: Iterable[LogDirectory], then: Callable[[], None]) -> None:
         """Checkpoint the directories' log start offsets; call back once each is durable or offline.
@@ -168,61 +142,18 @@ class LogCheckpoints:
             if not missing:
                 then()
 
-        for directory in left.values():
-            waiting = self._awaited_starts.setdefault(directory.path, [])
-            waiting.append(partial(written, directory.path))
-            if len(waiting) == 1 and directory.path not in self._writing_starts:
-                self._write_awaited_starts(directory)
-
-    def _write_awaited_starts(self, directory: LogDirectory) -> None:
-        served = self._awaited_starts.pop(directory.path)
-        self._writing_starts.add(directory.path)
-
-        def done() -> None:
-            self._writing_starts.discard(directory.path)
-            if self._awaited_starts.get(directory.path):
-                self._write_awaited_starts(directory)
-            for callback in served:
-                callback()
-
-        self.writes.write_later(
-            directory, checkpoint_file.LOG_START_OFFSET_FILE, self._log_starts(directory), done
-        )
+        name = checkpoint_file.LOG_START_OFFSET_FILE
+        for path, directory in left.items():
+            self.writes.write_later(directory, name, self._log_starts(directory), partial(written, path))
 
     def write_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
         """Schedule a write of the high watermarks. A failure takes its directory offline."""
         self._each_directory(partial(self._marks, high_watermarks), checkpoint_file.HIGH_WATERMARK_FILE)
 
-    def write_high_watermarks_in_steps(
-        self, of: Callable[[Logs], Mapping[tuple[str, int], int]], *, is_needed: bool = False
-    ) -> Steps[None]:
-        return self._write_in_steps(
-            checkpoint_file.HIGH_WATERMARK_FILE,
-            lambda _, logs: directory_checkpoints.high_watermarks(logs, of(logs)),
-            partial(self._marks, {}),
-            is_needed,
-        )
-
-    def _marks(
-        self, known: Mapping[tuple[str, int], int], directory: LogDirectory, marks: Offsets | None = None
-    ) -> Offsets:
+    def _marks(self, known: Mapping[tuple[str, int], int], directory: LogDirectory) -> Offsets:
         unopened = self.unopened_starts[directory.path].keys() & self.unopened_marks.keys()
-        if marks is None:
-            marks = directory_checkpoints.high_watermarks(self._in(directory), known)
+        marks = directory_checkpoints.high_watermarks(self.logs_of(directory), known)
         return marks | {key: self.unopened_marks[key] for key in sorted(unopened)}
-
-    def rewrite_in_steps(self, marks_of: Callable[[Logs], Mapping[tuple[str, int], int]]) -> Steps[bool]:
-        """Write every checkpoint, and return whether each online directory then has them durably."""
-        failures = self.writes.failures
-        yield from self.write_recovery_points_in_steps(is_needed=True)
-        yield from self.write_log_starts_in_steps(is_needed=True)
-        yield from self.write_high_watermarks_in_steps(marks_of, is_needed=True)
-        for directory in self._directories:
-            if directory.path in self._cleaned:
-                yield None
-                self._write_cleaner_offsets(directory)
-        error = yield from wait_for(partial(self._run_blocking, lambda: None))  # behind the writes
-        return error is None and self.writes.failures == failures
 
     def rewrite_now(self, marks: Mapping[tuple[str, int], int]) -> None:
         for directory in self._directories:
@@ -299,12 +230,6 @@ class LogCheckpoints:
             self.cleaned_to(key, log.directory, offset)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
-        return dict(self._in(directory))
-
-    def _in(self, directory: LogDirectory) -> Logs:
-        """Return a directory's logs, for immediate use."""
-        if len(self._directories) == 1 and self._directories[0] is directory:
-            return self._logs
         return {key: known for key, known in self._logs.items() if known.directory is directory}
 
     def _each_directory(self, of: Callable[[LogDirectory], dict[TopicPartition, int]], name: str) -> None:
@@ -315,51 +240,9 @@ class LogCheckpoints:
                 except OSError as error:
                     self.writes.failed(directory, name, error)
 
-    def _write_in_steps(
-        self,
-        name: str,
-        of: Callable[[LogDirectory, Logs], Offsets],
-        with_unopened: Callable[[LogDirectory, Offsets], Offsets],
-        is_needed: bool,
-    ) -> Steps[None]:
-        """Schedule a write. If another one overtakes it, it is dropped, or repeated if it `is_needed`."""
-        for directory in self._directories:
-            try:
-                for _ in range(_ATTEMPTS_IN_STEPS if is_needed else 1):
-                    offsets = yield from self._collect(directory, name, of)
-                    if offsets is not None:
-                        break
-                if offsets is None and is_needed and directory.online:
-                    offsets = of(directory, self._in(directory))
-                if offsets is not None:
-                    self.writes.write_later(directory, name, with_unopened(directory, offsets))
-            except OSError as error:
-                self.writes.failed(directory, name, error)
-
-    def _collect(
-        self, directory: LogDirectory, name: str, of: Callable[[LogDirectory, Logs], Offsets]
-    ) -> Steps[Offsets | None]:
-        """Return a directory's offsets, or None if they may be outdated or it is offline."""
-        began = self.writes.newest(directory, name), self.reopened
-        keys, offsets = list(self._logs), {}
-        for start in range(0, len(keys), _LOGS_PER_STEP):
-            if start:
-                yield None
-            if not directory.online or (self.writes.newest(directory, name), self.reopened) != began:
-                return None
-            logs = {
-                key: known
-                for key in keys[start : start + _LOGS_PER_STEP]
-                if (known := self._logs.get(key)) is not None and known.directory is directory
-            }
-            offsets.update(of(directory, logs))
-        return offsets if directory.online else None
-
-    def _recovery_points(self, directory: LogDirectory, points: Offsets | None = None) -> Offsets:
-        if points is None:
-            points = directory_checkpoints.recovery_points(directory, self._in(directory))
+    def _recovery_points(self, directory: LogDirectory) -> Offsets:
+        points = directory_checkpoints.recovery_points(directory, self.logs_of(directory))
         return self.unopened_points[directory.path] | points
 
-    def _log_starts(self, directory: LogDirectory, starts: Offsets | None = None) -> Offsets:
-        logs = self._in(directory) if starts is None else {}
-        return (starts or {}) | directory_checkpoints.log_starts(logs, self.unopened_starts[directory.path])
+    def _log_starts(self, directory: LogDirectory) -> Offsets:
+        return directory_checkpoints.log_starts(self.logs_of(directory), self.unopened_starts[directory.path])

@@ -17,8 +17,6 @@ from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
 
-_LOGS_PER_STEP = 512
-
 
 class FlushScheduler:
     """Flushes logs on a worker thread after a roll or flush.ms, one flush at a time per log."""
@@ -33,23 +31,12 @@ class FlushScheduler:
     def flush_due_in_steps(self, logs: Mapping[TopicPartition, Log], now_ms: int) -> Steps[None]:
         """Start flushes of logs whose flush.ms has elapsed, and of sealed segments, to shorten recovery.
 
-        Each flush is a step, because it may first sync the log's leader epochs on this thread.
+        A flush may first sync the log's leader epochs on this thread.
         """
-        every = list(logs.values())
-        for start in range(0, len(every), _LOGS_PER_STEP):
-            if start:
-                yield None
-            unsynced = [
-                known
-                for known in every[start : start + _LOGS_PER_STEP]
-                if not known.is_idle
-                and known.durability.recovery_point < known.log_end_offset_metadata.message_offset
-            ]
-            yield from self._flush_due(logs, unsynced, now_ms)
-
-    def _flush_due(self, logs: Mapping[TopicPartition, Log], some: list[Log], now_ms: int) -> Steps[None]:
-        for known in some:
-            key = TopicPartition(known.topic, known.partition)
+        for key, known in list(logs.items()):
+            if known.is_idle:
+                continue
+            yield None
             if key in self._flushing or not known.directory.online:
                 continue
             if known.durability.held is not None or logs.get(key) is not known:
@@ -57,10 +44,8 @@ class FlushScheduler:
             idle_ms = now_ms - known.durability.last_flushed_ms
             if known.recovery_point < known.log_end_offset and idle_ms >= known.config.flush_ms:
                 self._flush(key, known, None)
-                yield None
             elif known.recovery_point < known.segments.active.base_offset:
                 self._flush(key, known, known.segments.active.base_offset)
-                yield None
 
     def _flush(self, key: TopicPartition, flushed: Log, up_to_offset: int | None) -> None:
         try:

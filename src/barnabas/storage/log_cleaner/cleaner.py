@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -33,22 +33,16 @@ from barnabas.storage.log_cleaner.task import active_producers, make_task
 from barnabas.storage.log_cleaner.trouble import CleanerTrouble
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
-from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import Steps, run_in_slices
+from barnabas.system.worker import RunBlocking, Work
+from barnabas.timing.steps import StepRunner, Steps, wait_for
 
 if TYPE_CHECKING:
     from barnabas.storage.log_registry import LogRegistry
 
 log = logging.getLogger(__name__)
 
-LOGS_PER_PIECE: Final = 64
-"""Compacted logs examined per event loop iteration: a millisecond or two."""
-
-LOGS_PASSED_PER_PIECE: Final = 5_000
-"""Other logs skipped per event loop iteration."""
-
-PRODUCER_STEPS_PER_PIECE: Final = 32
-"""Steps of listing a log's producers per event loop iteration: about 8,000 producers."""
+_WAITING_TRIED_MAX: Final = 64
+"""Candidates of the last scan that are tried for a free thread, before a new scan is started."""
 
 REPORT_INTERVAL_MS: Final = 60_000
 """How often the progress of long runs is logged."""
@@ -91,11 +85,12 @@ class LogCleaner:
         self._run_blocking = run_blocking
         self._call_later = call_later
         self._call_soon = call_soon
+        self._steps = StepRunner(clock.monotonic_us, call_soon)
         self.running: dict[TopicPartition, CleaningRun] = {}
         self.trouble = CleanerTrouble(clock.monotonic_ms)
         self._candidates: list[tuple[TopicPartition, Log, LogToClean]] = []
         self._waiting: deque[TopicPartition] = deque()  # candidates of the last scan that got no run
-        self._scan: Iterator[None] | None = None
+        self._is_scanning = False
         self._timer = 0  # only the latest timer counts
         self._is_reporting = False
         self._is_stopped = False
@@ -169,7 +164,7 @@ class LogCleaner:
     # Scanning ------------------------------------------------------------------------------------
 
     def _begin_scan(self) -> None:
-        if self._is_stopped or self._scan is not None or len(self.running) >= self._config.threads:
+        if self._is_stopped or self._is_scanning or len(self.running) >= self._config.threads:
             return
         self._timer += 1
         self._last_scan_ms = self._clock.monotonic_ms()
@@ -177,22 +172,13 @@ class LogCleaner:
         self._candidates = []
         self._waiting.clear()
         self._max_dirty_ratio, self._max_delay_ms = 0.0, 0
-        self._scan = self._scan_logs()
-        self._continue_scan()
-
-    def _continue_scan(self) -> None:
-        if self._is_stopped or self._scan is None:
-            return
-        for _ in self._scan:
-            self._call_soon(self._continue_scan)
-            return
-        self._scan = None
-        self._choose()
+        self._is_scanning = True
+        self._steps.run(self._scan_logs())
 
     def _clean_next(self) -> None:
         """Give free threads the candidates left from a recent scan; if a thread is still free, scan again."""
         is_recent = self._clock.monotonic_ms() - self._last_scan_ms < self._config.backoff_ms
-        for _ in range(LOGS_PER_PIECE if is_recent and not self._is_stopped else 0):
+        for _ in range(_WAITING_TRIED_MAX if is_recent and not self._is_stopped else 0):
             if not self._waiting or len(self.running) >= self._config.threads:
                 break
             key = self._waiting.popleft()
@@ -202,16 +188,15 @@ class LogCleaner:
                 self._start_candidates()
         self._begin_scan()
 
-    def _scan_logs(self) -> Iterator[None]:
-        room = 0
+    def _scan_logs(self) -> Steps[None]:
         for key, known in list(self._registry.logs.items()):
-            room += 1
             if "compact" in known.config.cleanup_policy and self._registry.logs.get(key) is known:
-                room += LOGS_PASSED_PER_PIECE // LOGS_PER_PIECE
                 self._examine(key, known)
-            if room >= LOGS_PASSED_PER_PIECE:
-                room = 0
-                yield
+            yield None
+            if self._is_stopped:
+                return
+        self._is_scanning = False
+        self._choose()
 
     def _examine(self, key: TopicPartition, known: Log) -> None:
         if not known.directory.online or key in self.running or self.trouble.is_uncleanable(key, known):
@@ -238,7 +223,7 @@ class LogCleaner:
                 self.trouble.mark_uncleanable(key, known, str(error))
             return
         if found.is_reset:
-            self._note_cleaned_to(key, known, found.first_dirty_offset)
+            self._registry.checkpoints.cleaned_to(key, known.directory, found.first_dirty_offset)
         if found.total_bytes == 0:
             return
         self._max_dirty_ratio = max(self._max_dirty_ratio, found.cleanable_ratio)
@@ -277,51 +262,47 @@ class LogCleaner:
     # Cleaning ------------------------------------------------------------------------------------
 
     def _clean(self, key: TopicPartition, known: Log, found: LogToClean) -> None:
-        """Reserve a log for compaction, flush it on a worker thread, then start compacting."""
+        """Reserve a log for compaction, and start the run."""
         assert known.cleaning is None, f"{known.name} is being cleaned"
         run = CleaningRun(key, known, found, self._clock.monotonic_ms())
         self.running[key] = known.cleaning = run
-        try:
-            run.flush = known.begin_flush()
-        except ApiError as error:
-            log.debug("%s", error)  # the directory failure is already logged
-            self._finish(run)
-            return
-        if run.flush is None:
-            self._begin(run)
-        else:
-            self._run_blocking(run.flush.run, partial(self._on_flushed, run))
-
-    def _on_flushed(self, run: CleaningRun, error: OSError | None) -> None:
-        work, run.flush = run.flush, None
-        if work is None:
-            return  # already abandoned
-        try:
-            run.log.finish_flush(work, error)
-        except ApiError as failure:
-            log.debug("%s", failure)
-            run.is_ended = True
-        if run.is_ended or run.log.recovery_point < run.found.first_uncleanable_offset:
-            self._finish(run)
-        else:
-            self._begin(run)
-
-    def _begin(self, run: CleaningRun) -> None:
-        """List a flushed log's active producers in steps, then start compacting it."""
 
         def steps() -> Steps[None]:
-            # The recovery point must be checkpointed before the swap; see `_on_cleaned`.
-            run.checkpoint_failures = self._registry.checkpoints.writes.failures
-            yield from self._registry.checkpoints.write_recovery_points_in_steps(is_needed=True)
-            producers = yield from active_producers(run.log)
-            if run.is_ended:
-                self._finish(run)
-            else:
-                self._start(run, producers)
+            yield from self._run(run)
+            if known.cleaning is run:
+                known.cleaning = None
+            del self.running[key]
+            self._call_soon(self._clean_next)
 
-        run_in_slices(steps(), self._call_soon, steps_max=PRODUCER_STEPS_PER_PIECE)
+        self._steps.run(steps())
 
-    def _start(self, run: CleaningRun, producers: tuple[ActiveProducer, ...]) -> None:
+    def _run(self, run: CleaningRun) -> Steps[None]:
+        """Flush, compact and swap. The run can be aborted (`is_ended`) at each yield."""
+        known = run.log
+        try:
+            work = run.flush = known.begin_flush()
+            if work is not None:
+                error = yield from self._off_loop(work.run)
+                if run.flush is not work:
+                    return  # abandoned
+                run.flush = None
+                known.finish_flush(work, error)
+                if known.recovery_point < run.found.first_uncleanable_offset:
+                    return
+            producers = yield from active_producers(known)
+            if (
+                not run.is_ended
+                and self._prepare(run, producers)
+                and (result := (yield from self._compact(run)))
+            ):
+                yield from self._swap(run, result)
+        except ApiError as failure:
+            log.error("%s", failure)
+
+    def _off_loop(self, work: Work) -> Steps[OSError | None]:
+        return wait_for(partial(self._run_blocking, work))
+
+    def _prepare(self, run: CleaningRun, producers: tuple[ActiveProducer, ...]) -> bool:
         known, found = run.log, run.found
         seed = int.from_bytes(self._entropy.random_bytes(8), "big")
         try:
@@ -331,12 +312,10 @@ class LogCleaner:
             )  # fmt: skip
         except OSError as error:
             known.directory.failed(error, f"reading the segments of {known.name}")
-            self._finish(run)
-            return
+            return False
         except ValueError as error:
             self.trouble.mark_uncleanable(run.key, known, str(error))
-            self._finish(run)
-            return
+            return False
         run.cleaning = self._make_cleaning(task)
         log.info(
             "cleaning %s: %d of %d bytes, from offset %d to %d, are dirty",
@@ -346,76 +325,55 @@ class LogCleaner:
         if not self._is_reporting:
             self._is_reporting = True
             self._call_later(REPORT_INTERVAL_MS, self._report)
-        self._run_cleaning(run.work, partial(self._on_cleaned, run))
+        return True
 
-    def _on_cleaned(self, run: CleaningRun, error: OSError | None) -> None:
-        """Handle a finished run: record its failure, or swap in its segments once checkpoints are written."""
-        result = run.result
-        if result is None:
+    def _compact(self, run: CleaningRun) -> Steps[CleaningResult | None]:
+        """Write the compacted segments; return the result if they may be swapped in."""
+        # The recovery point must be checkpointed before the swap. Otherwise recovery after a crash could
+        # mistake the new segments' gaps for data loss.
+        checkpoints = self._registry.checkpoints
+        failures = checkpoints.writes.failures
+        checkpoints.write_recovery_points()
+        error = yield from wait_for(partial(self._run_cleaning, run.work))
+        if run.result is None:
             self._failed(run, FailureKind.CRASHED, str(error))
-        elif result.failure is not None:
-            self._failed(run, result.failure.kind, result.failure.message, result.failure.errno)
+        elif (failure := run.result.failure) is not None:
+            self._failed(run, failure.kind, failure.message, failure.errno)
         else:
-            # Queue behind the recovery point checkpoint. If the swap came first, recovery after a crash could
-            # mistake the new segments' gaps for data loss.
-            self._run_blocking(lambda: None, lambda _: self._on_checkpointed(run, result))
+            yield from self._off_loop(lambda: None)  # queues behind the checkpoint
+            if not run.is_ended and checkpoints.writes.failures == failures:
+                return run.result
+            yield from self._off_loop(run.remove_files)
+            self._failed(run, FailureKind.CRASHED, "a checkpoint could not be written")
+        return None
 
-    def _on_checkpointed(self, run: CleaningRun, result: CleaningResult) -> None:
-        if run.is_ended or self._registry.checkpoints.writes.failures != run.checkpoint_failures:
-            why = "a checkpoint could not be written"
-            self._run_blocking(run.remove_files, lambda _: self._failed(run, FailureKind.CRASHED, why))
-        else:
-            self._swap(run, result)
-
-    def _swap(self, run: CleaningRun, result: CleaningResult) -> None:
+    def _swap(self, run: CleaningRun, result: CleaningResult) -> Steps[None]:
+        """Swap the compacted segments into the log, one for each sync."""
         try:
-            run.replacement = run.log.replacer.begin(result.groups)
+            replacement = run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # an internal error: removing segments always aborts the run
             log.error("internal error: cannot swap in the compacted segments: %s", error)
             run.log.cleaning = None
-            self._run_blocking(run.remove_files, lambda _: self._finish(run))
+            yield from self._off_loop(run.remove_files)
             return
-        self._step(run)
+        while run.log.replacer.step():
+            failure = yield from self._off_loop(replacement.run)
+            if failure is not None and not run.is_ended:
+                run.log.directory.failed(failure, f"replacing segments of {run.log.name}")
+                run.is_ended = True
+            replacement.synced()
+            if run.is_ended:
+                return
+        self._complete(run, result)
 
-    def _step(self, run: CleaningRun) -> None:
-        """Swap the next compacted segment into the log, or complete the compaction after the last."""
-        if run.is_ended:
-            self._finish(run)
-            return
-        assert run.replacement is not None
-        try:
-            has_more = run.log.replacer.step()
-        except ApiError as error:
-            log.error("%s", error)
-            self._finish(run)
-            return
-        if has_more:
-            self._run_blocking(run.replacement.run, partial(self._on_synced, run))
-        else:
-            self._complete(run)
-
-    def _on_synced(self, run: CleaningRun, error: OSError | None) -> None:
-        if error is not None and not run.is_ended:
-            run.log.directory.failed(error, f"replacing segments of {run.log.name}")
-            run.is_ended = True
-        if run.replacement is not None:
-            run.replacement.synced()
-        self._step(run)
-
-    def _complete(self, run: CleaningRun) -> None:
-        result = run.result
-        assert result is not None
+    def _complete(self, run: CleaningRun, result: CleaningResult) -> None:
         run.log.cleaning = None
         self._cleaned += 1
         self._last_runs.append(result)
         self.trouble.run_succeeded(run.key)
-        self._note_cleaned_to(run.key, run.log, result.cleaned_to_offset)
+        self._registry.checkpoints.cleaned_to(run.key, run.log.directory, result.cleaned_to_offset)
         log.info("%s", describe(run, result, self._clock.monotonic_ms()))
         self._expire(run.key)  # retention was deferred during the run
-        self._finish(run)
-
-    def _note_cleaned_to(self, key: TopicPartition, cleaned: Log, offset: int) -> None:
-        self._registry.checkpoints.cleaned_to(key, cleaned.directory, offset)
 
     # Failures and completion ---------------------------------------------------------------------
 
@@ -424,7 +382,6 @@ class LogCleaner:
             run.log.cleaning = None
         if not run.is_ended and kind is not FailureKind.ABORTED:
             self.trouble.run_failed(run.key, run.log, kind, message, errno)
-        self._finish(run)
 
     def _abort(self, run: CleaningRun) -> None:
         """Abort a compaction at any stage. Startup removes any files that this cannot."""
@@ -433,12 +390,6 @@ class LogCleaner:
                 run.log.end_cleaning()
             except ApiError as error:
                 log.error("%s", error)
-
-    def _finish(self, run: CleaningRun) -> None:
-        if run.log.cleaning is run:
-            run.log.cleaning = None
-        del self.running[run.key]
-        self._call_soon(self._clean_next)
 
     def _uncleanable_by_directory(self) -> dict[str, tuple[int, int]]:
         counts = {directory.path: (0, 0) for directory in self._registry.directories}

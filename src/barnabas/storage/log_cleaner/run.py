@@ -20,7 +20,6 @@ class CleaningRun:
 
     Attributes:
         began_ms: monotonic time.
-        checkpoint_failures: `CheckpointWrites.failures` before its recovery point was checkpointed.
         flush: set while the log is being synced.
         cleaning: set once compaction starts.
         result: set once it has ended.
@@ -28,25 +27,13 @@ class CleaningRun:
         is_ended: the run was aborted, and its result must be discarded.
     """
 
-    __slots__ = (
-        "began_ms",
-        "checkpoint_failures",
-        "cleaning",
-        "flush",
-        "found",
-        "is_ended",
-        "key",
-        "log",
-        "replacement",
-        "result",
-    )
+    __slots__ = ("began_ms", "cleaning", "flush", "found", "is_ended", "key", "log", "replacement", "result")
 
     def __init__(self, key: TopicPartition, log: Log, found: LogToClean, began_ms: int) -> None:
         self.key = key
         self.log = log
         self.found = found
         self.began_ms = began_ms
-        self.checkpoint_failures = 0
         self.flush: FlushWork | None = None
         self.cleaning: Cleaning | None = None
         self.result: CleaningResult | None = None

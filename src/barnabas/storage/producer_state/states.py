@@ -21,16 +21,19 @@ from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state import snapshots
-from barnabas.storage.producer_state.draft import SnapshotDraft
-from barnabas.storage.producer_state.entry import NO_EPOCH, SEQUENCE_MAX, BatchMetadata, ProducerState
+from barnabas.storage.producer_state.entry import (
+    NO_EPOCH,
+    SEQUENCE_MAX,
+    BatchMetadata,
+    ProducerState,
+    pack_producers,
+)
 from barnabas.storage.producer_state.snapshots import SnapshotEntry
 from barnabas.storage.segment import file_stem
 from barnabas.system.disk import Buffer, Disk, rewrite
 from barnabas.timing.steps import Steps
 
 log = logging.getLogger(__name__)
-
-_PRODUCERS_PER_STEP = 1000
 
 
 class AppendOrigin(Enum):
@@ -110,7 +113,7 @@ class ProducerStates:
     """
 
     __slots__ = (
-        "_completed", "_directory", "_disk", "_draft", "_last_snapshot_offset", "_open", "_producers",
+        "_completed", "_directory", "_disk", "_last_snapshot_offset", "_open", "_producers",
         "_snapshots", "_verifications", "admit", "expiration_ms", "map_end_offset",
     )  # fmt: skip
 
@@ -125,7 +128,6 @@ class ProducerStates:
         self._verifications: dict[int, VerificationState] = {}
         self._snapshots: set[int] = set()
         self._last_snapshot_offset = 0
-        self._draft: SnapshotDraft | None = None
         self.map_end_offset = 0
         """The offset up to which batches were applied."""
 
@@ -324,9 +326,7 @@ class ProducerStates:
         return CompletedTransaction(head.producer_id, first_offset, head.last_offset, not marker.commit)
 
     def _state_to_change(self, producer_id: int) -> ProducerState:
-        """Return a producer's state, creating it if needed, and mark it as changed in the snapshot draft."""
-        if self._draft is not None:
-            self._draft.changed.add(producer_id)
+        """Return a producer's state, creating it if needed."""
         state = self._producers.get(producer_id)
         if state is None:
             state = self._producers[producer_id] = ProducerState(producer_id)
@@ -352,24 +352,16 @@ class ProducerStates:
                 if transaction.last_offset < high_watermark:
                     del self._completed[first_offset]
 
-    def remove_expired(self, now_ms: int) -> None:
-        for _ in self.remove_expired_in_steps(now_ms):
-            pass
-
     def remove_expired_in_steps(self, now_ms: int) -> Steps[None]:
-        """Remove the expired producers, a few per step. Batches may be applied between the steps."""
-        for number, producer_id in enumerate(list(self._producers)):
-            if number % _PRODUCERS_PER_STEP == 0:
-                yield None
+        """Remove the expired producers, one per step. Batches may be applied between the steps."""
+        for producer_id in list(self._producers):
+            yield None
             state = self._producers.get(producer_id)
             if state is not None and self._expired(state, now_ms):
                 del self._producers[producer_id]
-                if self._draft is not None:
-                    self._draft.changed.add(producer_id)
         # No batch or marker ends a verification that the coordinator refused.
-        for number, producer_id in enumerate(list(self._verifications)):
-            if number % _PRODUCERS_PER_STEP == 0:
-                yield None
+        for producer_id in list(self._verifications):
+            yield None
             if (waiting := self._verifications.get(producer_id)) is None:
                 continue
             if waiting.idle_since_ms is None:
@@ -385,7 +377,6 @@ class ProducerStates:
         self._producers.clear()
         self._open.clear()
         self._completed.clear()
-        self._draft = None
         self.map_end_offset = end_offset
 
     # Snapshots ---------------------------------------------------------------------------------
@@ -408,32 +399,21 @@ class ProducerStates:
     def found_snapshots(self, offsets: Iterable[int]) -> None:
         self._snapshots = set(offsets)
 
-    @property
-    def has_large_snapshot(self) -> bool:
-        """Whether there are too many producers to encode a snapshot without yielding to the event loop."""
-        return len(self._producers) > _PRODUCERS_PER_STEP
-
-    def draft_snapshot(self) -> Steps[None]:
-        """Encode the next snapshot in steps, without I/O. Anything may happen to the log in between."""
-        if self._draft is None or len(self._draft.changed) > _PRODUCERS_PER_STEP:
-            self._draft = SnapshotDraft(self._producers)  # an old one would put new producers in one chunk
-        return self._draft.encode_in_steps()
-
     def take_snapshot(self) -> None:
         """Write a producer snapshot at the current offset, unsynced, unless one exists at or past it."""
         if self.map_end_offset <= self._last_snapshot_offset:
             return
-        entries, batches = (self._draft or SnapshotDraft(self._producers)).finish()
-        self._draft = None
-        if any(batches):
+        # Sorted, so that equal states give equal files.
+        entries, batches = pack_producers([self._producers[one] for one in sorted(self._producers)])
+        if batches:
             self._write(self.batches_path(self.map_end_offset), batches)  # first, in case of a kill
         self._write(self.path(self.map_end_offset), entries)
         self._snapshots.add(self.map_end_offset)
         self._last_snapshot_offset = self.map_end_offset
 
-    def _write(self, path: str, entries: list[bytes]) -> None:
+    def _write(self, path: str, entries: bytes) -> None:
         with closing(self._disk.open(path, create=True)) as file:
-            rewrite(file, snapshots.assemble(entries))
+            rewrite(file, snapshots.assemble([entries]))
 
     def earlier_in_steps(
         self, first_offset: int, offset: int, now_ms: int
@@ -539,15 +519,13 @@ class ProducerStates:
     def _load(
         self, entries: Iterable[SnapshotEntry], batches: Iterable[SnapshotEntry], now_ms: int
     ) -> Steps[None]:
-        for number, entry in enumerate(entries, 1):
+        for entry in entries:
             self._load_entry(entry, now_ms)
-            if number % _PRODUCERS_PER_STEP == 0:
-                yield None
-        for number, (producer_id, own) in enumerate(groupby(batches, attrgetter("producer_id")), 1):
+            yield None
+        for producer_id, own in groupby(batches, attrgetter("producer_id")):
             if producer_id in self._producers:
                 self._producers[producer_id].restore_batches(list(own))
-            if number % _PRODUCERS_PER_STEP == 0:
-                yield None
+            yield None
 
     def _load_entry(self, entry: SnapshotEntry, now_ms: int) -> None:
         state = ProducerState(entry.producer_id)

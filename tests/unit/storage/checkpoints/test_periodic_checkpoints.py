@@ -1,10 +1,10 @@
-"""Periodic tasks visit the logs in steps. Nothing between two steps can make a checkpoint unsafe."""
+"""The periodic checkpoints cover every log, and a queued one never replaces a newer one."""
 
 import pytest
 
-from barnabas.storage.checkpoints import checkpoint_file, log_checkpoints
-from barnabas.storage.flush import scheduler
+from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.worker import run_inline
 from tests.support.log_manager_setup import LogManagerHarness
 
 POINTS = checkpoint_file.RECOVERY_POINT_FILE
@@ -17,21 +17,28 @@ class Logs:
 
     def __init__(self):
         self.machine = LogManagerHarness("/a", "/b")
-        self.manager = self.machine.start()
+        self.queued, self.is_slow = [], False
+        self.manager = self.machine.start(run_blocking=self.run_blocking)
         self.checkpoints = self.manager.registry.checkpoints
         self.logs = [self.machine.log(self.manager, partition=number, batches=7) for number in range(6)]
         for log in self.logs:
             log.flush()
             log.advance_log_start(2)
 
-    def steps(self, name):
+    def run_blocking(self, work, done):
+        if self.is_slow:
+            self.queued.append((work, done))
+        else:
+            run_inline(work, done)
+
+    def write(self, name):
         if name == MARKS:
-            return self.checkpoints.write_high_watermarks_in_steps(
-                lambda logs: {key: log.log_end_offset for key, log in logs.items()}
-            )
-        if name == STARTS:
-            return self.checkpoints.write_log_starts_in_steps()
-        return self.checkpoints.write_recovery_points_in_steps()
+            logs = self.manager.registry.logs
+            self.checkpoints.write_high_watermarks({key: log.log_end_offset for key, log in logs.items()})
+        elif name == STARTS:
+            self.checkpoints.write_log_starts()
+        else:
+            self.checkpoints.write_recovery_points()
 
     def stored(self, name):
         files = [checkpoint_file.read_offsets(self.machine.disk, f"{path}/{name}") for path in ("/a", "/b")]
@@ -49,19 +56,13 @@ class Logs:
         self.checkpoints.when_log_starts_are_written([self.logs[0].directory], lambda: None)
 
 
-@pytest.fixture(autouse=True)
-def _small_steps(monkeypatch):
-    monkeypatch.setattr(log_checkpoints, "_LOGS_PER_STEP", 1)
-    monkeypatch.setattr(scheduler, "_LOGS_PER_STEP", 1)
-
-
 @pytest.mark.parametrize(("name", "offset"), [(POINTS, 7), (STARTS, 2), (MARKS, 7)])
-def test_a_checkpoint_in_steps_has_each_log_and_those_that_could_not_be_opened(name, offset):
+def test_a_checkpoint_has_each_log_and_those_that_could_not_be_opened(name, offset):
     logs = Logs()
     logs.checkpoints.unopened_starts["/b"]["t", 9] = offset
     logs.checkpoints.unopened_points["/b"]["t", 9] = offset
     logs.checkpoints.unopened_marks["t", 9] = offset
-    assert len(list(logs.steps(name))) >= 5
+    logs.write(name)
     assert logs.stored(name) == dict.fromkeys((*range(6), 9), offset)
 
 
@@ -76,46 +77,35 @@ def test_a_checkpoint_in_steps_has_each_log_and_those_that_could_not_be_opened(n
     ],
 )
 def test_offsets_collected_before_a_change_do_not_replace_its_checkpoint(name, event, safe):
-    for pause in range(len(list(Logs().steps(name))) + 1):
-        logs = Logs()
-        steps = logs.steps(name)
-        for _ in range(pause):
-            next(steps)
-        event(logs)
-        list(steps)
-        assert logs.stored(name).get(0, 0) in safe, pause
+    logs = Logs()
+    logs.is_slow = True
+    logs.write(name)
+    event(logs)
+    while logs.queued:
+        run_inline(*logs.queued.pop(0))
+    assert logs.stored(name).get(0, 0) in safe
 
 
 @pytest.mark.parametrize("name", [POINTS, STARTS, MARKS])
 def test_a_failing_directory_does_not_keep_the_other_from_its_checkpoint(name):
     logs = Logs()
-    steps = logs.steps(name)
-    next(steps)
     logs.machine.break_directory("/a")
-    list(steps)
+    logs.write(name)
     assert [directory.path for directory in logs.machine.failed] == ["/a"]
     assert logs.stored(name).keys() == {1, 3, 5}
 
 
-def test_the_search_for_due_flushes_pauses_although_it_finds_none():
-    logs = Logs()
-    steps = logs.manager._flushes.flush_due_in_steps(logs.manager.registry.logs, 0)
-    assert len(list(steps)) == 5
-
-
 @pytest.mark.parametrize(("name", "offset"), [(POINTS, 7), (STARTS, 2), (MARKS, 7)])
-def test_a_log_that_a_repair_opens_between_two_steps_stays_in_the_checkpoint(name, offset):
-    for pause in range(len(list(Logs().steps(name))) - 1):
-        logs = Logs()
-        list(logs.steps(name))
-        registry, key, log = logs.manager.registry, TopicPartition("t", 0), logs.logs[0]
-        registry.damaged_unopened[key] = registry.close_as_damaged(key, "damaged")
-        logs.checkpoints.unopened_marks[key] = 7
-        steps = logs.steps(name)
-        for _ in range(pause):
-            next(steps, None)
-        opened = registry.open_in(log.directory, key, log.path, log.config, log_start_offset=2)
-        opened.flush()
-        registry.adopt_repaired(key, opened)
-        list(steps)
-        assert logs.stored(name).get(0) == offset, pause
+def test_a_log_stays_in_the_checkpoint_while_a_repair_closes_and_opens_it(name, offset):
+    logs = Logs()
+    logs.write(name)
+    registry, key, log = logs.manager.registry, TopicPartition("t", 0), logs.logs[0]
+    registry.damaged_unopened[key] = registry.close_as_damaged(key, "damaged")
+    logs.checkpoints.unopened_marks[key] = 7
+    logs.write(name)
+    assert logs.stored(name).get(0) == offset
+    opened = registry.open_in(log.directory, key, log.path, log.config, log_start_offset=2)
+    opened.flush()
+    registry.adopt_repaired(key, opened)
+    logs.write(name)
+    assert logs.stored(name).get(0) == offset

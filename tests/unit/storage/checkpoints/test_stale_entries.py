@@ -1,4 +1,4 @@
-"""Among many logs, one that reuses a name waits for checkpoints that are rewritten in steps."""
+"""A log that reuses a name inherits no offsets, whatever checkpoint writes are still queued."""
 
 import errno
 from collections import deque
@@ -9,9 +9,8 @@ from barnabas.metadata.image import MetadataDelta, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.protocol import messages as m
 from barnabas.replica.hosted_partitions import HostedPartitions
-from barnabas.storage.checkpoints import checkpoint_file, log_checkpoints, stale_entries
+from barnabas.storage.checkpoints import checkpoint_file, stale_entries
 from barnabas.system.worker import run_inline
-from barnabas.timing.steps import StepRunner
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.replica_setup import LOCAL_ID, Broker
 from tests.support.seeded_entropy import SeededEntropy
@@ -38,7 +37,7 @@ class Host:
             local_id=LOCAL_ID, image=self.image, log_manager=self.registry, now_ms=self.tick,
             log_config_for=lambda _: self.machine.config, call_soon=self.calls.append,
         )  # fmt: skip
-        self.hosted.stale_entries = self.registry.stale
+        self.registry.retention_high_watermark = self.hosted.high_watermark
         for topic in ("kept", "t"):
             self.create(topic)
             self.settle()
@@ -103,53 +102,16 @@ class Host:
         assert turns < 10_000, "it never becomes idle"
         return turns
 
-    def forbid_one_step(self):
-        self.checkpoints.rewrite_now = lambda _: pytest.fail("the checkpoints were rewritten in one step")
-
-
-@pytest.fixture(autouse=True)
-def _few_are_many(monkeypatch):
-    monkeypatch.setattr(log_checkpoints, "_LOGS_PER_STEP", 1)
-    monkeypatch.setattr(stale_entries, "INLINE_LOGS_MAX", 2)
-
 
 @pytest.mark.parametrize("names_max", [1000, 1])
 def test_a_recreated_topic_opens_once_no_checkpoint_has_its_old_offsets(monkeypatch, names_max):
     monkeypatch.setattr(stale_entries, "STALE_NAMES_MAX", names_max)
     host = Host()
     assert host.stored("t", 0) == [7, 2, 7, 3]
-    host.forbid_one_step()
     topic_id = host.recreate()
-    assert list(host.hosted.waiting(topic_id)) == [0, 1, 2]
-    assert host.settle(new=["t"]) > 10
+    host.settle(new=["t"])
     assert [host.hosted.get("t", number).topic_id for number in range(3)] == [topic_id] * 3
     assert [host.stored("kept", number) for number in range(3)] == [[7, 2, 7, 3]] * 3
-
-
-def test_a_request_that_opens_its_partitions_waits_too_and_another_topic_does_not():
-    host = Host()
-    host.forbid_one_step()
-    topic_id, opened = host.recreate(), []
-
-    def request():
-        yield from host.hosted.open_waiting(topic_id, 2**62, may_wait=True)
-        opened.extend(number for topic, number in host.hosted.by_name if topic == "t")
-
-    StepRunner(call_soon=host.calls.append).run(request())
-    host.create("other")
-    assert ("other", 0) in host.hosted.by_name
-    assert not opened
-    host.settle(new=["t"])
-    assert opened == [0, 1, 2]
-
-
-def _overtake_always(host):
-    def write():
-        host.checkpoints.write_log_starts()
-        if ("t", 2) not in host.hosted.by_name:
-            host.calls.append(write)
-
-    write()
 
 
 def _open_at_once(host):
@@ -175,23 +137,24 @@ def _run_short(host):
 
 
 def _change_leader(host):
-    host.forbid_one_step()
     topic_id = host.image.topics["t"].topic_id
     host.replay(m.PartitionChangeRecord(topic_id=topic_id, partition_id=1, leader=LOCAL_ID))
 
 
-@pytest.mark.parametrize(
-    "event", [Host.recreate, _overtake_always, _open_at_once, _reuse_again, _run_short, _change_leader]
-)
+@pytest.mark.parametrize("event", [Host.recreate, _open_at_once, _reuse_again, _run_short, _change_leader])
 @pytest.mark.parametrize("names_max", [1000, 0])
-def test_no_event_during_the_rewrite_lets_a_log_inherit_offsets_or_stay_closed(monkeypatch, event, names_max):
+def test_no_event_after_a_recreation_lets_a_log_inherit_offsets_or_stay_closed(monkeypatch, event, names_max):
     monkeypatch.setattr(stale_entries, "STALE_NAMES_MAX", names_max)
-    whole = Host()
-    whole.recreate()
-    for pause in range(whole.settle()):
+
+    def recreated():
         host = Host()
-        StepRunner(host.tick, host.calls.append).run(host.checkpoints.write_log_starts_in_steps())
+        host.checkpoints.write_log_starts()  # queued, with the old offsets
+        host.checkpoints.write_recovery_points()
         host.recreate()
+        return host
+
+    for pause in range(recreated().settle() + 1):
+        host = recreated()
         host.settle(pause, new=["t"])
         event(host)
         host.settle(new=["t"])

@@ -6,12 +6,12 @@ from unittest.mock import Mock
 
 import pytest
 
-from barnabas.storage.checkpoints import log_checkpoints
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, write_offsets
-from barnabas.storage.log_cleaner import cleaner, selection
+from barnabas.storage.log_cleaner import selection
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.topic_partition import TopicPartition
 from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness
+from tests.support.slices import slow_runner
 
 
 def test_the_dirtiest_log_is_cleaned_first_and_then_the_next() -> None:
@@ -125,6 +125,7 @@ def test_a_log_is_synced_to_its_end_before_it_is_cleaned() -> None:
     machine.append(log, 1)
     sync()
     done(None)
+    machine.turn()
     assert machine.cleaned_topics == ["t"]
     assert log.recovery_point >= machine.tasks[0].first_uncleanable_offset
 
@@ -185,6 +186,7 @@ def test_the_deletion_of_a_topic_ends_its_cleaning(stage: str) -> None:
         work()
         if stage == "swapping":
             done(None)
+            machine.turn()
             assert machine.syncs, "the names are being synced"
         else:
             machine.works.append((lambda: None, done))
@@ -253,9 +255,11 @@ def test_shutdown_aborts_all_cleanings_and_the_logs_reopen() -> None:
     work, done = machine.works.pop()
     work()
     done(None)
+    machine.turn()
     _, checkpointed = machine.syncs.pop()
     assert not [name for name in machine.names(log) if name.endswith(".swap")], "no checkpoint tells of it"
     checkpointed(None)
+    machine.turn()
     assert machine.syncs
     machine.cleaner.stop()
     assert not [name for name in machine.names(log) if name.endswith((".cleaned", ".swap"))]
@@ -312,6 +316,7 @@ def test_many_active_producers_are_collected_in_steps_before_a_cleaning(is_trunc
     machine = CleanerHarness()
     log = machine.log("t", 10)
     log.producers.producers.update({one: ProducerState(one) for one in range(20_000)})
+    machine.cleaner._steps = slow_runner(machine._soon.append, 1000)
     machine.cleaner.start()
     machine._soon.pop(0)()
     assert machine.cleaner.running
@@ -322,25 +327,6 @@ def test_many_active_producers_are_collected_in_steps_before_a_cleaning(is_trunc
     assert [len(task.active_producers) for task in machine.tasks] == ([] if is_truncated else [20_000])
     machine.work()
     assert not machine.cleaner.running
-
-
-def test_a_cleaning_collects_the_recovery_points_of_many_logs_in_steps(monkeypatch) -> None:
-    monkeypatch.setattr(log_checkpoints, "_LOGS_PER_STEP", 1)
-    monkeypatch.setattr(cleaner, "PRODUCER_STEPS_PER_PIECE", 1)
-    machine = CleanerHarness()
-    for topic in "abc":
-        machine.log(topic)
-    machine.log("t", 40)
-    machine.cleaner.start()
-    while not machine.cleaner.running:
-        machine._soon.pop(0)()
-    assert not machine.tasks
-    writes = machine.manager.registry.checkpoints.writes
-    while not machine.tasks:
-        writes.write_now(machine.manager.directories[0], RECOVERY_POINT_FILE, {})  # overtakes each attempt
-        machine._soon.pop(0)()
-    assert machine.cleaned_topics == ["t"]
-    assert "t 0 40" in machine.text(f"/a/{RECOVERY_POINT_FILE}")
 
 
 def test_compacted_segments_are_discarded_if_a_shortage_kept_the_recovery_point_from_its_checkpoint() -> None:

@@ -250,7 +250,8 @@ def test_a_producer_that_returns_while_others_expire_is_kept() -> None:
     log = LogHarness().open()
     log.producers.producers.update({one: ProducerState(one) for one in range(3000)})
     steps = log.producers.remove_expired_in_steps(FIRST_TIMESTAMP)
-    next(steps), next(steps)
+    for _ in range(1001):
+        next(steps)
     assert len(log.producers.producers) == 2000
     log.append([batch(producer_id=2500, producer_epoch=0, base_sequence=0)], leader_epoch=0)
     list(steps)

@@ -1,57 +1,28 @@
-"""Groups whose metadata hash may lag. The thresholds are lowered, so that a few topics count as very many."""
+"""Groups whose topics keep changing, or whose records are too large for one batch."""
 
 import random
-import threading
 
 import pytest
 
-from barnabas.coordinator.consumer import topics
+from barnabas.base.errors import ErrorCode
+from barnabas.coordinator.consumer import assigning, topics, update
 from barnabas.coordinator.consumer.topics import GroupTopics
-from barnabas.coordinator.runtime import pacing
-from barnabas.coordinator.runtime.pacing import Pacer
 from barnabas.coordinator.share import records
-from barnabas.coordinator.share.group import ShareGroup, ShareMember, Subscription
+from barnabas.coordinator.share.group import ShareGroup
+from barnabas.coordinator.streams import heartbeat as streams_heartbeat
 from barnabas.protocol import messages as m
-from barnabas.system.worker import CALCULATING
-from barnabas.timing.steps import StepRunner, in_thread_alone
 from harness.share import ShareRequests, offsets_request, reset_request
 from tests.fast_path.stage import Client, running
 from tests.support.consumer_members import Members
+from tests.support.streams_application import Application
 
 NAMES = ["t1", "t2", "t3", "t4"]
 
 
-@pytest.fixture
-def meanwhile(monkeypatch):
-    """A list of calls. One is made after each calculation on a worker thread, before its result is used."""
-    monkeypatch.setattr(topics, "PROMPT_TOPICS_MAX", 0)
-    monkeypatch.setattr(pacing, "RUN_SIZE", 1)
-    monkeypatch.setattr(pacing, "THREAD_SIZE", 3)
-    calls = []
-
-    def interrupted(work):
-        result = yield from in_thread_alone(work)
-        if calls:
-            calls.pop()()
-        return result
-
-    def on_a_thread(self, names):
-        assert CALCULATING.locked() or not len(names), "hashed on the event loop"
-        return metadata_hash(self, names)
-
-    metadata_hash = GroupTopics.metadata_hash
-    monkeypatch.setattr(pacing, "in_thread_alone", interrupted)
-    monkeypatch.setattr(GroupTopics, "metadata_hash", on_a_thread)
-    return calls
-
-
-def current_hash(image, names):
-    with CALCULATING:
-        return GroupTopics(image).metadata_hash(names)
-
-
 @pytest.mark.parametrize("seed", range(40))
-def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(meanwhile, seed):
+def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(monkeypatch, seed):
+    if seed % 2:  # all targets then need a batch of their own
+        monkeypatch.setattr(update, "SHARED_BATCH_TARGETS_SIZE_MAX", 0)
     draw = random.Random(seed)
     members = Members(dict.fromkeys(NAMES, 2))
     host, wanted = members.host, {}
@@ -66,7 +37,8 @@ def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(meanwh
             host.grow_topic(name, len(host.image.topics[name].partitions) + 1)
 
     for _ in range(draw.randrange(2, 30)):
-        meanwhile[:] = [change] * draw.randrange(4)
+        for _ in range(draw.randrange(3)):
+            change()
         one = draw.choice("abc") if wanted else "a"
         if one not in wanted:
             wanted[one] = NAMES if one == "c" else draw.sample(NAMES, 2)
@@ -79,7 +51,6 @@ def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(meanwh
             response = members.beat(one, members.group.members[one].member_epoch, members.assigned(one))
         assert response.error_code == 0
         host.advance_ms(0)
-    meanwhile.clear()
     for _ in range(2):  # a regex is matched again at most every 10 seconds
         host.advance_ms(11_000)
         members.settle(*wanted)
@@ -93,11 +64,11 @@ def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(meanwh
     assert all(
         one.assigned.keys() <= host.image.topics_by_id.keys() for one in members.group.members.values()
     )
-    assert members.group.metadata_hash == current_hash(host.image, names)
-    assert members.group.checked_at_epoch == members.group.group_epoch
+    assert members.group.metadata_hash == GroupTopics(host.image).metadata_hash(names)
+    assert members.group.checked_at_epoch is not None
 
 
-def test_a_topic_that_is_deleted_before_any_hash_had_it_is_revoked(meanwhile):
+def test_a_topic_that_is_deleted_just_after_its_assignment_is_revoked():
     members = Members({"t1": 1, "t2": 1})
     members.join("a", "t1")
     members.settle("a")
@@ -129,7 +100,7 @@ def share_beat(broker, member_id, names=None):
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_share_members_get_all_their_partitions_once_the_topics_stop_changing(meanwhile, broker, seed):
+def test_share_members_get_all_their_partitions_once_the_topics_stop_changing(broker, seed):
     draw, image, wanted = random.Random(seed), broker.services.image, {}
 
     def change():
@@ -137,7 +108,8 @@ def test_share_members_get_all_their_partitions_once_the_topics_stop_changing(me
         (broker.delete_topic if name in image.topics else broker.make_topic)(name)
 
     for _ in range(draw.randrange(2, 20)):
-        meanwhile[:] = [change] * draw.randrange(4)
+        for _ in range(draw.randrange(3)):
+            change()
         one = draw.choice("abc") if wanted else "a"
         if one not in wanted or draw.random() < 0.2:
             wanted[one] = draw.sample(NAMES, 2)
@@ -147,7 +119,6 @@ def test_share_members_get_all_their_partitions_once_the_topics_stop_changing(me
             del wanted[one]
         else:
             share_beat(broker, one)
-    meanwhile.clear()
     for one in list(wanted) * 4:
         share_beat(broker, one)
     group, names = share_group(broker), set().union(*wanted.values())
@@ -157,11 +128,11 @@ def test_share_members_get_all_their_partitions_once_the_topics_stop_changing(me
         for topic_id, numbers in member.assigned.items()
         for number in numbers
     } == {(name, n) for name in names & image.topics.keys() for n in image.topics[name].partitions}
-    assert set(group.subscribed) == names
-    assert (group.metadata_hash, group.is_settled) == (current_hash(image, names), True)
+    assert group.topics() == names
+    assert (group.metadata_hash, group.is_settled) == (GroupTopics(image).metadata_hash(names), True)
 
 
-def test_a_join_keeps_the_start_offsets_that_were_set_in_steps(meanwhile, broker):
+def test_a_join_keeps_the_start_offsets_of_a_reset(broker):
     broker.client.ask(reset_request("g", {"t1": {0: 7, 1: 9}}), 0)
     share_beat(broker, "a", ["t1", "t2"])
     (group,) = broker.client.ask(offsets_request("g"), 0).groups
@@ -169,7 +140,7 @@ def test_a_join_keeps_the_start_offsets_that_were_set_in_steps(meanwhile, broker
     assert found == {"t1": [7, 9], "t2": [-1, -1]}
 
 
-def test_a_join_to_topics_that_have_share_state_writes_none(meanwhile, broker, monkeypatch):
+def test_a_join_to_topics_that_have_share_state_writes_none(broker, monkeypatch):
     share_beat(broker, "a", ["t1"])
     share_beat(broker, "a")
     made = []
@@ -197,11 +168,6 @@ def test_share_state_gets_the_epoch_that_its_group_had_at_the_write(broker, monk
     assert epochs[:2] == [2, 2]
 
 
-def test_a_share_group_that_is_built_with_members_knows_their_topics():
-    member = ShareMember(subscription=Subscription(topics=frozenset({"t"})))
-    assert ShareGroup("g", members={"a": member}).is_subscribed_to("t")
-
-
 def test_share_state_that_was_too_large_is_tried_again_after_a_pause(broker, monkeypatch):
     made, state_record = [], records.state_record
 
@@ -221,37 +187,6 @@ def test_share_state_that_was_too_large_is_tried_again_after_a_pause(broker, mon
     assert len(share_group(broker).initialized) == 1
 
 
-def test_an_outdated_long_calculation_returns_to_a_worker_thread_a_limited_number_of_times():
-    pacer, places, outcome = Pacer(), [], None
-
-    def calculate():
-        places.append("thread" if CALCULATING.locked() else "loop")
-
-    for inputs in range(100):
-        outcome = pacer.run(pacer.once, "long", pacing.THREAD_SIZE + 1, inputs, calculate)
-        if outcome is None:
-            break
-        StepRunner().run(pacer.catch_up())
-    assert places == ["thread"] * (1 + pacing.REPEATS_MAX) + ["loop"]
-    assert pacer.size == pacing.THREAD_SIZE + 1
-
-
-def test_two_long_calculations_do_not_overlap():
-    jobs, events, entered = [], [], threading.Event()
-
-    def first():
-        second.start()
-        events.append(entered.wait(0.1))
-
-    runner = StepRunner(run_blocking=lambda work, _: jobs.append(work))
-    for work in first, entered.set:
-        runner.run(in_thread_alone(work))
-    second = threading.Thread(target=jobs[1])
-    jobs[0]()
-    second.join()
-    assert (events, entered.is_set()) == ([False], True)
-
-
 def test_all_coordinators_share_the_hash_of_a_topic(monkeypatch):
     host = Members({"t": 1}).host
     before = GroupTopics(host.image).metadata_hash(["t"])
@@ -259,20 +194,60 @@ def test_all_coordinators_share_the_hash_of_a_topic(monkeypatch):
     assert GroupTopics(host.image).metadata_hash(["t"]) == before
 
 
-def test_a_heartbeat_that_has_used_up_its_repeats_leaves_the_assignment_to_the_next(meanwhile, monkeypatch):
-    members = Members(dict.fromkeys(NAMES, 1))
-    with monkeypatch.context() as patch:
-        patch.setattr(pacing, "REPEATS_MAX", 0)
-        assert members.join("a", *NAMES).error_code == 0
-        assert members.group.assignment_epoch < members.group.group_epoch
-    assert members.settle("a")["a"].keys() == set(NAMES)
+def test_a_large_assignment_is_computed_once_even_if_its_append_fails(monkeypatch):
+    monkeypatch.setattr(assigning, "INLINE_ASSIGNMENT_SIZE_MAX", 0)
+    works, in_thread = [], assigning.in_thread
+    monkeypatch.setattr(assigning, "in_thread", lambda work: works.append(work) or in_thread(work))
+    app = Application()
+    app.host.append_error = ErrorCode.COORDINATOR_NOT_AVAILABLE
+    member = app.join("a")
+    assert member.first.error_code == app.host.append_error
+    app.host.append_error = None
+    app.settle(member)
+    assert (len(member.active), len(works)) == (4, 1)
+    assert not app.host.shard.streams.context.assignor_runs
 
 
-def test_a_share_heartbeat_that_has_used_up_its_repeats_does_so_too(meanwhile, broker, monkeypatch):
-    requests = ShareRequests("g", "a")
-    with monkeypatch.context() as patch:
-        patch.setattr(pacing, "REPEATS_MAX", 0)
-        joined = broker.client.ask(requests.heartbeat(0, NAMES), 1)
-        for _ in range(3):
-            assert broker.client.ask(requests.heartbeat(joined.member_epoch), 1).assignment is None
-    assert len(broker.client.ask(requests.heartbeat(joined.member_epoch), 1).assignment.topic_partitions) == 4
+def test_a_regex_whose_topics_were_refused_is_matched_afresh_after_a_pause():
+    members = Members({"t1": 1, "t2": 2})
+    epoch = members.join("a", subscribed_topic_names=[], subscribed_topic_regex="t.*").member_epoch
+    members.host.append_error = ErrorCode.UNKNOWN_SERVER_ERROR
+    members.host.advance_ms(0)
+    members.host.append_error = None
+    members.host.delete_topic("t2")
+    for wait_ms, resolved in (9000, []), (1000, [{"t1"}]):
+        members.host.advance_ms(wait_ms)
+        members.beat("a", epoch)
+        members.host.advance_ms(0)
+        assert [one.topics for one in members.group.resolved_regexes.values()] == resolved
+
+
+def test_large_targets_and_the_assignment_of_a_consumer_are_written_in_separate_batches():
+    """With about 23,000 topics, each fits the default max.message.bytes, and both together do not."""
+    names = [f"{number}" for number in range(2600)]
+    members = Members(dict.fromkeys(names, 1), group_consumer_assignment_interval_ms=1000)
+    batches = []
+    members.join("a", "0")
+    epoch = members.beat("a", 2, subscribed_topic_names=names).member_epoch
+    members.host.advance_ms(1000)
+    members.host.appended = lambda made: batches.append({type(one.key).__name__[13:-3] for one in made})
+    assert members.beat("a", epoch).assignment is None
+    assert len(members.beat("a", epoch).assignment.topic_partitions) == len(names)
+    assert batches == [{"TargetAssignmentMember", "TargetAssignmentMetadata"}, {"CurrentMemberAssignment"}]
+
+
+def test_stream_threads_settle_although_their_targets_need_a_batch_of_their_own(monkeypatch):
+    monkeypatch.setattr(streams_heartbeat, "SHARED_BATCH_TARGETS_SIZE_MAX", 0)
+    app, members, batches = Application(assignment_interval_ms=1000), [], []
+    app.host.appended = lambda made: batches.append({type(one.key).__name__[12:-3] for one in made})
+    for name in "abc":
+        members.append(app.join(name))
+        members[0].beat(app.ask)
+    app.host.advance_ms(1000)
+    for _ in range(2):
+        app.settle(*members)
+        app.host.advance_ms(1000)
+    assert sorted(len(one.active) for one in members) == [1, 1, 2]
+    with_targets = [one for one in batches if "TargetAssignmentMember" in one and "MemberMetadata" not in one]
+    assert with_targets
+    assert not any("CurrentMemberAssignment" in one for one in with_targets)
