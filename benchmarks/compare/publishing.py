@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.compare.report import render, wrap
+from benchmarks.compare.report import AIM, render, wrap
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS, lifecycle
 from benchmarks.tables import number, table
@@ -35,8 +35,20 @@ def publish(results: Results, root: Path) -> None:
     text, count = _SECTION.subn(lambda _: readme_section(results), readme.read_text())
     if count != 1:
         raise SystemExit(f"{readme} needs one section named Performance")
-    (root / "docs" / "benchmarks.md").write_text(render(results))
+    (root / "docs" / "benchmarks.md").write_text(page(render(results)))
     readme.write_text(text)
+
+
+def page(report: str) -> str:
+    """Return a run's report without what only its developers need: the targets and the scale table."""
+
+    def without_targets(found: re.Match[str]) -> str:
+        head, _, *body = (line[2:-2].split(" | ") for line in found[0].splitlines())
+        kept = [number for number, title in enumerate(head) if title != "Target"]
+        return table([[row[number] for number in kept] for row in (head, *body)]) + "\n"
+
+    report = re.sub(r"(?ms)^## Scale\n.*?(?=^## )", "", report).replace(AIM, "")
+    return re.sub(r"(?m)(^\| .* \|\n)+", without_targets, report)
 
 
 def losses(results: Results) -> Iterator[tuple[float, Row]]:
@@ -65,7 +77,9 @@ def readme_section(results: Results) -> str:
     named = dict(ROWS)
     if found := max(losses(results), default=None):
         workload, (_, case, metric) = WORKLOADS[found[1].workload], found[1]
-        named[f"The worst row that we lose. {workload.title}: {case}, {workload.metrics[metric]}"] = found[1]
+        unit = workload.metrics[metric]
+        unit = unit if unit[:2].isupper() else unit[0].lower() + unit[1:]
+        named[f"Our worst result, {unit} ({case})"] = found[1]
     rows = [cells(results, label, row) for label, row in named.items()]
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
     if any(row[0].endswith("†") for row in rows):
@@ -73,9 +87,12 @@ def readme_section(results: Results) -> str:
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
     version = ".".join(results.about().get(PEER, "").split(".")[:2])
+    count = results.about().get("Hardware", "").partition(" x ")[0]
+    cores = "two " if count == "2" else count and f"{count} "
     introduction = (
-        "A single node of each in one run, with clients and brokers sharing the machine's cores."
-        " The client rows use 12 partitions and default settings."
+        f"A single node of each in one run. Clients and brokers shared the machine's {cores}cores."
+        + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
+        + " The client rows use 12 partitions and default settings."
     )
     head = ["Measurement", OURS, f"Apache Kafka {version}", "Ratio"]
     return "\n\n".join((wrap(introduction), table([head, *rows]), wrap(" ".join(notes))))

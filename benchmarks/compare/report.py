@@ -25,9 +25,11 @@ METHOD = (
     "One process of each broker serves all sections before Sustained load, in the order of this page. Before"
     " each case Barnabas gets one warm-up run, and Apache Kafka runs the case until its JIT compiler has used"
     f" at most {JIT_SHARE_MAX:.0%} of a core over {IDLE_RUNS} runs. † marks a case in which the warm-up time"
-    " ran out first; its ratios may favor Barnabas, so it gets no verdict. A run without warm-up (`--quick`)"
-    " gives no ratios for these cases.",
+    " ran out first; its ratios may favor Barnabas. A run without warm-up (`--quick`) gives"
+    " no ratios for these cases.",
 )
+
+AIM = "; the aim is 2"
 
 
 def render(results: Results) -> str:
@@ -66,9 +68,7 @@ def geometric_mean(results: Results) -> list[str]:
     ]
     if len(ratios) < len(cases) or not results.is_warm(workload="headline"):
         return []
-    return [
-        f"The geometric mean of the rate ratios is {statistics.geometric_mean(ratios):.2f}; the aim is 2."
-    ]
+    return [f"The geometric mean of the rate ratios is {statistics.geometric_mean(ratios):.2f}{AIM}."]
 
 
 def rows(results: Results, name: str) -> list[list[str]]:

@@ -110,11 +110,15 @@ def test_the_readme_gets_absolute_figures_the_worst_loss_and_no_ratio_that_the_p
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
     assert "| Java producer and consumer group, records/s † | 2,000 | 1,000 | 2.00 |" in after
     assert "| The same with librdkafka, records/s | 3,000 | 1,000 |  |" in after
-    assert "lose. Synced Produce: One record, 16 producers, Requests/s | 500 | 1,000 | 0.50 |" in after
+    assert "| Our worst result, requests/s (One record, 16 producers) | 500 | 1,000 | 0.50 |" in after
     assert "† Kafka was still warming up" in " ".join(after.split())
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
-    assert (tmp_path / "docs" / "benchmarks.md").read_text() == render(results)
+    page, report = (tmp_path / "docs" / "benchmarks.md").read_text(), render(results)
+    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 | ≥ 6: **missed** |\n" in report
+    assert "| One record, 16 producers | 500 ±0% | 1,000 ±0% | 0.50 |\n" in page
+    assert "Target" not in page
+    assert page.count("\n|") == report.count("\n|")
 
 
 def test_a_latency_has_no_ratio_if_a_broker_did_not_sustain_the_rate(results):
