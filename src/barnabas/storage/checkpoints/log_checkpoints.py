@@ -15,7 +15,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.worker import RunBlocking
-from barnabas.timing.steps import Steps
+from barnabas.timing.steps import StepRunner, Steps, gather
 
 Offsets = dict[TopicPartition, int]
 Logs = Mapping[TopicPartition, Log]
@@ -43,6 +43,7 @@ class LogCheckpoints:
         self._directories = directories
         self._logs = logs
         self.writes = CheckpointWrites(run_blocking)
+        self._awaited_starts: dict[str, list[Callable[[None], None]]] = {}  # callbacks, by directory
         self.unopened_starts: dict[str, dict[TopicPartition, int | None]] = {
             directory.path: {} for directory in directories
         }
@@ -109,9 +110,8 @@ class LogCheckpoints:
 
         Each costs a sync, and one DeleteRecords request can change thousands.
         """
-        for number, key in enumerate(reversed(list(self._logs))):
-            if number:
-                yield None
+        for key in reversed(list(self._logs)):
+            yield None
             known = self._logs.get(key)
             if known is not None and known.directory.online:
                 try:
@@ -131,20 +131,32 @@ class LogCheckpoints:
 
         Calls that arrive during a write share the next one.
         """
-        left = {directory.path: directory for directory in changed if directory.online}
-        if not left:
-            then()
-            return
-        missing = set(left)
 
-        def written(path: str) -> None:
-            missing.discard(path)
-            if not missing:
-                then()
+        def steps() -> Steps[None]:
+            yield from gather([one for one in changed if one.online], self._await_starts)
+            then()
+
+        StepRunner().run(steps())
+
+    def _await_starts(self, directory: LogDirectory, done: Callable[[None], None]) -> None:
+        waiting = self._awaited_starts.setdefault(directory.path, [])
+        waiting.append(done)
+        if len(waiting) == 1:
+            self._write_awaited_starts(directory)
+
+    def _write_awaited_starts(self, directory: LogDirectory) -> None:
+        waiting = self._awaited_starts[directory.path]
+        served = waiting.copy()
+
+        def written() -> None:
+            del waiting[: len(served)]
+            if waiting:
+                self._write_awaited_starts(directory)
+            for done in served:
+                done(None)
 
         name = checkpoint_file.LOG_START_OFFSET_FILE
-        for path, directory in left.items():
-            self.writes.write_later(directory, name, self._log_starts(directory), partial(written, path))
+        self.writes.write_later(directory, name, self._log_starts(directory), written)
 
     def write_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:
         """Schedule a write of the high watermarks. A failure takes its directory offline."""

@@ -1,5 +1,7 @@
 """The periodic checkpoints cover every log, and a queued one never replaces a newer one."""
 
+from unittest import mock
+
 import pytest
 
 from barnabas.storage.checkpoints import checkpoint_file
@@ -109,3 +111,18 @@ def test_a_log_stays_in_the_checkpoint_while_a_repair_closes_and_opens_it(name, 
     registry.adopt_repaired(key, opened)
     logs.write(name)
     assert logs.stored(name).get(0) == offset
+
+
+def test_calls_that_arrive_during_a_write_of_the_log_starts_share_one_listing_of_the_logs():
+    logs, written = Logs(), []
+    logs.write(STARTS)
+    logs.is_slow = True
+    with mock.patch.object(logs.checkpoints, "logs_of", wraps=logs.checkpoints.logs_of) as listing:
+        for start in range(3, 8):
+            logs.logs[0].advance_log_start(start)
+            logs.checkpoints.when_log_starts_are_written(
+                [logs.logs[0].directory] * 2, lambda: written.append(logs.stored(STARTS)[0])
+            )
+        while logs.queued:
+            run_inline(*logs.queued.pop(0))
+    assert (written, listing.call_count) == ([3, 7, 7, 7, 7], 2)
