@@ -5,7 +5,6 @@ import errno
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
-from barnabas.cluster.replica_repair import COPIES_MAX
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in

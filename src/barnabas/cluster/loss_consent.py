@@ -57,12 +57,6 @@ class LossConsent:
             self._has_feature(one, ACCEPTS_DATA_LOSS) for one in (leader_id, self._node_id)
         )
 
-    def covers_unopened(self, topic: str, partition: int, leader_id: int, last_epoch: int) -> bool:
-        """Return whether a log that does not open may lose committed records, up to those of an epoch."""
-        key = self._image.topics[topic].topic_id, partition
-        config = self._partitions.log_config_for(topic)
-        return self._accepts_any_loss(config, leader_id) or bool(self._covering(key, last_epoch))
-
     def accepted_loss(self, partition: Partition) -> AcceptedLoss | None:
         """Return the accepted data loss that lets this follower truncate committed records.
 

@@ -1,11 +1,13 @@
 """Reads ranges of a log from its other replicas, for the repair of a corrupt one (R26).
 
 The requests are a consumer's, which followers and Apache Kafka serve too, up to their high watermark. With
-this broker's id, a leader would take the old offset for its follower's position.
+this broker's id, a leader would take the old offset for its follower's position. With the debugging id,
+Apache Kafka responds in the same way, and a Barnabas replica that knows of damage of its own declines.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Hashable, Mapping
 from functools import partial
 from typing import Any, Final
@@ -13,11 +15,19 @@ from typing import Any, Final
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.cluster.channel import OnResponse
 from barnabas.cluster.peers import Peers
-from barnabas.metadata.image import MetadataImage
+from barnabas.controller.directory_changes import directory_of
+from barnabas.metadata.image import MetadataImage, PartitionImage
 from barnabas.protocol import messages as m
-from barnabas.storage.offset_lookup import EARLIEST_TIMESTAMP
+from barnabas.replica.fetch import CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID
+from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.storage.log_registry import LogRegistry
+from barnabas.storage.offset_lookup import LATEST_TIMESTAMP
+from barnabas.storage.partition_directory import stray_name
+from barnabas.storage.repair.condition import Condition
 from barnabas.storage.repair.log_repair import Replicas
-from barnabas.storage.repair.replacement import Source
+from barnabas.storage.repair.ranges import LogChangedError
+from barnabas.storage.repair.replacement import Source, fetch_sound, lacks_range
+from barnabas.storage.repair.survey import LOG_END, LOG_START
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import Steps, wait_for
 
@@ -31,6 +41,8 @@ def fetch_range(
     key: tuple[str, int],
     offset: int,
     max_bytes: int,
+    *,
+    replica_id: int = CONSUMER_REPLICA_ID,
 ) -> Steps[bytes]:
     """Return a replica's records from `offset`. Raises ApiError."""
     partition = m.FetchRequestFetchPartition(
@@ -38,6 +50,7 @@ def fetch_range(
     )
     topic = m.FetchRequestFetchTopic(topic=key[0], topic_id=topic_id, partitions=[partition])
     request = m.FetchRequest(max_wait_ms=_MAX_WAIT_MS, min_bytes=1, max_bytes=max_bytes, topics=[topic])
+    request.replica_state = m.FetchRequestReplicaState(replica_id=replica_id)
     response = yield from wait_for(partial(send, request))
     if response is None or not (response.error_code or response.responses):  # a throttled one is empty
         raise ApiError(ErrorCode.NETWORK_EXCEPTION, "no response")
@@ -58,16 +71,26 @@ def list_offset_request(
 
 
 class ClusterReplicas(Replicas):
-    def __init__(self, image: MetadataImage, peers: Peers, node_id: int) -> None:
+    """The other replicas of this broker's partitions. Without `own`, only `peers` works."""
+
+    def __init__(
+        self,
+        image: MetadataImage,
+        peers: Peers,
+        node_id: int,
+        own: tuple[ReplicaManager, LogRegistry] | None = None,
+    ) -> None:
         self._image = image
         self._peers = peers
         self._node_id = node_id
+        if own is not None:
+            self._replicas, self._logs = own
 
     def _is_other(self, broker_id: int) -> bool:
         broker = self._image.brokers.get(broker_id)
         return broker is not None and not broker.fenced and broker_id != self._node_id
 
-    def peers(self, key: TopicPartition) -> Mapping[Hashable, Source]:
+    def peers(self, key: TopicPartition, replica_id: int = CONSUMER_REPLICA_ID) -> Mapping[Hashable, Source]:
         """Return the running replicas: the leader, or else the one that would succeed it, comes first."""
         state = self._image.partition(*key)
         if state is None:
@@ -75,26 +98,92 @@ class ClusterReplicas(Replicas):
         topic_id = self._image.topics[key.topic].topic_id
         ranked = sorted(state.replicas, key=lambda one: (one != state.leader, one not in state.isr))
         return {
-            one: partial(fetch_range, partial(self._peers.send, one), topic_id, key)
+            one: partial(fetch_range, partial(self._peers.send, one), topic_id, key, replica_id=replica_id)
             for one in filter(self._is_other, ranked)
         }
 
-    def are_all_running(self, key: TopicPartition) -> bool:
-        state = self._image.partition(*key)
-        return state is not None and len(self.peers(key)) == len(state.replicas) - 1
+    def can_lead(self, state: PartitionImage, broker_id: int) -> bool:
+        """Whether a broker is not shutting down, and has not reported its replica as lost."""
+        broker = self._image.brokers.get(broker_id)
+        is_up = broker is not None and not broker.in_controlled_shutdown
+        return is_up and broker is not None and directory_of(state, broker_id) in (None, *broker.log_dirs)
 
-    def leader_start(self, key: TopicPartition) -> Steps[int | None]:
+    def successors(self, state: PartitionImage) -> list[int]:
+        """Return the other replicas that could be elected, in that order."""
+        in_sync = (one for one in state.replicas if one in state.isr and self._is_other(one))
+        return [one for one in in_sync if self.can_lead(state, one)]
+
+    def min_in_sync(self, key: TopicPartition, state: PartitionImage) -> int:
+        config = self._replicas.partitions.log_config_for(key.topic)
+        return min(config.min_insync_replicas, len(state.replicas))
+
+    def can_spare(self, key: TopicPartition) -> bool:
+        """Writes wait for a closed replica only if they need all of them, so that no time would be better."""
+        if (state := self._image.partition(*key)) is None:
+            return False
+        needed = min(self.min_in_sync(key, state), len(state.replicas) - 1)
+        return len(self.successors(state)) >= max(needed, 1)
+
+    def stop_serving(self, key: TopicPartition, reason: str) -> None:
+        if (partition := self._replicas.partitions.by_name.get(key)) is not None:
+            self._replicas.take_offline(partition, reason)
+            self._replicas.partitions.forget(key)
+            self._logs.checkpoints.unopened_marks[key] = partition.high_watermark
+
+    def examine(self, key: TopicPartition, condition: Condition) -> Steps[str | None]:
+        logs, peers, is_intact = self._logs, self.peers(key), {}
+        for name, source in self.peers(key, DEBUGGING_REPLICA_ID).items():
+            try:
+                if (yield from self._has_all(source, condition)):
+                    is_intact[name] = True
+            except ApiError as error:
+                if error.code is ErrorCode.CORRUPT_MESSAGE:
+                    is_intact[name] = False
+        committed = logs.checkpoints.unopened_marks.get(key, 0)
+        if not condition.is_open and (yield from self._leader_end(key)) < committed:
+            is_intact = {}  # this may be the only copy of committed records (R21)
+        state, known = self._image.partition(*key), logs.logs.get(key)
+        if state is None or logs.conditions.get(key) is not condition:
+            raise LogChangedError
+        condition.is_intact = is_intact
+        stopped = [str(one) for one in state.replicas if one != self._node_id and one not in peers]
+        if any(is_intact.get(one) for one in self.successors(state)):
+            root = logs.directory_of(key).path
+            stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
+            command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
+            return f"to copy the log from an intact replica, stop the broker and run `{command}`"
+        if stopped:
+            return f"start broker {' and '.join(stopped)}, which may have it"
+        hole = next((one for one in condition.left if one.kind == LOG_START), None)
+        if known and hole:
+            for source in peers.values():
+                if not (yield from lacks_range(source, hole.first_offset, hole.next_offset or 0)):
+                    return None
+            known.hole_is_final = True  # followers may now copy the gap
+        return None
+
+    def _has_all(self, source: Source, condition: Condition) -> Steps[bool]:
+        """Whether a replica serves the ranges that are left. Raises ApiError."""
+        for damage in condition.left:
+            if not condition.is_open and damage.kind == LOG_END:
+                continue  # `_leader_end` covers it
+            try:
+                batches = yield from fetch_sound(source, damage.first_offset, 1)
+            except ApiError as error:
+                if condition.is_open or error.code is not ErrorCode.OFFSET_OUT_OF_RANGE:
+                    raise
+                continue  # it has deleted them
+            if not batches or (
+                damage.kind == LOG_START and batches[0][0].base_offset >= (damage.next_offset or 0)
+            ):
+                return False
+        return True
+
+    def _leader_end(self, key: TopicPartition) -> Steps[int]:
+        """Return the leader's log end offset, or -1."""
         state = self._image.partition(*key)
-        if state is None or self._node_id in state.isr or not self._is_other(state.leader):
-            return None
-        request = list_offset_request(key, EARLIEST_TIMESTAMP, state.leader_epoch, self._node_id)
+        if state is None or not self._is_other(state.leader):
+            return -1
+        request = list_offset_request(key, LATEST_TIMESTAMP, state.leader_epoch, self._node_id)
         response: Any = yield from wait_for(partial(self._peers.send, state.leader, request))
-        found = response and response.topics[0].partitions[0]
-        return None if found is None or found.error_code else int(found.offset)
-
-    def advice(self, root: str, key: TopicPartition) -> str:
-        return (
-            "it is tried again. If no replica has the range, stop the broker and run `barnabas doctor "
-            f"{root} --repair lossless --copy-from COPY/{key}`, or `--repair drop-batches` to give it up. To "
-            f"copy the whole log from a sound leader, stop the broker and move {root}/{key} out of {root}"
-        )
+        return int(response.topics[0].partitions[0].offset) if response else -1

@@ -63,8 +63,7 @@ class Following:
         requested: the fetch offset that the leader's session has; -1 when it is not in the session.
         lag: how far the log end offset is below the leader's high watermark.
         is_restoring: the replica's state is being rebuilt from tiered storage.
-        has_more: it has committed records that the leader lacks (R21).
-        salvage_tried_at: has no effect.
+        has_more, salvage_tried_at: have no effect.
         confirmed_gap: the base offset of a batch after a gap, which the leader has confirmed.
         problem: why it does not advance, if that needs an operator's attention.
         failing_since_ms: when the current series of failures began.
@@ -341,7 +340,7 @@ class ReplicaFetcher:
             self._replicas.bounds_moved(partition)
         one.lag = max(0, data.high_watermark - log.log_end_offset)
         one.backoff_ms, one.failing_since_ms, one.problem = 0, None, None
-        one.has_fetched, one.has_more = True, False
+        one.has_fetched = True
 
     def _confirm_gap(self, one: Following, data: Any) -> Steps[None]:
         """Ask for a batch by the offset that it claims. If that is wrong, the leader returns another (R27).
@@ -372,7 +371,6 @@ class ReplicaFetcher:
         if lost_from < partition.high_watermark:
             lost = f"the committed offsets {lost_from} to {partition.high_watermark - 1}"
             if not (self._accepts_loss(partition) or (yield from self._is_accepted(one))):
-                one.has_more = True
                 raise ApiError(
                     ErrorCode.OFFSET_OUT_OF_RANGE,
                     f"the leader lacks {lost}, so this replica keeps its log; run `barnabas cluster recover`",

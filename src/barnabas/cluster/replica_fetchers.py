@@ -40,7 +40,6 @@ class ReplicaFetchers:
         self._per_leader = max(1, settings.integer("num.replica.fetchers"))
         self._fetchers: dict[tuple[int, int], ReplicaFetcher] = {}
         self._slots: dict[Partition, tuple[int, int]] = {}
-        self._suspended: set[Partition] = set()
         self._is_closed = False
 
     def __iter__(self) -> Iterator[Following]:
@@ -52,9 +51,7 @@ class ReplicaFetchers:
         if self._is_closed:
             return
         slot = None
-        if partition.state is not PartitionState.ONLINE:
-            self._suspended.discard(partition)
-        is_ready = partition.state is PartitionState.ONLINE and partition not in self._suspended
+        is_ready = partition.state is PartitionState.ONLINE
         if is_ready and partition.leader_id not in (NO_LEADER, partition.local_id):
             slot = partition.leader_id, (crc32(partition.topic_id) + partition.partition) % self._per_leader
         before = self._slots.pop(partition, None)
@@ -71,12 +68,6 @@ class ReplicaFetchers:
                 )  # fmt: skip
             self._slots[partition] = slot
             self._fetchers[slot].add(partition)
-
-    def suspend(self, partition: Partition, is_suspended: bool) -> None:
-        """Stop fetching a partition and discard what is in flight for it, or fetch it again."""
-        if is_suspended != (partition in self._suspended):
-            self._suspended ^= {partition}
-            self.partition_changed(partition)
 
     def following(self, partition: Partition) -> Following | None:
         """Return a partition's fetch state in its current leader epoch; None unless it is being fetched."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Iterable, Mapping
 
 from barnabas.base.clock import Clock
 from barnabas.cluster.isr_changes import IsrChanges
@@ -18,7 +18,9 @@ from barnabas.metadata.recovery_configs import PartitionId, chosen_replica, stor
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.repair.condition import Condition
 from barnabas.storage.repair.log_repair import LogRepair
+from barnabas.storage.topic_partition import TopicPartition
 
 
 class Replication:
@@ -35,12 +37,11 @@ class Replication:
         self.controller = controller
         self._replicas = replicas
         self._peers = peers
-        self._lag_max_ms = settings.integer("replica.lag.time.max.ms")
         self.leader_throttle = ReplicationThrottle("leader", controller, settings, clock)
         throttle = ReplicationThrottle("follower", controller, settings, clock)
         self._consent = LossConsent(controller, replicas.partitions, replicas.local_id)
         self._awaiting_election = self._find_awaiting_election()
-        self._withheld: Container[tuple[str, int]] = ()
+        self._conditions: Mapping[TopicPartition, Condition] = {}
         self.fetchers = ReplicaFetchers(
             peers, replicas, settings, controller.broker_epoch, throttle,
             accepts_loss=self._accepts_loss, accepted_loss=self._consent.accepted_loss,
@@ -51,7 +52,7 @@ class Replication:
             controller.quorum,
             clock=clock,
             broker_epoch=controller.broker_epoch,
-            lag_max_ms=self._lag_max_ms,
+            lag_max_ms=settings.integer("replica.lag.time.max.ms"),
         )
         self.isr_changes.check_lag()
         replicas.partitions.adopts_logs = False
@@ -68,10 +69,9 @@ class Replication:
     ) -> None:
         """From now on, repair replicas from the others. `report` tells the controller their directories."""
         repair = ReplicaRepair(
-            self.controller, self._replicas, logs.registry, self.fetchers,
-            peers=self._peers, consent=self._consent, ranges=ranges, lag_max_ms=self._lag_max_ms,
-        )  # fmt: skip
-        repair.report, self._withheld = report, repair.withheld
+            self.controller, self._replicas, logs.registry, self.fetchers, peers=self._peers, ranges=ranges
+        )
+        repair.report, self._conditions = report, logs.registry.conditions
         self.isr_changes.on_no_progress = lambda partition, offset: logs.scrub.check_soon(
             partition.log, offset
         )
@@ -100,7 +100,8 @@ class Replication:
 
     def _is_offline(self, name: tuple[str, int]) -> bool:
         topic_id = self.controller.image.topics[name[0]].topic_id
-        is_barred = name in self._withheld or (topic_id, name[1]) in self._awaiting_election
+        damaged = self._conditions.get(TopicPartition(*name))
+        is_barred = (damaged and not damaged.may_lead) or (topic_id, name[1]) in self._awaiting_election
         return is_barred or self._replicas.partitions.is_offline(name)
 
     def _accepts_loss(self, partition: Partition) -> bool:

@@ -202,7 +202,22 @@ NAMES: dict[str, dict[str, str]] = {
     "storage.log_registry": {
         ".storage.log_registry": "PartitionLogs=LogRegistry",
         ".storage.checkpoints.stale_entries": "STALE_NAMES_MAX",
+        ".compat.repair": "DamagedLog",
+        ".storage.deletions": "remove_tree",
+        ".storage.quarantine": "QUARANTINE_SUFFIX=SUFFIX quarantine",
+        ".storage.segment": "LOG_SUFFIX",
     },
+    "cluster.replica_repair": {".compat.repair": "COPIES_MAX"},
+    "storage.loading.directory_loading": {".compat.repair": "DamagedLog"},
+    "storage.loading.remains": {".compat.repair": "Remains remains_of"},
+    "storage.repair.quarantined": {".compat.repair": "Comparison Held compare delete_redundant"},
+    "storage.repair.ranges": {".compat.repair": "Obstacle"},
+    "storage.verifier": {".compat.repair": "BatchFlaw"},
+    "offline.doctor.indexes": {
+        ".compat.repair": "OffsetIndexCheck TimeIndexCheck TransactionIndexCheck",
+        ".storage.indexes.index_check": "INDEX_BYTES_MAX",
+    },
+    "offline.doctor.producers": {".compat.repair": "Known"},
     "replica.replicated_partition": {".replica.partition": "NO_LEADER ReplicatedPartition=Partition"},
     "handlers.api.gathered_groups": {".compat.adapters": "ask_once"},
     "replica.replica_manager": {
@@ -277,7 +292,11 @@ NAMES: dict[str, dict[str, str]] = {
         "": "look_at_root=examine_root questions=partitions_to_examine twins=find_duplicate_partitions"
     },
     "offline.doctor.examination": {"": "Tell=OnProgress"},
-    "offline.doctor.partition": {"": "PartitionQuestion=PartitionToExamine"},
+    "offline.doctor.partition": {
+        "": "PartitionQuestion=PartitionToExamine",
+        ".compat.repair": "Held OffsetIndexCheck TimeIndexCheck TransactionIndexCheck compare",
+        ".storage.loading.verdict": "lost_start",
+    },
     "offline.doctor.batches": {".storage.repair.survey": "WHOLE_BATCH_BYTES_MAX WINDOW_BYTES"},
     "storage.quarantine": {".compat.storage": "find_batches"},
     "offline.doctor.rewriting": {
@@ -357,7 +376,21 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "replica.partition": {"Partition": {"replica_set": "followers isr replicas"}},
     "storage.change_watch": {"ChangeWatch": {"": "tell=notify"}},
     "storage.checkpoints.log_checkpoints": {"LogCheckpoints": {".compat.storage": "write_some_epochs"}},
-    "storage.loading.directory_loading": {"LogOpening": {".compat.storage": "gapless_from"}},
+    "storage.loading.directory_loading": {
+        "LogOpening": {".compat.storage": "gapless_from"},
+        "LoadedDirectory": {".compat.repair": "copying damaged problems unopened"},
+    },
+    "storage.log_registry": {
+        "LogRegistry": {
+            "": "directory_of_unopened=directory_of",
+            ".compat.repair": "begin_copy damaged_unopened empty_unopened",
+        }
+    },
+    "storage.repair.log_repair": {"Replicas": {".compat.repair": "advice are_all_running leader_start"}},
+    "storage.repair.survey": {"Damage": {".compat.repair": "damage holders is_unprovable"}},
+    "storage.repair.unopened": {"UnopenedRepair": {".compat.repair": "delete_before"}},
+    "cluster.loss_consent": {"LossConsent": {".compat.repair": "covers_unopened"}},
+    "cluster.replica_fetchers": {"ReplicaFetchers": {".compat.repair": "suspend"}},
     "storage.flush.scheduler": {"FlushScheduler": {".compat.storage": "flush_due"}},
     "storage.producer_state.entry": {
         "ProducerState": {".compat.storage": "batches is_old_duplicate run_max_timestamp run_start"}

@@ -175,10 +175,14 @@ class Controller:
         """
         self._loaded = self._log.load(self.image, bootstrap, is_standalone=self._node.is_broker)
 
-    def start(self) -> MetadataDelta:
+    def start(self, *, logs_are_clean: bool = True) -> MetadataDelta:
         """Load the log if needed, become leader and register this node. Return all metadata as one delta.
 
         Subscribers are not called: the caller applies the returned delta itself.
+
+        Args:
+            logs_are_clean: every log directory has its clean shutdown marker. `doctor` removes that before it
+                truncates a log, so that the offsets are used again only in a new leader epoch.
 
         Raises:
             MetadataError: the log cannot be used; nothing was written.
@@ -188,7 +192,7 @@ class Controller:
             self.load()
         delta, self._loaded = self._loaded, None
         assert delta is not None
-        was_clean = self._was_stopped_cleanly()
+        was_clean = logs_are_clean and self._was_stopped_cleanly()
         self._log.open()
         self._log.become_leader()
         if self.image.in_transaction:

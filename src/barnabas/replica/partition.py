@@ -12,6 +12,7 @@ from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.replica.fetch import (
+    DEBUGGING_REPLICA_ID,
     NO_LEADER_EPOCH,
     FetchIsolation,
     FetchParams,
@@ -335,9 +336,9 @@ class Partition:
         else:
             bound, is_read_committed = log_end, False
         bound_offset = bound.message_offset
+        if log.findings and self._declines(params, fetch_offset):
+            return FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
         if fetch_offset < bound_offset:
-            if log.findings and params.is_from_follower and self._would_copy_hole(fetch_offset):
-                return FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
             try:
                 data = log.read(
                     fetch_offset,
@@ -362,10 +363,13 @@ class Partition:
         result.aborted_transactions = () if is_read_committed else None
         return result
 
-    def _would_copy_hole(self, offset: int) -> bool:
-        """Whether a follower would skip deleted segments that a repair may still bring back (R26)."""
+    def _declines(self, params: FetchParams, offset: int) -> bool:
+        """Whether a follower would copy a hole, or another replica asks whether this one is intact (R26)."""
+        log = self.log
+        if params.replica_id == DEBUGGING_REPLICA_ID:
+            return log.damage is not None or not log.hole_is_final
         try:
-            return not self.log.hole_is_final and offset < self.log.hole_end()
+            return params.is_from_follower and not log.hole_is_final and offset < log.hole_end()
         except OSError:
             return True
 

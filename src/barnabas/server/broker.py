@@ -54,6 +54,7 @@ from barnabas.server.security import NodeSecurity
 from barnabas.server.slice_errors import SliceErrors
 from barnabas.server.start_directories import StartDirectories
 from barnabas.server.worker_threads import WorkerThreads
+from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.loading import directory_check
 from barnabas.storage.loading.directory_loading import LogManagerError, OnlyCopy
 from barnabas.storage.loading.recovery import CorruptLogError
@@ -343,7 +344,10 @@ class Broker:
     def _start_controller(self, controller: Controller) -> set[bytes]:
         """Start a standalone broker's controller; return the ids of topics that its log shows as deleted."""
         before = controller.image.brokers.get(self._settings.node_id)
-        replayed = controller.start()
+        online = (one.path for one in self._logs.directories if one.online)
+        replayed = controller.start(
+            logs_are_clean=all(self._disk.exists(f"{path}/{CLEAN_SHUTDOWN_FILE}") for path in online)
+        )
         self._logs.only_copy = OnlyCopy(
             last_run=before.broker_epoch if before else None,
             run=controller.broker_epoch,

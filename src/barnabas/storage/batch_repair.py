@@ -3,7 +3,8 @@
 The CRC does not cover a batch's base offset, length, leader epoch, magic or the CRC field itself. Each can be
 inferred from its context, and the CRC then confirms the guess. In the covered bytes, a single flipped bit can
 be located, because a CRC is linear and each position has its own syndrome. Other corruption in a 16 KiB batch
-matches such a syndrome once in 30,000 cases, so the repaired records must also parse.
+matches such a syndrome once in 30,000 cases, so the batch must have no blank sector, and its records must
+parse.
 """
 
 from dataclasses import dataclass
@@ -24,7 +25,7 @@ from barnabas.protocol.record_batch import (
 )
 from barnabas.protocol.record_walk import summarize_records
 from barnabas.storage.verifier import is_flip, one_bit
-from barnabas.system.disk import DiskFile
+from barnabas.system.disk import Buffer, DiskFile
 
 ONE_BIT_BYTES_MAX = 1024 * 1024 + 4096
 """The largest batch searched for a flipped bit, which takes a second. Covers Kafka's default limit."""
@@ -35,6 +36,8 @@ _LENGTH = Struct(">i")
 _CRC = Struct(">I")
 _POLYNOMIAL = 0x82F63B78
 _ZERO_SECTOR = bytes(512)
+_BLANK_END_BYTES_MIN = 16
+"""A sound batch often ends in a few zeros."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,12 +48,17 @@ class Patch:
     content: bytes
 
 
+def header_at(data: Buffer) -> BatchHeader:
+    """Return the first 61 bytes as a header, however corrupt they are."""
+    return BatchHeader._make(HEADER.unpack_from(data))
+
+
 def has_flipped_bit(file: DiskFile, position: int) -> bool:
     """Whether one flipped bit explains the corrupt batch at `position`, and a power failure does not."""
     data = file.read_at(position, ONE_BIT_BYTES_MAX)
     if len(data) < HEADER_BYTES:
         return False
-    header = BatchHeader._make(HEADER.unpack_from(data, 0))
+    header = header_at(data)
     for length in (header.batch_length & 0xFFFFFFFF ^ 1 << bit for bit in range(32)):
         size = length + LOG_OVERHEAD_BYTES
         if HEADER_BYTES <= size <= len(data) and crc32c(data[ATTRIBUTES_POSITION:size], 0) == header.crc:
@@ -58,8 +66,10 @@ def has_flipped_bit(file: DiskFile, position: int) -> bool:
     if _ZERO_SECTOR in data[: max(0, header.size_bytes)]:
         return False
     return any(
-        is_flip(int.from_bytes(data[one.position :][: len(one.content)]), int.from_bytes(one.content))
-        for one in restore_batch(data, header.size_bytes, 0)
+        is_flip(
+            int.from_bytes(data[one.position - position :][: len(one.content)]), int.from_bytes(one.content)
+        )
+        for one in restore_batch(data, header.size_bytes, position)
     )
 
 
@@ -74,7 +84,7 @@ def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
     if not HEADER_BYTES <= size <= len(data):
         return ()
     patches: list[Patch] = []
-    header = BatchHeader._make(HEADER.unpack_from(data, 0))
+    header = header_at(data)
     if header.size_bytes != size:
         patches.append(
             Patch(position=position + LENGTH_POSITION, content=_LENGTH.pack(size - LOG_OVERHEAD_BYTES))
@@ -89,7 +99,8 @@ def restore_batch(data: bytes, size: int, position: int) -> tuple[Patch, ...]:
     if one_bit(computed ^ header.crc):
         # Corruption in the covered bytes would change about half of the CRC's bits.
         return (Patch(position=position + CRC_POSITION, content=_CRC.pack(computed)),)
-    if size > ONE_BIT_BYTES_MAX:
+    last_sector = bytes(max((position + size) % len(_ZERO_SECTOR), _BLANK_END_BYTES_MIN))
+    if size > ONE_BIT_BYTES_MAX or _ZERO_SECTOR in data[:size] or data[:size].endswith(last_sector):
         return ()
     bit = _flipped_bit(computed ^ header.crc, size - ATTRIBUTES_POSITION)
     if bit is None:
@@ -108,7 +119,7 @@ def records_are_whole(batch: bytes) -> bool:
     Records that decompress to more than our limit count as valid: Apache Kafka has no such limit.
     """
     try:
-        header = BatchHeader._make(HEADER.unpack_from(batch, 0))
+        header = header_at(batch)
         if header.records_count:
             summarize_records(records_section(batch, 0, header), header.records_count)
     except DecompressedTooLargeError:

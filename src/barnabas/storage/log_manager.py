@@ -272,6 +272,7 @@ class LogManager:
             topic_name_for=self._topic_name_for,
             only_copy=self.only_copy,
             repairs=self.registry.config.repairs,
+            roots=[directory.path for directory in self.directories],
         )
 
     @property

@@ -15,10 +15,10 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints
 from barnabas.storage.checkpoints.stale_entries import StaleEntries
-from barnabas.storage.deletions import PendingDeletions, remove_tree
+from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.group_commit import GroupCommit
 from barnabas.storage.letter_case import require_free_name
-from barnabas.storage.loading.directory_loading import DamagedLog, LoadedDirectory
+from barnabas.storage.loading.directory_loading import LoadedDirectory
 from barnabas.storage.loading.recovery import OpeningLog, open_log, repair_advice
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
@@ -28,9 +28,8 @@ from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.storage.log_moves.placement import LogPlacement
 from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, stray_name
 from barnabas.storage.producer_state.limit import ProducerLimit
-from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
-from barnabas.storage.quarantine import quarantine, quarantined_bytes
-from barnabas.storage.segment import LOG_SUFFIX
+from barnabas.storage.quarantine import quarantined_bytes
+from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
@@ -48,12 +47,9 @@ class LogRegistry:
 
     Attributes:
         logs: the open logs; read-only for callers.
-        unopened: logs on disk that could not be opened, with the reason. They are left untouched.
-        misfits: logs that were damaged at startup, or did not end where their checkpoint said.
-        damaged_unopened: those of `unopened` that a repair from other replicas may open.
-        problems: what is missing from logs that opened all the same.
+        conditions: of the logs that are damaged, or could not be opened.
+        misfits: logs that `set_aside` may rename: damaged ones, and those that end past their checkpoint.
         quarantined: logs that may have quarantine files.
-        copying: logs that were emptied to be copied again or have lost their end, and have not caught up.
         run: see `Log.run`.
         on_damage: called when damage is found in an open log.
         high_watermarks: as checkpointed before this startup; an entry is removed with its log.
@@ -83,16 +79,12 @@ class LogRegistry:
         self.config = config
         self.directories = directories
         self.logs: dict[TopicPartition, Log] = {}
-        self.unopened: dict[TopicPartition, str] = {}
+        self.conditions: dict[TopicPartition, Condition] = {}
         self.misfits: set[TopicPartition] = set()
-        self.damaged_unopened: dict[TopicPartition, DamagedLog] = {}
-        self.problems: dict[TopicPartition, str] = {}
         self.repairs = 0
         self.quarantined: set[TopicPartition] = set()
-        self.copying: set[TopicPartition] = set()
         self.run: int | None = None
         self.on_damage: Callable[[Log], None] = lambda _: None
-        self._damaged: set[Log] = set()
         self._disk = disk
         self._run_blocking = run_blocking
         self.high_watermarks: dict[tuple[str, int], int] = {}
@@ -144,8 +136,8 @@ class LogRegistry:
                 known.assign_topic_id(topic_id)
             known.config = config
             return known
-        if key in self.unopened:
-            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.unopened[key])
+        if key in self.conditions:
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, self.conditions[key].reason)
         if not is_new and not all(directory.online for directory in self.directories):
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key} may be in a directory that is offline")
         for directory in self.directories:
@@ -202,7 +194,7 @@ class LogRegistry:
         opened.run = self.run
         opened.on_damage = self._damage_found
         if opened.findings:
-            self._damaged.add(opened)
+            self.conditions.setdefault(key, Condition())
         opened.producers.admit = self._producer_limit.admit
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
@@ -253,10 +245,8 @@ class LogRegistry:
         self._forget_unopened(key, directory)
 
     def _forget_unopened(self, key: TopicPartition, directory: LogDirectory) -> None:
-        del self.unopened[key], self.checkpoints.unopened_starts[directory.path][key]
+        del self.conditions[key], self.checkpoints.unopened_starts[directory.path][key]
         self.checkpoints.unopened_points[directory.path].pop(key, None)
-        self.damaged_unopened.pop(key, None)
-        self.copying.discard(key)
         self.checkpoints.forget_cleaned(key, directory)
         self.stale.list_all([key])
 
@@ -264,9 +254,7 @@ class LogRegistry:
         if self.made_future_logs is not None:
             self.made_future_logs.forget(key)
         self.high_watermarks.pop(key, None)
-        self.copying.discard(key)
-        self._damaged.discard(gone)
-        self.problems.pop(key, None)
+        self.conditions.pop(key, None)
         gone.run = gone.on_damage = None  # a sync or a read may still finish
         self.checkpoints.forget_cleaned(key, gone.directory)
         self.stale.add(key)
@@ -314,6 +302,7 @@ class LogRegistry:
         for key, known in self.logs_of(directory).items():
             known.abandon()
             del self.logs[key]
+            self.conditions.pop(key, None)
         directory.log_count = 0
 
     def _on_unlink_error(self, path: str, error: OSError) -> None:
@@ -327,7 +316,7 @@ class LogRegistry:
     def _damage_found(self, damaged: Log, rescan: bool) -> None:
         advice = "" if self.config.repairs else f"; {repair_advice(damaged.directory.path)}"
         log.error("%s is corrupt: %s%s", damaged.name, list(damaged.findings.values())[-1], advice)
-        self._damaged.add(damaged)
+        self.conditions.setdefault(TopicPartition(damaged.topic, damaged.partition), Condition())
         if rescan:
             self._store_findings(damaged)
         self.on_damage(damaged)
@@ -345,28 +334,56 @@ class LogRegistry:
         known.set_findings({**left, **{at: why for at, why in before.items() if at not in examined}})
         if known.findings.keys() != before.keys():
             self._store_findings(known)
-        if not known.findings:
-            self._damaged.discard(known)
+
+    def forget_if_sound(self, key: TopicPartition) -> None:
+        one = self.conditions.get(key)
+        if one and one.state is State.OPEN and not (one.is_busy or one.reason or self.logs[key].findings):
+            del self.conditions[key]
 
     def note_repair(self, repaired: Log) -> None:
         self.repairs += 1
         self.quarantined.add(TopicPartition(repaired.topic, repaired.partition))
 
+    @property
+    def unopened(self) -> dict[TopicPartition, str]:
+        """Why each log is not open, although it is on disk."""
+        return {key: one.reason for key, one in self.conditions.items() if not one.is_open}
+
+    @property
+    def problems(self) -> dict[TopicPartition, str]:
+        """What is missing from logs that opened all the same."""
+        return {key: one.reason for key, one in self.conditions.items() if one.is_open and one.reason}
+
+    @property
+    def copying(self) -> set[TopicPartition]:
+        """The logs of which an earlier release began a copy that has not caught up."""
+        return {key for key, one in self.conditions.items() if one.is_copy}
+
     def damaged(self) -> dict[TopicPartition, str]:
         """Return what is wrong with each log that is damaged or could not be opened."""
-        found = {TopicPartition(one.topic, one.partition): one.findings for one in self._damaged}
+        found = {key: self.logs[key].findings for key, one in self.conditions.items() if one.is_open}
         return self.unopened | {key: next(iter(one.values())) for key, one in found.items() if one}
 
     def repairable(self) -> list[TopicPartition]:
         """Return the damaged logs that a repair can work on."""
-        found = (TopicPartition(one.topic, one.partition) for one in self._damaged if one.directory.online)
-        unopened = (key for key in self.damaged_unopened if self.directory_of_unopened(key).online)
-        return sorted([*found, *unopened])
+        return [
+            key
+            for key in sorted(self.damaged())
+            if (key in self.logs or (self.run is None and key in self.misfits))
+            and self.directory_of(key).online
+        ]
+
+    def directory_of(self, key: TopicPartition) -> LogDirectory:
+        """Return the log directory of a log that is open or in `unopened`."""
+        if key in self.logs:
+            return self.logs[key].directory
+        return next(one for one in self.directories if key in self.checkpoints.unopened_starts[one.path])
 
     def adopt_repaired(self, key: TopicPartition, opened: Log) -> None:
         """Register a log that could not be opened before. Raises KAFKA_STORAGE_ERROR."""
-        directory, checkpoints = opened.directory, self.checkpoints
-        del self.unopened[key], self.damaged_unopened[key], checkpoints.unopened_starts[directory.path][key]
+        directory, checkpoints, condition = opened.directory, self.checkpoints, self.conditions[key]
+        condition.state, condition.reason = State.COPYING if condition.is_copy else State.RETURNING, ""
+        del checkpoints.unopened_starts[directory.path][key]
         point = checkpoints.unopened_points[directory.path].pop(key, 0)
         self.high_watermarks[key] = min(checkpoints.unopened_marks.pop(key, 0), opened.log_end_offset)
         checkpoints.reopened += 1
@@ -376,113 +393,58 @@ class LogRegistry:
         if opened.recovery_point < point:
             checkpoints.recovery_point_lowered(opened)
 
-    def close_as_damaged(self, key: TopicPartition, reason: str) -> DamagedLog:
+    def close_as_damaged(self, key: TopicPartition, reason: str) -> Condition:
         """Close a log that nobody uses, so that its files can change. A repair then opens it again.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
         """
         known, checkpoints = self.logs[key], self.checkpoints
+        if self.made_future_logs is not None:
+            self.made_future_logs.forget(key)
         known.end_cleaning()
         known.close()
         del self.logs[key]
-        self._damaged.discard(known)
         known.run = known.on_damage = None
         known.directory.log_count -= 1
-        config, path = known.config, known.directory.path
+        config, path, end = known.config, known.directory.path, known.log_end_offset
         checkpoints.unopened_starts[path][key] = known.log_start_offset
-        checkpoints.unopened_points[path][key] = known.log_end_offset
-        self.unopened[key] = reason
+        checkpoints.unopened_points[path][key] = end
         self.misfits.add(key)
-        evidence = Evidence(
-            known_end=known.log_end_offset, log_start=known.log_start_offset, gapless=(),
+        condition = self.conditions.setdefault(key, Condition())
+        condition.state, condition.reason, condition.scanned_from = State.CLOSED, reason, 0
+        condition.evidence = Evidence(
+            scan_from=end, known_end=end, log_start=known.log_start_offset, gapless=(),
             compacted=config.compact or checkpoints.was_compacted(key), tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
         )  # fmt: skip
-        return DamagedLog(evidence, 0)
+        return condition
 
     def quarantined_bytes(self) -> int:
         paths = (f"{one.path}/{key}" for key in self.quarantined for one in self.directories if one.online)
         return quarantined_bytes(self._disk, paths)
 
-    def begin_copy(self, damaged: Log) -> list[str]:
-        """Quarantine the segments of an open log, which the caller then empties; return their new paths.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        key, kept = TopicPartition(damaged.topic, damaged.partition), []
-        damaged.end_cleaning()
-        try:
-            log_notes.mark(self._disk, damaged.path, log_notes.COPYING_FILE)
-            self.copying.add(key)
-            self.quarantined.add(key)
-            for segment in reversed(list(damaged.segments)):
-                if self._disk.exists(path := segment.path(LOG_SUFFIX)):
-                    kept.append(quarantine(self._disk, path))
-                self._disk.open(path, create=True).close()  # for the deletion that follows
-        except OSError as error:
-            raise damaged.directory.failed(error, f"emptying {damaged.name}") from error
-        self.replace_findings(damaged, damaged.findings, {})
-        self._remove_note(damaged, log_notes.SUSPECT_FILE)
-        return [path for path in reversed(kept) if path is not None]
-
     def end_copy(self, copied: Log) -> None:
-        self.copying.discard(TopicPartition(copied.topic, copied.partition))
-        self._remove_note(copied, log_notes.COPYING_FILE)
-
-    def _remove_note(self, of: Log, name: str) -> None:
-        """Unlink a marker, after any write of it. One that stays only costs a scan or a wait."""
-        self._run_blocking(partial(self._disk.unlink, f"{of.path}/{name}"), lambda _: None)
-
-    def directory_of_unopened(self, key: TopicPartition) -> LogDirectory:
-        return next(one for one in self.directories if key in self.checkpoints.unopened_starts[one.path])
-
-    def empty_unopened(self, key: TopicPartition) -> list[str]:
-        """Quarantine the segments of a damaged log, so that it opens empty; return their new paths.
-
-        Raises:
-            ApiError: KAFKA_STORAGE_ERROR.
-        """
-        directory = self.directory_of_unopened(key)
-        directory.check()
-        path = f"{directory.path}/{key}"
-        try:
-            log_notes.mark(self._disk, path, log_notes.COPYING_FILE)
-            names = self._disk.list_dir(path)
-            kept = [
-                quarantine(self._disk, f"{path}/{name}") for name in names[::-1] if name.endswith(LOG_SUFFIX)
-            ]
-            for name in self._disk.list_dir(path):
-                if name != log_notes.COPYING_FILE and not name.endswith(QUARANTINE_SUFFIX):
-                    remove_tree(self._disk, f"{path}/{name}")
-            self._disk.sync_dir(path)
-        except OSError as error:
-            raise directory.failed(error, f"emptying {path}") from error
-        self._forget_unopened(key, directory)
-        self.placement.prefer(key, directory)
-        self.misfits.discard(key)
-        self.copying.add(key)
-        self.quarantined.add(key)
-        return [path for path in reversed(kept) if path is not None]
+        """Remove the marker of a copy. One that stays only costs a wait after the next startup."""
+        self.conditions[TopicPartition(copied.topic, copied.partition)].is_copy = False
+        self._run_blocking(
+            partial(self._disk.unlink, f"{copied.path}/{log_notes.COPYING_FILE}"), lambda _: None
+        )
 
     # Checkpoints -------------------------------------------------------------------------------
 
     def adopt_checkpoints(self, directory: LogDirectory, loaded: LoadedDirectory) -> None:
         """Remember a directory's checkpointed offsets and unopened logs. Call after its logs were added."""
-        self.unopened.update(loaded.unopened)
+        self.conditions |= loaded.conditions
         self.misfits |= loaded.misfits
-        self.damaged_unopened |= loaded.damaged
-        self.problems |= loaded.problems
         self.quarantined |= loaded.quarantined
-        self.copying |= loaded.copying
         self.checkpoints.read_cleaner_offsets[directory.path] = loaded.cleaner_offsets
         self.checkpoints.unopened_starts[directory.path] = loaded.unopened_starts
         self.checkpoints.unopened_points[directory.path] = loaded.unopened_points
         self.checkpoints.unopened_marks |= loaded.unopened_marks
         self.high_watermarks.update(loaded.high_watermarks)
         self.stale.list_all(
-            key for key in loaded.checkpointed if key not in self.logs and key not in self.unopened
+            key for key in loaded.checkpointed if key not in self.logs and key not in self.conditions
         )
 
     def checkpoint_high_watermarks(self, high_watermarks: Mapping[tuple[str, int], int]) -> None:

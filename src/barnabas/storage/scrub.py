@@ -10,23 +10,14 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, suppress
 
 from barnabas.base.errors import ApiError
-from barnabas.protocol.record_batch import TRANSACTIONAL_BIT
 from barnabas.storage import log_notes
-from barnabas.storage.indexes.aborts_check import AbortsCheck, SegmentAborts
-from barnabas.storage.indexes.index_file import read_entries
-from barnabas.storage.indexes.offset_index import OffsetIndex
-from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
-from barnabas.storage.indexes.transaction_index import ENTRY, AbortedTransaction
+from barnabas.storage.indexes.aborts_check import AbortsCheck, SegmentAborts, stored_aborts
+from barnabas.storage.indexes.index_check import IndexCheck
+from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.loading.segment_check import SegmentScan, scan_request, scan_segment
 from barnabas.storage.log import Log
 from barnabas.storage.repair.survey import Survey
-from barnabas.storage.segment import (
-    INDEX_SUFFIX,
-    LOG_SUFFIX,
-    TIME_INDEX_SUFFIX,
-    TRANSACTION_INDEX_SUFFIX,
-    LogSegment,
-)
+from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk, DiskFile, read_once
@@ -48,7 +39,7 @@ class _SegmentCheck:
     Attributes:
         findings: what is corrupt, by position; the caller takes them.
         rebuilt: new offset and time indexes, if one was wrong.
-        aborted: once all is sound, its abort markers and the content of its transaction index.
+        aborted: once all is sound, its abort markers and what `stored_aborts` returns.
     """
 
     def __init__(self, disk: Disk, source: Log, segment: LogSegment, aborts: AbortsCheck | None) -> None:
@@ -65,14 +56,12 @@ class _SegmentCheck:
         )  # fmt: skip
         self.survey = Survey(verifier, end_offset=self.limit, has_gaps=True)
         self._batches = iter(self.survey)
-        self._max_timestamp = NO_TIMESTAMP
-        self._offsets, self._times = OffsetIndex(segment.base_offset), TimeIndex(segment.base_offset)
-        self._offsets_seen = self._times_seen = 0
-        self._has_wrong_entry, self._is_sound = False, True
+        self._indexes: IndexCheck
+        self._index_paths, self._is_sound = segment.index_paths(), True
         self.is_over = False
         self.findings: dict[int, str] = {}
         self.rebuilt: SegmentScan | None = None
-        self.aborted: tuple[SegmentAborts, bytes] | None = None
+        self.aborted: tuple[SegmentAborts, list[AbortedTransaction], bool] | None = None
 
     @property
     def position(self) -> int:
@@ -87,14 +76,16 @@ class _SegmentCheck:
 
     def run(self, budget: int) -> int:
         """Verify about `budget` bytes, and return what that cost."""
-        cost, request = _SEGMENT_COST, self._request
+        cost, request, (offsets, times, aborts) = _SEGMENT_COST, self._request, self._index_paths
         try:
             if not self.position:
-                self._read_indexes()
+                self._indexes = IndexCheck(
+                    request.disk, (offsets, times), request.base_offset, is_trimmed=False
+                )
             with closing(request.disk.open_readonly(request.path)) as self._file:
                 for position, header, batch in self._batches:
-                    self._note(position, header[0] + header[6], header[8])
-                    if header[5] & TRANSACTIONAL_BIT and self.aborts is not None:
+                    self._indexes.batch(position, header, batch)
+                    if header.is_transactional and self.aborts is not None:
                         self.aborts.batch(header, batch)
                     if (cost := cost + max(len(batch), _BATCH_COST_MIN)) >= budget:
                         break
@@ -103,8 +94,10 @@ class _SegmentCheck:
             while self.survey.damage:
                 damage = self.survey.damage.pop(0)
                 self._found(damage.position, f"{request.path}, {damage}")
-            if self.is_over and self._is_sound:
-                self._check_indexes()
+            if self.is_over and self._is_sound and not self._indexes.finish(is_closed=self.is_sealed):
+                self.rebuilt = scan_segment(request, lambda _: None)
+            if self.is_over and self._is_sound and self.aborts is not None:
+                self.aborted = self.aborts.end_segment(), *stored_aborts(request.disk, aborts)
         except (ApiError, OSError) as error:
             self.is_over = True
             self._found(self.position, f"{request.path} cannot be read after byte {self.position}: {error}")
@@ -114,37 +107,6 @@ class _SegmentCheck:
         self.findings[position], self._is_sound = what, False
         if self.aborts is not None:
             self.aborts.is_whole = False
-
-    def _read_indexes(self) -> None:
-        disk, path, base_offset = self._request[:3]
-        stem = path.removesuffix(LOG_SUFFIX)
-        with suppress(FileNotFoundError):
-            self._times = TimeIndex.load(disk, stem + TIME_INDEX_SUFFIX, base_offset)
-            self._offsets = OffsetIndex.load(disk, stem + INDEX_SUFFIX, base_offset)
-
-    def _check_indexes(self) -> None:
-        disk, path = self._request[:2]
-        is_complete = (len(self._offsets), len(self._times)) == (self._offsets_seen, self._times_seen)
-        has_last = self._times.last_entry()[0] == self._max_timestamp
-        if self._has_wrong_entry or not is_complete or (self.is_sealed and not has_last):
-            self.rebuilt = scan_segment(self._request, lambda _: None)
-        if self.aborts is not None:
-            path = path.removesuffix(LOG_SUFFIX) + TRANSACTION_INDEX_SUFFIX
-            self.aborted = (
-                self.aborts.end_segment(),
-                bytes(read_entries(disk, path) if disk.exists(path) else b""),
-            )
-
-    def _note(self, position: int, last_offset: int, max_timestamp: int) -> None:
-        self._max_timestamp = max(self._max_timestamp, max_timestamp)
-        if self._offsets_seen < len(self._offsets):
-            entry = self._offsets.entry(self._offsets_seen)
-            self._offsets_seen += entry[1] <= position
-            self._has_wrong_entry |= entry[1] <= position and entry != (last_offset, position)
-        if self._times_seen < len(self._times):
-            timestamp, offset = self._times.entry(self._times_seen)
-            self._times_seen += offset <= last_offset
-            self._has_wrong_entry |= offset <= last_offset and timestamp != self._max_timestamp
 
 
 class Scrub:
@@ -266,11 +228,10 @@ class Scrub:
             source.directory.failed(error, f"indexing {source.name}")
 
 
-def _correct_aborts(check: _SegmentCheck, aborts: SegmentAborts, content: bytes) -> None:
+def _correct_aborts(
+    check: _SegmentCheck, aborts: SegmentAborts, stored: list[AbortedTransaction], is_valid: bool
+) -> None:
     source, segment = check.log, check.segment
-    whole = content[: len(content) - len(content) % ENTRY.size]
-    stored = [AbortedTransaction._make(entry[1:]) for entry in ENTRY.iter_unpack(whole)]
-    is_valid = content == b"".join(ENTRY.pack(0, *entry) for entry in stored)
     later: list[AbortedTransaction] = []
     if not segment.sealed:  # its file lags behind
         with suppress(ApiError):

@@ -42,11 +42,18 @@ class Fault(Enum):
     EPOCH = "epoch"
 
 
-class BatchFlaw(NamedTuple):
-    """Why the bytes at a position are not a sound batch. With ORDER and EPOCH, its CRC matches."""
+class Flaw(NamedTuple):
+    """The first bytes of a segment that are not a sound batch. With ORDER and EPOCH, its CRC matches.
 
-    fault: Fault
+    Attributes:
+        offset: the first offset that they may affect.
+        is_flipped: a single flipped bit explains them, and lost writes do not.
+    """
+
     what: str
+    offset: int
+    is_flipped: bool = False
+    fault: Fault | None = None
 
 
 class Verifier:
@@ -91,7 +98,7 @@ class Verifier:
         self.epochs = epochs
         self.position = position
         self.next_offset = next_offset
-        self.flaw: BatchFlaw | None = None
+        self.flaw: Flaw | None = None
 
     def batches(self, end: int | None = None) -> Iterator[tuple[int, HeaderFields, memoryview]]:  # noqa: PLR0912
         """Yield (position, header, bytes) of each sound batch that ends by `end`. Raises OSError.
@@ -108,78 +115,83 @@ class Verifier:
                 wanted = min(self._piece_bytes, max(end - position, HEADER_BYTES), self.size - position)
                 piece, at = memoryview(self.read(position, wanted)), 0
                 if (have := len(piece)) < HEADER_BYTES:
-                    self.flaw = _header_flaw(piece, self.size - position)
+                    self._stop(*_header_flaw(piece, self.size - position))
                     return
             header = unpack_from(piece, at)
             base, size, delta = header[0], header[1] + LOG_OVERHEAD_BYTES, header[6]
             if header[3] != MAGIC or size < HEADER_BYTES or at + size > have:
                 if header[3] != MAGIC or not HEADER_BYTES <= size <= self.size - position:
-                    self.flaw = _header_flaw(piece[at : at + HEADER_BYTES], self.size - position)
+                    self._stop(*_header_flaw(piece[at : at + HEADER_BYTES], self.size - position))
                     return
-                if position + size > end or (whole := self._read_batch(position, size, end, header)) is None:
+                if (
+                    position + size > end
+                    or (whole := self._read_batch(position, size, end, header[4])) is None
+                ):
                     return
                 piece, at, have = whole, 0, len(whole)
             batch = piece[at : at + size]
             if delta < 0:
-                self.flaw = BatchFlaw(Fault.HEADER, f"a batch with a last offset delta of {delta}")
+                self._stop(Fault.HEADER, f"a batch with a last offset delta of {delta}")
                 return
             if crc32c(batch[ATTRIBUTES_POSITION:], 0) != header[4]:
-                self.flaw = BatchFlaw(Fault.CRC, "a batch with a wrong checksum")
+                self._stop(Fault.CRC, "a batch with a wrong checksum")
                 return
             if base != due or base + delta >= limit:
                 if base > due and have - at - size < HEADER_BYTES:  # the look ahead reuses the buffer
                     batch, have = memoryview(bytes(batch)), at + size
-                if flaw := self._order_flaw(header, position + size, piece[at + size : have]):
-                    self.flaw = flaw
+                if what := self._order_flaw(base, delta + 1, position + size, piece[at + size : have]):
+                    self._stop(Fault.ORDER, what)
                     return
             if base >= epoch_end:
                 epoch, epoch_end = epoch_at(self.epochs, base)
             if epoch != UNDEFINED_EPOCH and header[2] not in (epoch, UNDEFINED_EPOCH):
                 what = f"a batch with leader epoch {header[2]}, not the {epoch} of its offset {base},"
-                self.flaw = BatchFlaw(Fault.EPOCH, what)
+                self._stop(Fault.EPOCH, what)
                 return
             self.position, self.next_offset = position + size, (due := base + delta + 1)
             yield position, header, batch
             position += size
             at += size
 
+    def _stop(self, fault: Fault, what: str) -> None:
+        self.flaw = Flaw(what, self.next_offset, fault=fault)
+
     def head_at(self, position: int) -> BatchHead | None:
         """Return the header at a position without verifying its batch; None if there is none."""
         header = self.read(position, HEADER_BYTES) if position + HEADER_BYTES <= self.size else b""
         return parse_head(header, 0, position) if len(header) == HEADER_BYTES else None
 
-    def _read_batch(self, position: int, size: int, end: int, header: HeaderFields) -> memoryview | None:
+    def _read_batch(self, position: int, size: int, end: int, stored_crc: int) -> memoryview | None:
         """Read a piece that begins with a whole batch, or else set `flaw`."""
         if size > _WHOLE_BYTES_MAX:
             crc = 0
             for at in range(position + ATTRIBUTES_POSITION, position + size, self._piece_bytes):
                 crc = crc32c(self.read(at, min(self._piece_bytes, position + size - at)), crc)
-            if crc != header[4]:
-                self.flaw = BatchFlaw(Fault.CRC, "a batch with a wrong checksum")
+            if crc != stored_crc:
+                self._stop(Fault.CRC, "a batch with a wrong checksum")
                 return None
         piece = memoryview(self.read(position, max(size, min(self._piece_bytes, end - position))))
         if len(piece) < size:
-            self.flaw = BatchFlaw(Fault.CUT, "the file ends within a batch")
+            self._stop(Fault.CUT, "the file ends within a batch")
             return None
         return piece
 
-    def _order_flaw(self, header: HeaderFields, end: int, rest: memoryview) -> BatchFlaw | None:
+    def _order_flaw(self, base: int, count: int, end: int, rest: memoryview) -> str | None:
         """Judge a batch that does not simply follow its predecessor. `rest` is what was read after it."""
-        base, count, due = header[0], header[6] + 1, self.next_offset
-        what = None
+        due = self.next_offset
         if base < due:
-            what = f"a batch of offset {base} where at least {due} was expected"
-        elif base + count > self.limit:
-            what = f"a batch up to offset {base + count - 1}, where at most {self.limit - 1} was expected"
-        elif end < self.size:
+            return f"a batch of offset {base} where at least {due} was expected"
+        if base + count > self.limit:
+            return f"a batch up to offset {base + count - 1}, where at most {self.limit - 1} was expected"
+        if end < self.size:
             following = parse_head(rest, 0, end) if len(rest) >= HEADER_BYTES else self.head_at(end)
             if following is not None and due < following.base_offset < base + count:
-                what = f"a batch of offset {base} that overlaps the next one's {following.base_offset}"
+                return f"a batch of offset {base} that overlaps the next one's {following.base_offset}"
         elif self.ends_at == due + count or (
             not self._may_end_in_gap and self.ends_at != base + count and is_flip(base, due)
         ):
-            what = f"a last batch of offset {base} where {due} was expected"
-        return None if what is None else BatchFlaw(Fault.ORDER, what)
+            return f"a last batch of offset {base} where {due} was expected"
+        return None
 
 
 def is_sound(read: Read, position: int, size: int) -> bool:
@@ -213,13 +225,12 @@ def is_flip(wrong: int, right: int) -> bool:
     return one_bit(bit) and bool(wrong >> ((bit.bit_length() - 1) // 8 * 8) & 0xFF)
 
 
-def _header_flaw(header: memoryview, left: int) -> BatchFlaw:
+def _header_flaw(header: memoryview, left: int) -> tuple[Fault, str]:
     if not any(header):
-        return BatchFlaw(Fault.HEADER, "zeros" if header else "the end of the file")
+        return Fault.HEADER, "zeros" if header else "the end of the file"
     if len(header) < HEADER_BYTES:
-        return BatchFlaw(Fault.CUT, "less than a batch header")
+        return Fault.CUT, "less than a batch header"
     _, length, _, magic, *_ = HEADER.unpack_from(header)
     if magic == MAGIC and length + LOG_OVERHEAD_BYTES > left:
-        what = f"a batch that claims {length + LOG_OVERHEAD_BYTES} bytes where {left} are left"
-        return BatchFlaw(Fault.CUT, what)
-    return BatchFlaw(Fault.HEADER, "no batch header")
+        return Fault.CUT, f"a batch that claims {length + LOG_OVERHEAD_BYTES} bytes where {left} are left"
+    return Fault.HEADER, "no batch header"

@@ -6,14 +6,15 @@ bounded by the index files of one segment and the producers of one partition.
 
 import re
 from collections.abc import Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 
-from barnabas.base.errors import DecodeError
+from barnabas.base.errors import ApiError, DecodeError
 from barnabas.base.uuids import uuid_text
 from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan
 from barnabas.offline.doctor.epochs import EpochRuns, check_epoch_file
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
-from barnabas.offline.doctor.indexes import OffsetIndexCheck, TimeIndexCheck, TransactionIndexCheck
+from barnabas.offline.doctor.indexes import abort_findings, index_findings
 from barnabas.offline.doctor.metadata_files import check_metadata_files
 from barnabas.offline.doctor.producers import ProducerTracker
 from barnabas.offline.doctor.rewriting import REBUILD_MARKER
@@ -21,6 +22,8 @@ from barnabas.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
 from barnabas.storage import log_notes, quarantine
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
+from barnabas.storage.indexes.aborts_check import AbortsCheck
+from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.loading.directory_check import differs_in_one
 from barnabas.storage.loading.evidence import lost_segments, with_own_evidence
 from barnabas.storage.loading.segment_check import with_indexed_to
@@ -32,13 +35,12 @@ from barnabas.storage.loading.verdict import (
     State,
     has_gap,
     judge,
-    lost_start,
 )
 from barnabas.storage.log import HOLE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.producer_state import snapshots
-from barnabas.storage.repair.quarantined import Held, compare, old_log
+from barnabas.storage.repair.quarantined import batches_only_in, old_log
 from barnabas.storage.repair.replacement import quarantined_segments, segments_in
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
@@ -172,9 +174,9 @@ def _leftover(target: PartitionToExamine, name: str, cause: str) -> Finding:
 def _check_quarantine(disk: Disk, target: PartitionToExamine, report: PartitionReport, files: _Files) -> None:
     """Count the records that exist only in quarantine files, and see whether they continue the log."""
     names = [name for name in sorted(files.names) if name.endswith(quarantine.SUFFIX)]
-    held, lacking = Held(segments_in(disk, target.path)), {}
+    segments, lacking = segments_in(disk, target.path), {}
     for path in quarantined_segments(disk, target.path) if names else ():
-        lacking[path] = compare(disk, path, held).lacking_records
+        lacking[path] = sum(one.records_count for one in batches_only_in(disk, path, segments))
     for name in names:
         count = lacking.get(f"{target.path}/{name}")
         cause = f"it has {count} records that the log lacks" if count else "you may delete it"
@@ -243,6 +245,7 @@ class _Examination:
             knows_all=self._next_offset == 0 and bool(files.bases),
             gaps=target.compacted,
         )
+        self._aborts = AbortsCheck()
         self._snapshots = sorted(files.snapshots)
         self._epochs = EpochRuns()
         self._epoch = -1  # of the last valid batch
@@ -281,50 +284,39 @@ class _Examination:
         path = stem + LOG_SUFFIX
         if base != self._next_offset:
             self._between_segments(path, base)
-        file = self._disk.open_readonly(path)
         known_findings, contiguous, due = len(report.findings), True, base
-        try:
-            place = SegmentPlace(
-                path=path,
-                base_offset=base,
-                limit=limit,
-                gaps=target.compacted,
-                synced_to=self._synced_to(),
-                recovery_point=self._evidence.known_end,
-            )
-            scan = SegmentScan(file, place, max(base, self._next_offset))
-            finished = target.clean and not target.live
-            offsets = OffsetIndexCheck(self._disk, stem + INDEX_SUFFIX, base, clean=finished)
-            times = TimeIndexCheck(
-                self._disk, stem + TIME_INDEX_SUFFIX, base, clean=finished, sealed=limit is not None
-            )
-            transactions = TransactionIndexCheck(self._disk, stem + TRANSACTION_INDEX_SUFFIX, base)
+        is_finished, index_paths = (
+            target.clean and not target.live,
+            (stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX),
+        )
+        indexes = IndexCheck(self._disk, index_paths, base, is_trimmed=is_finished)
+        place = SegmentPlace(
+            path=path, base_offset=base, limit=limit, gaps=target.compacted, synced_to=self._synced_to(),
+            recovery_point=self._evidence.known_end,
+        )  # fmt: skip
+        with closing(self._disk.open_readonly(path)) as file:
+            scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()
             for batch in scan:
                 self._collect_findings(scan)
                 self._batch(batch, base, path)
                 contiguous, due = contiguous and batch.header.base_offset == due, batch.header.next_offset
-                offsets.batch(batch)
-                times.batch(batch)
-            self._collect_findings(scan)
-            self._next_offset = scan.next_offset
-            report.segments += 1
-            report.size_bytes += file.size()
-            end = SegmentEnd(path, file.size(), scan.next_offset, limit, contiguous)
-            self._add_end(with_indexed_to(self._disk, end, base), report.findings[known_findings:])
-        finally:
-            file.close()
-        offsets.finish()
-        times.finish()
-        unfinished = limit is None and not finished
-        transactions.finish(self._producers.aborted, may_lack=unfinished, may_keep=target.compacted)
-        self._producers.aborted.clear()
+                indexes.batch(batch.position, batch.header, batch.content)
+        self._collect_findings(scan)
+        self._next_offset = scan.next_offset
+        report.segments += 1
+        report.size_bytes += size
+        end = SegmentEnd(path, size, scan.next_offset, limit, contiguous)
+        self._add_end(with_indexed_to(self._disk, end, base), report.findings[known_findings:])
         if limit is None and target.live:
             return  # the active segment's indexes are written when it rolls
-        for index in (offsets, times):
-            if not index.exists:
-                report.add(index.finding("is missing; startup rebuilds it"))
-        for findings in (offsets.findings(), times.findings(), transactions.findings()):
-            report.add_all(findings)
+        indexes.finish(is_closed=(is_closed := is_finished or limit is not None))
+        report.add_all(index_findings(self._disk, index_paths, indexes))
+        report.add_all(
+            abort_findings(
+                self._disk, stem + TRANSACTION_INDEX_SUFFIX, self._aborts.end_segment(),
+                is_exact=self._producers.is_certain, may_lack=not is_closed, may_keep=target.compacted,
+            )
+        )  # fmt: skip
 
     def _add_end(self, end: SegmentEnd, findings: Sequence[Finding]) -> None:
         flaws = [one for one in findings if one.fix in (Fix.CUT, Fix.DROP, Fix.RESTORE)]
@@ -417,6 +409,9 @@ class _Examination:
         self._report.records += header.records_count
         self._epochs.batch(header.partition_leader_epoch, header.base_offset, path, batch.position)
         self._producers.batch(batch, segment_base)
+        if header.is_transactional:
+            with suppress(ApiError):  # another type of control record
+                self._aborts.batch(header, batch.content)
         if self._decode is not None and not header.is_control:
             self._decode_records(batch, path)
 
@@ -483,12 +478,10 @@ class _Examination:
             report.findings = [
                 one for one in report.findings if not one.file.endswith(log_notes.SUSPECT_FILE)
             ]
-        start, end, known_end = lost_start(files, evidence), report.log_end_offset, evidence.known_end or 0
-        if start is not None:
+        end, known_end = report.log_end_offset, evidence.known_end or 0
+        if (start := report.verdict.lost_from) is not None:
             cause = f"the log should start there, but its first segment begins at {first}"
-            # The leader epochs alone may only be outdated.
-            is_known = report.verdict.state is State.DAMAGED or evidence.kept_start is not None
-            severity = Severity.DAMAGE if is_known else Severity.NOTE
+            severity = Severity.DAMAGE if report.verdict.problem else Severity.NOTE
             self._add_loss("log-start", start, report.log_start_offset, cause, severity)
         # A corrupt end has its own finding.
         if report.written_end_offset <= end and max(end, evidence.log_start) < known_end:

@@ -1,20 +1,20 @@
-"""Replays a partition's producer state to check its transaction indexes and producer snapshots.
+"""Replays a partition's producer state to check its producer snapshots.
 
 It uses the storage layer's `ProducerStates`, so the rules for batches and markers exist only once.
 """
 
 from collections.abc import Iterator
-from enum import Enum
+from contextlib import suppress
 
 from barnabas.base.errors import ApiError
 from barnabas.offline.doctor.batches import GoodBatch
 from barnabas.offline.doctor.findings import Finding, Fix, Severity
 from barnabas.storage.batch_scan import parse_head
-from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.snapshots import SnapshotEntry, SnapshotError
-from barnabas.storage.producer_state.states import CompletedTransaction, ProducerStates, parse_marker
+from barnabas.storage.producer_state.states import ProducerStates, parse_marker
 from barnabas.system.disk import Disk
 
 _NEVER_MS = 2**62
@@ -22,21 +22,11 @@ _EVERYTHING = 2**62
 SNAPSHOT_BYTES_MAX = 256 * 1024 * 1024
 
 
-class Known(Enum):
-    """Which fields of an expected transaction index entry are certain, given the batches that were read."""
-
-    ALL = "all"
-    END = "end"
-    """Only its producer id and its marker's offset."""
-    MAYBE = "maybe"
-    """Only that there is a marker; the transaction may have had no records."""
-
-
 class ProducerTracker:
-    """Replays a partition's batches into producer state, to check snapshots and transaction indexes.
+    """Replays a partition's batches into producer state.
 
     Attributes:
-        aborted: the transactions aborted since the caller last cleared it, each with its `Known` level.
+        is_certain: no batch since offset 0 is missing.
     """
 
     def __init__(self, disk: Disk, path: str, *, knows_all: bool, gaps: bool) -> None:
@@ -46,9 +36,8 @@ class ProducerTracker:
             knows_all: the log starts at offset 0, so every open transaction is known.
             gaps: compaction may have removed batches, so state that depends on all of them is uncertain.
         """
-        self.aborted: list[tuple[AbortedTransaction, Known]] = []
         self._states = ProducerStates(disk, path, _NEVER_MS)
-        self._certain = knows_all and not gaps
+        self.is_certain = knows_all and not gaps
         self._gaps = gaps
 
     @property
@@ -56,46 +45,21 @@ class ProducerTracker:
         return not self._states.producers
 
     def batch(self, batch: GoodBatch, segment_base_offset: int) -> None:
-        """Apply a batch to the producer state, and add a transaction that it aborts to `aborted`."""
-        if batch.header.producer_id < 0:
-            return
         head = parse_head(batch.content, 0, 0)
-        if head is None:
+        if head is None or head.producer_id < 0:
             return
-        head = head._replace(base_offset=batch.header.base_offset, last_offset=batch.header.last_offset)
         if not head.is_control:
-            self._states.apply_batch(
-                head, LogOffsetMetadata(head.base_offset, segment_base_offset, batch.position)
-            )
+            place = LogOffsetMetadata(head.base_offset, segment_base_offset, batch.position)
+            self._states.apply_batch(head, place)
             return
-        try:
-            marker = parse_marker(batch.content)
-        except ApiError:
-            return  # the records are valid, so this is another type of control record
-        if marker is None:
-            return
-        completed = self._states.apply_marker(head, marker)
-        if completed is None:
-            if not marker.commit and not self._certain:
-                # The transaction may have begun before the log start offset.
-                unknown = CompletedTransaction(head.producer_id, head.last_offset, head.last_offset, True)
-                self._abort(unknown, Known.MAYBE)
-            return
-        if completed.aborted:
-            self._abort(completed, Known.ALL if self._certain else Known.END)
-        self._states.complete(completed)
-        self._states.high_watermark_advanced(_EVERYTHING)
-
-    def _abort(self, completed: CompletedTransaction, known: Known) -> None:
-        stable = self._states.last_stable_offset(completed)
-        entry = AbortedTransaction(
-            completed.producer_id, completed.first_offset, completed.last_offset, stable
-        )
-        self.aborted.append((entry, known))
+        with suppress(ApiError):  # the records are valid, so this is another type of control record
+            if (marker := parse_marker(batch.content)) and (ended := self._states.apply_marker(head, marker)):
+                self._states.complete(ended)
+                self._states.high_watermark_advanced(_EVERYTHING)
 
     def mark_uncertain(self) -> None:
         """Note that batches are missing, which makes the state uncertain from here on."""
-        self._certain = False
+        self.is_certain = False
 
     def compare(self, disk: Disk, path: str) -> Iterator[Finding]:
         """Yield a finding if a producer snapshot is corrupt or contradicts the batches replayed so far."""
@@ -107,7 +71,7 @@ class ProducerTracker:
         for entry in entries:
             state = self._states.producers.get(entry.producer_id)
             if state is None:
-                if self._certain:
+                if self.is_certain:
                     yield _finding(path, f"producer {entry.producer_id} is not in the log")
                     return
                 continue
@@ -116,7 +80,7 @@ class ProducerTracker:
                 continue
             stored = (entry.producer_epoch, entry.last_sequence, entry.last_offset)
             right = (of_log.producer_epoch, of_log.last_sequence, of_log.last_offset)
-            if stored != right or (self._certain and entry.txn_first_offset != of_log.txn_first_offset):
+            if stored != right or (self.is_certain and entry.txn_first_offset != of_log.txn_first_offset):
                 yield _finding(
                     path,
                     f"producer {entry.producer_id}: (epoch, sequence, offset) {stored}, the log says {right}",
@@ -129,11 +93,7 @@ def read_snapshot(disk: Disk, path: str) -> list[SnapshotEntry]:
     size = disk.size(path)
     if size > SNAPSHOT_BYTES_MAX:
         raise SnapshotError(f"{size} bytes are too many for a producer snapshot")
-    file = disk.open_readonly(path)
-    try:
-        return snapshots.decode(file.read_at(0, size))
-    finally:
-        file.close()
+    return snapshots.decode(bytes(read_entries(disk, path)))
 
 
 def _finding(path: str, cause: str) -> Finding:

@@ -4,11 +4,12 @@ from collections.abc import Hashable
 
 from barnabas.offline.doctor.examination import Examination
 from barnabas.offline.doctor.findings import Finding, PartitionReport, Severity
-from barnabas.offline.doctor.partition import QUARANTINE, PartitionToExamine
+from barnabas.offline.doctor.partition import PartitionToExamine
 from barnabas.offline.doctor.planning import Batches
 from barnabas.storage.checkpoints.checkpoint_file import CLEANER_OFFSET_FILE
 from barnabas.storage.repair.ranges import Stage, stage_replacement
 from barnabas.storage.repair.replacement import (
+    QUARANTINE,
     FileSource,
     Replacement,
     Source,
@@ -28,14 +29,17 @@ def stage_lost(
     losses = [
         one
         for one in report.findings
-        if one.loss.records > 0
-        and one.kind != QUARANTINE
-        and (one.severity is Severity.DAMAGE or one.kind == "log-start")
+        if one.loss.records > 0 and (one.severity is Severity.DAMAGE or one.kind == "log-start")
     ]
     if not losses:
         return {}
-    files = [quarantined_segments(disk, target.path), segments_in(disk, copy) if copy else []]
-    sources: dict[Hashable, Source] = {n: FileSource(disk, paths) for n, paths in enumerate(files) if paths}
+    files = {
+        copy: segments_in(disk, copy) if copy else [],
+        QUARANTINE: quarantined_segments(disk, target.path),
+    }
+    sources: dict[Hashable, Source] = {
+        name: FileSource(disk, paths) for name, paths in files.items() if paths
+    }
     epochs, batches = read_epochs(disk, target.path), {}
     # Without the metadata, only the cleaner's checkpoint shows compaction.
     is_compacted = (target.compacted and found.cluster.image is not None) or any(

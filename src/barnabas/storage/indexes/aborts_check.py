@@ -1,4 +1,4 @@
-"""Derives a log's aborted transactions from its batches, to check each segment's `.txnindex`. No I/O.
+"""Derives a log's aborted transactions from its batches, to check each segment's `.txnindex`.
 
 Retention and compaction remove records that an entry still names, so a stored entry need not equal the
 derived one. It is right if a read_committed consumer gets the same records with it.
@@ -6,9 +6,12 @@ derived one. It is right if a read_committed consumer gets the same records with
 
 from collections.abc import Sequence
 
-from barnabas.protocol.record_batch import CONTROL_BIT, HeaderFields
-from barnabas.storage.indexes.transaction_index import AbortedTransaction
+from barnabas.protocol.record_batch import BatchHeader, HeaderFields
+from barnabas.storage.indexes.index_check import INDEX_BYTES_MAX
+from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.indexes.transaction_index import ENTRY, AbortedTransaction
 from barnabas.storage.producer_state.states import parse_marker
+from barnabas.system.disk import Buffer, Disk
 
 _REMEMBERED_MAX = 100_000
 
@@ -26,10 +29,11 @@ class AbortsCheck:
         self._ended: dict[int, int] = {}  # each producer's last marker
         self._aborts: dict[int, tuple[AbortedTransaction, int]] = {}  # with the producer's marker before
 
-    def batch(self, header: HeaderFields, content: memoryview) -> None:
+    def batch(self, header: HeaderFields, content: Buffer) -> None:
         """Raises ApiError for a malformed marker."""
-        offset, producer_id = header[0], header[9]
-        if not header[5] & CONTROL_BIT:
+        header = BatchHeader._make(header)
+        offset, producer_id = header.base_offset, header.producer_id
+        if not header.is_control:
             self._open.setdefault(producer_id, offset)
             return
         first, marker = self._open.pop(producer_id, offset), parse_marker(content)
@@ -67,3 +71,14 @@ class SegmentAborts:
             elif derived.first_offset < offset:  # otherwise it has no records
                 right.append(derived)
         return right
+
+
+def stored_aborts(disk: Disk, path: str) -> tuple[list[AbortedTransaction], bool]:
+    """Return the entries of an index file, which may be missing, and whether it has the right format."""
+    size = disk.size(path) if disk.exists(path) else 0
+    content = read_entries(disk, path) if 0 < size <= INDEX_BYTES_MAX else b""
+    entries = list(ENTRY.iter_unpack(content[: len(content) - len(content) % ENTRY.size]))
+    is_valid = (
+        size <= INDEX_BYTES_MAX and not len(content) % ENTRY.size and not any(one[0] for one in entries)
+    )
+    return [AbortedTransaction._make(one[1:]) for one in entries], is_valid

@@ -8,7 +8,7 @@ which belongs to the metadata layer.
 import logging
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from barnabas.base.clock import Clock
@@ -26,6 +26,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, parse_name
+from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import StepRunner
@@ -65,7 +66,8 @@ class LogOpening:
         logs_move: there are other directories, from which a log may just have moved.
         topic_id_for: returns a topic's id, NULL_UUID if the metadata lacks it, or None without metadata.
         only_copy: None in a cluster.
-        repairs: restore what a damaged log's own files prove, before it is given up.
+        repairs: restore what a standalone log's own files prove. In a cluster, the running broker repairs.
+        roots: all log directories.
     """
 
     config_for: Callable[[str], LogConfig]
@@ -80,70 +82,39 @@ class LogOpening:
     topic_name_for: TopicNameFor = lambda _: None
     only_copy: OnlyCopy | None = None
     repairs: bool = True
+    roots: Sequence[str] = ()
 
 
 @dataclass(slots=True)
-class DamagedLog:
-    """What a repair needs to know about a log that was judged damaged. See `OpeningLog.sound_below`."""
-
-    evidence: Evidence
-    scanned_from: int
-
-
 class LoadedDirectory:
     """The result of loading a directory.
 
     Attributes:
-        unopened: the reason for each log that could not be opened.
-        unopened_starts: the checkpointed start offsets of those logs, or None.
+        conditions: of the logs that are damaged, or could not be opened.
+        unopened_starts: the checkpointed start offsets of the logs that could not be opened, or None.
         unopened_points, unopened_marks: their checkpointed recovery points and high watermarks.
         high_watermarks, cleaner_offsets: as checkpointed.
         recovery_points_lowered: a log ends before a recovery point that was checkpointed for another.
         log_starts_lowered: a log starts before its checkpointed start offset.
         misfits: logs that are damaged, or end past their recovery point after a clean shutdown.
-        quarantined, copying: logs with quarantine files, and with `log_notes.COPYING_FILE`.
-        damaged: those of `unopened` that a repair from other replicas may open.
-        problems: what is missing from logs that opened all the same.
+        quarantined: logs with quarantine files.
         recovery_points_unknown: their checkpoint is missing or corrupt.
         checkpointed: the partitions that any checkpoint names.
     """
 
-    __slots__ = (
-        "checkpointed",
-        "cleaner_offsets",
-        "copying",
-        "damaged",
-        "high_watermarks",
-        "log_starts_lowered",
-        "logs",
-        "misfits",
-        "problems",
-        "quarantined",
-        "recovery_points_lowered",
-        "recovery_points_unknown",
-        "unopened",
-        "unopened_marks",
-        "unopened_points",
-        "unopened_starts",
-    )
-
-    def __init__(self) -> None:
-        self.logs: dict[TopicPartition, Log] = {}
-        self.unopened: dict[TopicPartition, str] = {}
-        self.unopened_starts: dict[TopicPartition, int | None] = {}
-        self.unopened_marks: dict[TopicPartition, int] = {}
-        self.unopened_points: dict[TopicPartition, int] = {}
-        self.high_watermarks: dict[tuple[str, int], int] = {}
-        self.misfits: set[TopicPartition] = set()
-        self.quarantined: set[TopicPartition] = set()
-        self.copying: set[TopicPartition] = set()
-        self.damaged: dict[TopicPartition, DamagedLog] = {}
-        self.problems: dict[TopicPartition, str] = {}
-        self.recovery_points_lowered = False
-        self.log_starts_lowered = False
-        self.recovery_points_unknown = False
-        self.checkpointed: set[TopicPartition] = set()
-        self.cleaner_offsets: Mapping[TopicPartition, int] = {}
+    logs: dict[TopicPartition, Log] = field(default_factory=dict)
+    conditions: dict[TopicPartition, Condition] = field(default_factory=dict)
+    unopened_starts: dict[TopicPartition, int | None] = field(default_factory=dict)
+    unopened_marks: dict[TopicPartition, int] = field(default_factory=dict)
+    unopened_points: dict[TopicPartition, int] = field(default_factory=dict)
+    high_watermarks: dict[tuple[str, int], int] = field(default_factory=dict)
+    misfits: set[TopicPartition] = field(default_factory=set)
+    quarantined: set[TopicPartition] = field(default_factory=set)
+    recovery_points_lowered: bool = False
+    log_starts_lowered: bool = False
+    recovery_points_unknown: bool = False
+    checkpointed: set[TopicPartition] = field(default_factory=set)
+    cleaner_offsets: Mapping[TopicPartition, int] = field(default_factory=dict)
 
 
 class DirectoryLoading:
@@ -229,7 +200,7 @@ class DirectoryLoading:
     def _prepare_log(self, key: TopicPartition, path: str, names: list[str], config: LogConfig) -> None:
         opening, only_copy = self._opening, self._opening.only_copy
         if log_notes.COPYING_FILE in names:
-            self.loaded.copying.add(key)
+            self.loaded.conditions[key] = Condition(state=State.COPYING, is_copy=True)
         if any(name.endswith(quarantine.SUFFIX) for name in names):
             self.loaded.quarantined.add(key)
         expected = opening.topic_id_for(key.topic)
@@ -272,45 +243,43 @@ class DirectoryLoading:
         return log_opening
 
     def _open(self, key: TopicPartition, log_opening: OpeningLog, scan: Scan) -> OpenResult:
-        """Finish opening a log. If it is damaged, repair what its own files allow, and open it again."""
+        """Finish opening a log. A damaged one opens again if its own files repair it, and no replica can."""
+        opening = self._opening
         try:
-            result = log_opening.finish(scan)
-        except CorruptLogError:
+            return log_opening.finish(scan)
+        except CorruptLogError as error:
             scanned_from = log_opening.to_scan[0].base_offset if log_opening.to_scan else 0
-            damaged = DamagedLog(log_opening.evidence, scanned_from)
+            if opening.only_copy is not None and opening.repairs:
+                return self._repair(key, log_opening, scanned_from, error)
             stored = log_opening.stored_topic_id
-            is_own = stored is not None and self._opening.topic_id_for(key.topic) in (None, stored)
-            if is_own and self._opening.only_copy is None:
-                self.loaded.damaged[key] = damaged
-            if not self._opening.repairs or not self._repair(key, log_opening.path, damaged):
-                raise
-            config, names = (
-                self._opening.config_for(key.topic),
-                self._directory.disk.list_dir(log_opening.path),
-            )
-            log_opening = self._opening_of(key, log_opening.path, config, damaged.evidence, names)
-            log_opening.sound_below = damaged.scanned_from
-            log_opening.prepare()
-            result = log_opening.finish(partial(scan_segment, progress=self._keep_alive))
-            self.loaded.damaged.pop(key, None)
-        is_known = log_opening.evidence.clean or log_opening.evidence.noted_start is not None
-        if log_opening.problem and is_known and not log_opening.keeps_start:
-            self.loaded.problems[key] = log_opening.problem
-        return result
+            if opening.only_copy is None and stored and opening.topic_id_for(key.topic) in (None, stored):
+                condition = self.loaded.conditions.setdefault(key, Condition())
+                condition.state, condition.evidence = State.CLOSED, log_opening.evidence
+                condition.scanned_from = scanned_from
+            raise
 
-    def _repair(self, key: TopicPartition, path: str, damaged: DamagedLog) -> bool:
-        from barnabas.storage.repair.unopened import UnopenedRepair  # noqa: PLC0415 - rarely needed
+    def _repair(
+        self, key: TopicPartition, failed: OpeningLog, scanned_from: int, error: CorruptLogError
+    ) -> OpenResult:
+        from barnabas.storage.repair.ranges import doctor_advice  # noqa: PLC0415 - rarely needed
+        from barnabas.storage.repair.unopened import UnopenedRepair  # noqa: PLC0415
 
-        attempt = UnopenedRepair(self._directory.disk, path, damaged.evidence, damaged.scanned_from)
-        attempt.progress, segment_bytes = self._keep_alive, self._opening.config_for(key.topic).segment_bytes
+        disk, config = self._directory.disk, self._opening.config_for(key.topic)
+        attempt = UnopenedRepair(disk, failed.path, failed.evidence, scanned_from)
+        attempt.progress = self._keep_alive
         with suppress(OSError):  # the log stays as damaged as it was
-            StepRunner().run(
-                attempt.run(segment_bytes, is_only_copy=self._opening.only_copy is not None, peers=None)
-            )
-        damaged.scanned_from = attempt.scanned_from
+            StepRunner().run(attempt.run(config.segment_bytes, is_only_copy=True, peers=None))
         if attempt.repaired:
             self.loaded.quarantined.add(key)
-        return attempt.repaired > 0 and not attempt.obstacles
+        if left := attempt.obstacles:
+            advice = doctor_advice(self._opening.roots or [self._directory.path], left)
+            raise CorruptLogError(f"{error.reason}; not repaired: {left[0]}", advice) from error
+        if not attempt.repaired:
+            raise error
+        again = self._opening_of(key, failed.path, config, failed.evidence, disk.list_dir(failed.path))
+        again.sound_below = attempt.scanned_from
+        again.prepare()
+        return again.finish(partial(scan_segment, progress=self._keep_alive))
 
     def _keep_alive(self, _position: int) -> None:
         self._progress.tell(self._progress)
@@ -340,7 +309,7 @@ class DirectoryLoading:
             )  # fmt: skip
 
     def finish(self) -> None:
-        """Apply the recovery scans and open the logs. Unreadable ones are listed in `loaded.unopened`.
+        """Apply the recovery scans and open the logs. Unreadable ones are in `loaded.conditions`.
 
         Raises:
             OSError, ApiError: the directory failed.
@@ -359,6 +328,8 @@ class DirectoryLoading:
             finally:
                 self._progress.log_done(root, log_opening.to_scan)
             loaded.logs[key] = opened
+            if log_opening.problem and not log_opening.keeps_start:
+                loaded.conditions[key] = Condition(reason=log_opening.problem)
             if key in evidence.high_watermarks:
                 loaded.high_watermarks[key] = evidence.high_watermarks[key]
             recovery_point = (evidence.recovery_points or {}).get(key, 0)
@@ -381,8 +352,12 @@ class DirectoryLoading:
 
     def _mark_unopened(self, key: TopicPartition, error: UnsupportedLogError) -> None:
         # The log is left untouched, and its partition returns KAFKA_STORAGE_ERROR.
-        log.error("%s cannot be opened: %s", key, error)
-        self.loaded.unopened[key] = str(error)
+        condition = self.loaded.conditions.setdefault(key, Condition())
+        condition.state = State.CLOSED if condition.state is State.CLOSED else State.REFUSED
+        condition.reason = str(error)
+        if isinstance(error, CorruptLogError) and self._opening.only_copy is None and self._opening.repairs:
+            condition.reason = error.reason  # the advice depends on the other replicas
+        log.error("%s cannot be opened: %s", key, condition.reason)
         self.loaded.unopened_starts[key] = self._evidence.log_starts.get(key)
         if recovery_point := (self._evidence.recovery_points or {}).get(key):
             self.loaded.unopened_points[key] = recovery_point

@@ -88,6 +88,9 @@ def with_own_evidence(
         if last_run is not None and log_notes.read_synced(disk, path, last_run):
             known_end = max(kept.end, evidence.known_end or 0) or evidence.known_end
             evidence = replace(evidence, known_end=known_end, noted_start=kept.start)
+    signs = (*LEFT_BY_SWAPS, *[log_notes.SYNCED_FILE] * (evidence.kept_start is None))
+    if not evidence.clean and any(name.endswith(signs) for name in names):
+        evidence = replace(evidence, was_deleting=True)
     if log_notes.SEGMENTS_FILE in names:
         notes = log_notes.read_segments(disk, path)
         closed = {(file_stem(path, one.base_offset) + LOG_SUFFIX, one.size, one.next_base) for one in notes}

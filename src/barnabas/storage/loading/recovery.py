@@ -62,7 +62,6 @@ from barnabas.storage.segment_factory import SegmentFactory
 from barnabas.storage.segment_files import sync_files
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import (
-    LEFT_BY_SWAPS,
     finish_swaps,
     is_left_by_restore,
     is_offset,
@@ -117,7 +116,7 @@ class OpeningLog:
         stored_topic_id: from partition.metadata; set by `prepare`.
         sound_below: an earlier attempt of this run trusted the segments before this offset.
         keeps_start: other replicas follow this log's start, so missing first segments must not move it.
-        problem: what is missing from a log that opens all the same; set by `finish`.
+        problem: see `Verdict`; set by `finish`.
     """
 
     def __init__(
@@ -233,10 +232,6 @@ class OpeningLog:
                 self._mark_suspect()
             first = self._segments.first.base_offset if len(self._segments) else None
             epochs_start = entries[0].start_offset if entries else None
-            # Renamed files, or a torn note of the start offset, show that retention was at work.
-            signs = (*LEFT_BY_SWAPS, *[log_notes.SYNCED_FILE] * (evidence.kept_start is None))
-            if not evidence.clean and any(name.endswith(signs) for name in self._names or ()):
-                epochs_start = None if epochs_start is None else max(epochs_start, first or 0)
             files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start)
             verdict = judge(files, evidence)
             if verdict.state is State.DAMAGED:
@@ -246,8 +241,9 @@ class OpeningLog:
                 raise CorruptLogError(verdict.reason, repair_advice(self._directory.path))
             start, end = self._carry_out(verdict)
             self._trust.save([segment for segment in self._unflushed if segment in self._segments])
-            if verdict.lost_from is not None and end > start:
-                start = self._lacks_start(verdict.lost_from, start)
+            self.problem = verdict.problem
+            if verdict.lost_from is not None and end > start and self.keeps_start:
+                start = self._keep_start(verdict.lost_from)
             for offset in self._later_snapshots - self._producers.snapshot_offsets:
                 self._producers.drop_snapshot(offset)
             self._producers.drop_stray_snapshots(self._segments.base_offsets)
@@ -256,7 +252,7 @@ class OpeningLog:
                 clean=evidence.clean and not self._fresh and not self._segments.size,
             )  # fmt: skip
             result = self._result(start, end)
-            if log_notes.DAMAGED_FILE in (self._names or ()) or self.problem:
+            if log_notes.DAMAGED_FILE in (self._names or ()) or start == verdict.lost_from:
                 self._recall_findings(result.log)
             has_moved = self.keeps_start and start > max(evidence.log_start, evidence.kept_start or 0)
             if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
@@ -277,9 +273,9 @@ class OpeningLog:
         except OSError as error:
             raise self._directory.failed(error, f"opening {self.path}") from error
         except PartitionMetadataError as error:
-            is_torn = isinstance(error, TornPartitionMetadataError)
-            kind = CorruptLogError if is_torn else UnsupportedLogError
-            raise kind(f"{error}; {repair_advice(self._directory.path)}") from error
+            if isinstance(error, TornPartitionMetadataError):
+                raise CorruptLogError(str(error), repair_advice(self._directory.path)) from error
+            raise UnsupportedLogError(f"{error}; {repair_advice(self._directory.path)}") from error
         except ApiError as error:
             raise CorruptLogError(
                 f"{self.path} was shut down cleanly or synced, but is corrupt: {error}",
@@ -455,11 +451,8 @@ class OpeningLog:
             self._epochs.truncate_from_start(start)
         return start, end
 
-    def _lacks_start(self, lost_from: int, start: int) -> int:
-        """Return the start offset of a log whose first segments are missing. An empty one may hold it."""
-        self.problem = f"offsets {lost_from} to {start - 1} are missing before its first segment"
-        if not self.keeps_start:
-            return start
+    def _keep_start(self, lost_from: int) -> int:
+        """Let an empty segment stand for the missing first ones, and return the log start offset."""
         disk, path, following = self._disk, self.path, self._segments.first
         log_notes.write_findings(disk, path, [*log_notes.read_findings(disk, path), (lost_from, HOLE)])
         notes = [*log_notes.read_segments(disk, path), SegmentNote(lost_from, 0, following.base_offset, 0)]

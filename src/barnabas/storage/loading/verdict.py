@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import NamedTuple
 
+from barnabas.storage.verifier import Flaw as Flaw  # noqa: PLC0414 - re-exported
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Evidence:
@@ -32,6 +34,7 @@ class Evidence:
         closed_at: after a clean shutdown, the offset of its last producer snapshot.
         tiered: the log may start before its first segment.
         was_tiered: its first segments may have been deleted before its log start offset moved.
+        was_deleting: a crash has left renamed files or a torn note of the start, as retention does.
     """
 
     clean: bool = False
@@ -49,6 +52,7 @@ class Evidence:
     gapless: Collection[str] | None = None
     restored: bool = False
     closed_at: int = 0
+    was_deleting: bool = False
 
     @property
     def synced_to(self) -> int:
@@ -63,19 +67,6 @@ class Evidence:
     def may_have_gap(self, path: str) -> bool:
         """Whether offsets may be missing in or after a segment without a loss. Where unknown, they may."""
         return self.compacted or (self.gapless is not None and path not in self.gapless)
-
-
-class Flaw(NamedTuple):
-    """The first bytes of a segment that are not a valid batch.
-
-    Attributes:
-        offset: the first offset that they may affect.
-        is_flipped: a single flipped bit explains them, and lost writes do not.
-    """
-
-    what: str
-    offset: int
-    is_flipped: bool = False
 
 
 class SegmentEnd(NamedTuple):
@@ -127,7 +118,8 @@ class Verdict(NamedTuple):
         last: the segment in which a torn log ends.
         warning: what the operator should know about a log that is not damaged.
         case: the name of its row in CASES.
-        lost_from: where a log that is not damaged should start, if its first segments are missing.
+        lost_from: where the log should start, if its first segments are or may be missing.
+        problem: says so if they are known to be missing.
     """
 
     state: State
@@ -138,56 +130,78 @@ class Verdict(NamedTuple):
     warning: str = ""
     case: str = ""
     lost_from: int | None = None
+    problem: str = ""
 
 
 class Facts(NamedTuple):
-    """What decides a verdict. In a row of CASES, None stands for either value.
+    """What decides a verdict. A row of a table leaves out the facts that do not matter to it.
 
     Attributes:
         lacks_first: a segment before the first one has left its indexes behind.
         has_flaw: a segment has a flaw, or lost offsets follow it. The next two are about the first of those.
         is_short: the log ends before the offset up to which it was synced.
+        starts_late: its first segment begins after the offset at which it should start.
+        is_start_known: no crash can have outdated that offset.
     """
 
-    lacks_first: bool | None
-    has_flaw: bool | None
-    was_synced: bool | None
-    is_flipped: bool | None
-    is_short: bool | None
+    lacks_first: bool | None = None
+    has_flaw: bool | None = None
+    was_synced: bool | None = None
+    is_flipped: bool | None = None
+    is_short: bool | None = None
+    starts_late: bool | None = None
+    was_deleting: bool | None = None
+    is_start_known: bool | None = None
 
 
 class Case(NamedTuple):
+    """A row of a table. In START_CASES, `state` is that of the start alone, and the log opens with any."""
+
     name: str
     facts: Facts
     state: State
-    reason: str
+    reason: str = ""
 
     def matches(self, facts: Facts) -> bool:
         return all(own in (None, found) for own, found in zip(self.facts, facts, strict=True))
 
 
+_SHORT = "the log ends at offset {end}, although it was {synced}"
 CASES = (
-    Case("sound", Facts(False, False, None, None, False), State.SOUND, ""),
-    Case("torn end", Facts(False, True, False, False, False), State.TORN, "{flaw} of {path}"),
-    Case("flipped bit", Facts(False, True, False, True, None), State.DAMAGED,
-         "one bit has flipped: {flaw} of {path}"),
-    Case("corrupt", Facts(False, True, True, None, None), State.DAMAGED,
-         "{path}: {flaw}, although the log was {synced}"),
-    Case("short", Facts(False, False, None, None, True), State.DAMAGED,
-         "the log ends at offset {end}, although it was {synced}"),
-    Case("short and torn", Facts(False, True, False, False, True), State.DAMAGED,
-         "the log ends at offset {end}, although it was {synced}"),
-    Case("first segment lost", Facts(True, None, None, None, None), State.DAMAGED, "{missing}"),
+    Case("sound", Facts(lacks_first=False, has_flaw=False, is_short=False), State.SOUND),
+    Case("torn end",
+         Facts(lacks_first=False, has_flaw=True, was_synced=False, is_flipped=False, is_short=False),
+         State.TORN, "{flaw} of {path}"),
+    Case("flipped bit", Facts(lacks_first=False, has_flaw=True, was_synced=False, is_flipped=True),
+         State.DAMAGED, "one bit has flipped: {flaw} of {path}"),
+    Case("corrupt", Facts(lacks_first=False, has_flaw=True, was_synced=True),
+         State.DAMAGED, "{path}: {flaw}, although the log was {synced}"),
+    Case("short", Facts(lacks_first=False, has_flaw=False, is_short=True), State.DAMAGED, _SHORT),
+    Case("short and torn",
+         Facts(lacks_first=False, has_flaw=True, was_synced=False, is_flipped=False, is_short=True),
+         State.DAMAGED, _SHORT),
+    Case("first segment lost", Facts(lacks_first=True), State.DAMAGED, "{missing}"),
 )  # fmt: skip
-"""Every combination of facts matches exactly one row."""
+START_CASES = (
+    Case("whole", Facts(starts_late=False), State.SOUND),
+    Case("lost", Facts(starts_late=True, lacks_first=True), State.DAMAGED, "{missing}"),
+    Case("expired", Facts(starts_late=True, lacks_first=False, was_deleting=True), State.SOUND),
+    Case("deleted by hand",
+         Facts(starts_late=True, lacks_first=False, was_deleting=False, is_start_known=True),
+         State.DAMAGED, "{missing}"),
+    Case("deleted or expired",
+         Facts(starts_late=True, lacks_first=False, was_deleting=False, is_start_known=False),
+         State.TORN, "{missing}, unless retention deleted them just before a crash"),
+)  # fmt: skip
+"""Every combination of facts matches exactly one row of each table."""
 
 
 def judge(files: LogFiles, evidence: Evidence) -> Verdict:
-    """Decide whether a log is sound, torn by a power failure, or damaged."""
+    """Decide whether a log is sound, torn by a power failure, or damaged, and whether it lacks its start."""
     start, warning = _log_start(files, evidence)
-    first, lost_from = files.first_offset, lost_start(files, evidence)
+    first, lost_from, known_end = files.first_offset, lost_start(files, evidence), evidence.known_end
     lacks_first = lost_from is not None and any(one < (first or 0) for one in files.lost_segments)
-    end, last, flaw, warnings = start if first is None else first, None, None, [warning]
+    end, last, flaw = start if first is None else first, None, None
     for last in () if lacks_first else files.ends:
         end, flaw = last.next_offset, last.flaw
         if flaw is None and has_gap(last, files.lost_segments, evidence):
@@ -200,23 +214,27 @@ def judge(files: LogFiles, evidence: Evidence) -> Verdict:
         was_synced=flaw is not None and evidence.was_synced(flaw.offset),
         is_flipped=flaw is not None and flaw.is_flipped,
         is_short=max(start, end) < (evidence.known_end or 0),
+        starts_late=lost_from is not None,
+        was_deleting=evidence.was_deleting,
+        is_start_known=evidence.clean or evidence.noted_start is not None,
     )
-    known_end = evidence.known_end
-    case = next(one for one in CASES if one.matches(facts))
-    missing = f"offsets {lost_from} to {(first or 0) - 1} are missing before the first segment"
-    reason = case.reason and case.reason.format(
-        flaw=flaw and last and f"{flaw.what} at byte {last.valid_bytes}", path=last and last.path, end=end,
-        synced="shut down cleanly" if known_end is None else f"synced up to offset {known_end}",
-        missing=missing,
-    )  # fmt: skip
-    if case.state is State.DAMAGED:
-        return Verdict(case.state, start, end, reason, case=case.name)
-    if lost_from is not None:
-        warnings.append(f"{missing}, unless retention deleted them just before a crash")
+    case, start_case = (next(one for one in table if one.matches(facts)) for table in (CASES, START_CASES))
+    words = {
+        "flaw": flaw and last and f"{flaw.what} at byte {last.valid_bytes}",
+        "path": last and last.path,
+        "end": end,
+        "synced": "shut down cleanly" if known_end is None else f"synced up to offset {known_end}",
+        "missing": f"offsets {lost_from} to {(first or 0) - 1} are missing before the first segment",
+    }
+    warnings = [warning, at_start := start_case.reason.format_map(words)]
     if max(start, end) < evidence.high_watermark and not evidence.clean:
         warnings.append(f"offsets {end} to {evidence.high_watermark - 1} were not synced and are lost")
-    warning = "; ".join(filter(None, warnings))
-    return Verdict(case.state, start, end, reason, last if reason else None, warning, case.name, lost_from)
+    return Verdict(
+        case.state, start, end, case.reason.format_map(words), last if case.state is State.TORN else None,
+        warning="" if case.state is State.DAMAGED else "; ".join(filter(None, warnings)), case=case.name,
+        lost_from=lost_from if at_start else None,
+        problem=at_start if start_case.state is State.DAMAGED else "",
+    )  # fmt: skip
 
 
 def has_gap(segment: SegmentEnd, lost_segments: Sequence[int], evidence: Evidence) -> bool:

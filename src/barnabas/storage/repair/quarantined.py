@@ -1,57 +1,28 @@
-"""Compares a partition's quarantine with its log: what the log holds again, and what only the quarantine has.
+"""Finds the records that only a partition's quarantine has, and puts a quarantined log back.
 
-A replica that is copied again as a whole keeps its old segments there. They are put back if the copy cannot
-finish, and deleted once it has replaced them.
+Releases 0.5.0 and 0.6.0 copied a damaged replica again as a whole, and kept its segments there meanwhile.
 """
 
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import closing
-from functools import partial
 from typing import NamedTuple
 
-from barnabas.protocol.record_batch import HeaderFields
+from barnabas.protocol.record_batch import BatchHeader
 from barnabas.storage import log_notes
 from barnabas.storage.deletions import remove_tree
-from barnabas.storage.leader_epochs import EpochEntry
-from barnabas.storage.log import Log
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
 from barnabas.storage.quarantine import SUFFIX, quarantine
 from barnabas.storage.repair.replacement import base_offset_of, quarantined_segments, segments_in
 from barnabas.storage.repair.survey import Survey
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
-from barnabas.storage.verifier import Verifier, epoch_at
+from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Disk
-from barnabas.timing.steps import Steps, in_thread
 
 log = logging.getLogger(__name__)
 
-_BAD_BYTES_KEPT_MAX = 16 * 1024 * 1024
-"""A larger file without one intact batch is not worth its room."""
 
-
-class Held(NamedTuple):
-    """What a log holds, or has given up by itself.
-
-    Attributes:
-        expired_to: retention has deleted the records below this offset.
-        compacted_to: below this offset, compaction has removed or rewritten those that `epochs` agree with.
-    """
-
-    segments: Sequence[str]
-    expired_to: int = 0
-    compacted_to: int = 0
-    epochs: Sequence[EpochEntry] = ()
-
-
-class Comparison(NamedTuple):
-    """A quarantine file's intact batches, and the records of those that the log lacks."""
-
-    batches: int
-    lacking_records: int
-
-
-def _batches(disk: Disk, paths: Sequence[str], *, is_restored: bool) -> Iterator[tuple[int, HeaderFields]]:
+def _batches(disk: Disk, paths: Sequence[str], *, is_restored: bool) -> Iterator[tuple[int, BatchHeader]]:
     """Yield the position and header of each sound batch, and with `is_restored` of each restored one."""
     for path in paths:
         with closing(disk.open_readonly(path)) as file:
@@ -62,45 +33,18 @@ def _batches(disk: Disk, paths: Sequence[str], *, is_restored: bool) -> Iterator
                     yield position, header
 
 
-def compare(disk: Disk, path: str, held: Held) -> Comparison:
-    """Compare a quarantine file with a log, batch by batch. Raises OSError."""
+def batches_only_in(disk: Disk, path: str, segments: Sequence[str]) -> Iterator[BatchHeader]:
+    """Yield the intact batches of a quarantine file that these segments lack. Raises OSError."""
     first = max(
-        (n for n, one in enumerate(held.segments) if base_offset_of(one) <= base_offset_of(path)), default=0
+        (n for n, one in enumerate(segments) if base_offset_of(one) <= base_offset_of(path)), default=0
     )
-    own = (header for _, header in _batches(disk, held.segments[first:], is_restored=False))
-    batches = lacking = 0
-    other: HeaderFields | None = (-1,)
+    own = (header for _, header in _batches(disk, segments[first:], is_restored=False))
+    other = next(own, None)
     for _, header in _batches(disk, [path], is_restored=True):
-        base_offset, epoch, last_offset = header[0], header[2], header[0] + header[6]
-        while other is not None and other[0] < base_offset:
+        while other is not None and other.base_offset < header.base_offset:
             other = next(own, None)
-        is_compacted = last_offset < held.compacted_to and epoch_at(held.epochs, base_offset)[0] == epoch
-        batches += 1
-        if other != header and last_offset >= held.expired_to and not is_compacted:
-            lacking += header[12]
-    return Comparison(batches, lacking)
-
-
-def delete_redundant(known: Log, *, expired_to: int, compacted_to: int) -> Steps[int]:
-    """Delete an open log's quarantine files that add nothing to it; return the records that the others add.
-
-    Raises:
-        OSError: also if retention or compaction removes a segment meanwhile.
-    """
-    disk, directory, cuts, lacking = known.directory.disk, known.path, known.durability.cuts, 0
-    for path in (yield from in_thread(partial(quarantined_segments, disk, directory))):
-        segments = [one.path(LOG_SUFFIX) for one in known.segments]
-        held = Held(segments, expired_to, compacted_to, tuple(known.leader_epochs.entries))
-        found = yield from in_thread(partial(compare, disk, path, held))
-        lacking += found.lacking_records
-        if found.lacking_records or not (found.batches or disk.size(path) > _BAD_BYTES_KEPT_MAX):
-            continue
-        if (work := known.begin_flush()) is not None:
-            known.finish_flush(work, (yield from in_thread(work.try_run)))
-        if (known.path, known.durability.cuts) == (directory, cuts) and not known.findings:
-            yield from in_thread(partial(disk.unlink, path))
-            log.info("%s is deleted, because the log holds its records again", path)
-    return lacking
+        if other != header:
+            yield header
 
 
 class _Extent(NamedTuple):
@@ -117,10 +61,10 @@ def _extent(disk: Disk, path: str) -> _Extent | None:
     start, last = None, None
     for position, last in _batches(disk, [path], is_restored=True):
         if start is None:
-            start = base_offset_of(path) if position else last[0]
+            start = base_offset_of(path) if position else last.base_offset
     if start is None or last is None:
         return None
-    return _Extent(last[2], last[0] + last[6] + 1, disk.size(path), start, path)
+    return _Extent(last.partition_leader_epoch, last.next_offset, disk.size(path), start, path)
 
 
 def old_log(disk: Disk, directory: str, *, is_compacted: bool) -> dict[int, tuple[str, int]]:
@@ -185,7 +129,7 @@ def put_back(disk: Disk, directory: str, old: dict[int, tuple[str, int]]) -> int
 
 
 def _cut_at(disk: Disk, path: str, offset: int) -> None:
-    later = [at for at, header in _batches(disk, [path], is_restored=True) if header[0] + header[6] >= offset]
+    later = [at for at, header in _batches(disk, [path], is_restored=True) if header.last_offset >= offset]
     if later:
         quarantine(disk, path, later[0])
         with closing(disk.open(path)) as file:

@@ -8,9 +8,10 @@ the log still has the range, and reads and syncs on a worker thread.
 
 import errno
 import logging
+import shlex
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from functools import partial
 
 from barnabas.protocol.lost_offsets import empty_batch
@@ -18,8 +19,10 @@ from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.quarantine import quarantine, quarantined_bytes
+from barnabas.storage.repair.proof import may_guess
 from barnabas.storage.repair.replacement import (
     PIECE_BYTES,
+    QUARANTINE,
     Batch,
     FileSource,
     Replacement,
@@ -27,7 +30,7 @@ from barnabas.storage.repair.replacement import (
     base_offset_of,
     quarantined_segments,
 )
-from barnabas.storage.repair.survey import BASE_OFFSET, LEADER_EPOCH, LOG_START, ORDER, Damage
+from barnabas.storage.repair.survey import BASE_OFFSET, LEADER_EPOCH, ORDER, Damage
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.system.disk import Buffer, Disk
@@ -37,7 +40,6 @@ from barnabas.timing.steps import Steps, in_thread
 log = logging.getLogger(__name__)
 
 STAGED_SUFFIX = ".repair" + DELETED_SUFFIX
-_QUARANTINE = "the quarantine"
 _KEPT_BYTES_MAX = 64 * 1024 * 1024
 """Bad bytes that have a verified replacement are kept only while a partition's quarantine is smaller."""
 
@@ -131,31 +133,12 @@ def stage_replacement(
     return True
 
 
-@dataclass(slots=True, kw_only=True)
-class Obstacle:
-    """Why a range is not repaired.
-
-    Attributes:
-        holders: the sources that have sound batches there.
-        is_unprovable: nothing else stood in the way than that their batches may differ from the lost ones.
-    """
-
-    path: str
-    damage: Damage
-    reason: str
-    holders: set[Hashable] = field(default_factory=set)
-    is_unprovable: bool = False
-
-    def __str__(self) -> str:
-        return f"{self.path}, {self.damage}; {self.reason}"
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RangeRepair:
     """Repairs the ranges of one log.
 
     Attributes:
-        peers: the other replicas. The log's quarantine is tried before them. None uses no source at all.
+        peers: the other replicas. The log's quarantine is tried after them.
         is_only_copy: the log has no other replicas.
         is_current: whether the log still has the bytes that were surveyed.
     """
@@ -176,72 +159,61 @@ class RangeRepair:
         damage: Damage,
         install: Callable[[Stage], Steps[None]] | None = None,
         free_share: int = _FREE_SHARE,
-    ) -> Steps[Obstacle | None]:
-        """Repair a range of the segment at `path`. Raises LogChangedError.
+    ) -> Steps[Damage | None]:
+        """Repair a range of the segment at `path`, or return it with the reason. Raises LogChangedError.
 
         Args:
             install: puts new segments in the range's place. Without it, a replacement must have its size.
         """
+        if damage.has_batches and damage.first_offset == damage.next_offset:
+            return replace(damage, path=path, reason="it has intact batches; is a segment misnamed?")
         stage = Stage(self.disk, self.directory, self.segment_bytes, free_share)
-        obstacle = Obstacle(path=path, damage=damage, reason="")
+        has_gaps = self.is_compacted or not self.is_only_copy  # a follower may have copied some
         try:
-            is_restored = bool(damage.patches) and damage.is_certain
-            if not is_restored and (yield from self._replace(obstacle, stage, install)):
+            kept = yield from in_thread(partial(quarantined_segments, self.disk, self.directory))
+            sources: dict[Hashable, Source] = {**(self.peers or {}), QUARANTINE: FileSource(self.disk, kept)}
+            found = Replacement(damage, sources, self.epochs, self.log_start)
+            is_certain = bool(damage.patches) and damage.is_certain
+            if not is_certain and (yield from self._replace(path, damage, found, stage, install)):
                 used = (
-                    " and ".join(sorted(map(_name, obstacle.holders))) or "nothing, as it has no live offsets"
+                    " and ".join(sorted(map(_name, found.holders))) or "nothing, as its records are deleted"
                 )
-            elif is_restored or (damage.patches and (damage.kind != BASE_OFFSET or self._has_no_gaps)):
+            elif is_certain or may_guess(damage, can_ask=found.can_ask, has_gaps=has_gaps):
                 yield from self._keep(path, damage)
                 for patch in damage.patches:
                     self._write(path, patch.position, patch.content)
                 yield from in_thread(partial(sync_files, self.disk, [path]))
                 used = "its own bytes"
             else:
-                return obstacle
+                problems = (
+                    f"{_name(one)}: {why}" for one, why in found.problems.items() if one != QUARANTINE
+                )
+                return replace(damage, path=path, reason="; ".join(problems) or "no copy has a replacement")
         except OSError as error:
             self.require_current()
-            obstacle.reason, obstacle.is_unprovable = f"the repair failed: {error}", False
-            return obstacle
+            return replace(damage, path=path, reason=f"the repair failed: {error}")
         finally:
             stage.clear()
         log.warning("%s is repaired from %s: %s", path, used, damage)
         return None
-
-    @property
-    def _has_no_gaps(self) -> bool:
-        return self.is_only_copy and not self.is_compacted  # a follower may have copied some
 
     def require_current(self) -> None:
         if not self.is_current():
             raise LogChangedError
 
     def _replace(
-        self, obstacle: Obstacle, stage: Stage, install: Callable[[Stage], Steps[None]] | None
+        self,
+        path: str,
+        damage: Damage,
+        found: Replacement,
+        stage: Stage,
+        install: Callable[[Stage], Steps[None]] | None,
     ) -> Steps[bool]:
-        path, damage, size = obstacle.path, obstacle.damage, obstacle.damage.end - obstacle.damage.position
-        kept = yield from in_thread(partial(quarantined_segments, self.disk, self.directory))
-        own: dict[Hashable, Source] = {_QUARANTINE: FileSource(self.disk, kept)} if kept else {}
-        sources = {} if self.peers is None else {**own, **self.peers}
-        if damage.has_batches and damage.first_offset == damage.next_offset:
-            obstacle.holders, obstacle.is_unprovable = set(self.peers or ()), True
-            obstacle.reason = "intact batches would be lost; check the names of the segments"
-            return False
-        may_be_gone = self.is_compacted and damage.kind != LOG_START
-        replacement = Replacement(damage, sources, self.epochs, self.log_start, may_be_gone=may_be_gone)
+        size = damage.end - damage.position
         may_pad = damage.first_offset < self.log_start and not self.is_compacted and size <= _PADDED_BYTES_MAX
         if damage.has_batches:
             install, may_pad = None, False
-        try:
-            is_found = yield from stage_replacement(
-                self.disk, path, replacement, stage, bool(install or may_pad)
-            )
-        finally:
-            obstacle.holders = replacement.holders
-        obstacle.is_unprovable = bool(replacement.holders - {_QUARANTINE})
-        problems = [
-            f"{_name(name)}: {why}" for name, why in replacement.problems.items() if name != _QUARANTINE
-        ]
-        obstacle.reason = "; ".join(problems) or "no copy has a replacement"
+        is_found = yield from stage_replacement(self.disk, path, found, stage, bool(install or may_pad))
         deleted = range(damage.first_offset, min(stage.files, default=damage.next_offset or 0))
         is_padded = may_pad and bool(deleted) and size - stage.size >= HEADER_BYTES
         if not is_found or not (install or is_padded or size == stage.size):
@@ -311,3 +283,11 @@ def _read_staged(disk: Disk, path: str, position: int) -> bytes:
 
 def _name(source: Hashable) -> str:
     return f"broker {source}" if isinstance(source, int) else str(source)
+
+
+def doctor_advice(roots: Sequence[str], left: Sequence[Damage]) -> str:
+    """Return the command that ends the damage, given all log directories and the ranges that are left."""
+    command = f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair"
+    if left and all(damage.patches for damage in left):
+        return f"{command} lossless`"
+    return f"{command} drop-batches`, which gives up what is lost, unless you add --copy-from with a backup"

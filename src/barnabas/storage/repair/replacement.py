@@ -1,28 +1,24 @@
-"""Takes the batches of a corrupt range from other copies of the log, if they are provably the lost ones.
+"""Reads the batches of a corrupt range from other copies of the log, and takes those that `proof.py` accepts.
 
-Replicas compact independently, so a source's batches for the same offsets could bring back a deleted key or
-aborted records. There are two proofs. The source has every record of every offset, and the range either has
-the same size or was never compacted. Or each batch has the length and CRC that the range still shows.
-
-A source may be corrupt too, also outside its CRCs. So its batches must pass the verifier, fit between our
-sound ones, and have the leader epochs of our own cache.
+A source may be corrupt too, also outside its CRCs, so its batches must first pass the verifier.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
-from itertools import takewhile
 from os.path import basename
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, CRC_POSITION, HEADER_BYTES
+from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.storage.batch_repair import header_at
 from barnabas.storage.batch_scan import BatchHead, parse_head
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.quarantine import quarantined_in
+from barnabas.storage.repair.proof import Lost, proven
 from barnabas.storage.repair.survey import Damage, Survey
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import OFFSET_DIGITS, is_offset
-from barnabas.storage.verifier import Read, Verifier, epoch_at, is_sound, reader_of
+from barnabas.storage.verifier import Read, Verifier, is_sound, reader_of
 from barnabas.system.disk import Disk
 from barnabas.timing.steps import Steps, in_thread
 
@@ -33,6 +29,13 @@ Batch = tuple[BatchHead, memoryview]
 Sink = Callable[[Sequence[Batch]], Steps[None]]
 
 PIECE_BYTES = 4 * 1024 * 1024
+QUARANTINE = "the quarantine"
+"""The name of the one source that is neither a replica nor an operator's choice."""
+
+_LACKING = (
+    ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.OFFSET_NOT_AVAILABLE, ErrorCode.CORRUPT_MESSAGE,
+    ErrorCode.KAFKA_STORAGE_ERROR,
+)  # fmt: skip
 
 
 class Replacement:
@@ -40,11 +43,12 @@ class Replacement:
 
     Args:
         log_start: no source has the offsets below it, so a replacement begins with the batch that holds it.
-        may_be_gone: compaction may have removed the range, so a source with only later batches is sound.
+        may_be_gone: has no effect.
 
     Attributes:
-        holders: the sources with sound batches at the offset where the search failed, or all that were used.
-        problems: why each other source was of no use there.
+        holders: the sources that were used.
+        problems: why each source was of no use where the search failed.
+        can_ask: a replica has batches there, or has not said that it lacks them.
     """
 
     def __init__(
@@ -54,13 +58,13 @@ class Replacement:
         epochs: Sequence[EpochEntry],
         log_start: int = 0,
         *,
-        may_be_gone: bool = False,
+        may_be_gone: bool = False,  # noqa: ARG002
     ) -> None:
-        self._may_be_gone = may_be_gone
-        self._log_start = log_start
         self.holders: set[Hashable] = set()
         self.problems: dict[Hashable, str] = {}
+        self.can_ask = False
         self._damage = damage
+        self._log_start = log_start
         self._stop = -1 if damage.next_offset is None else damage.next_offset
         self._sources = dict(sources)
         self._epochs = epochs
@@ -72,7 +76,9 @@ class Replacement:
         lowest = 0 if due == self._log_start and not damage.end else damage.first_offset
         while due < self._stop and (may_resize or left >= 0):
             wanted = PIECE_BYTES if left <= 0 and may_resize else min(left, PIECE_BYTES)
-            if not (taken := (yield from self._take(due, wanted, partial(_complete_from, lowest, due)))):
+            if not (
+                taken := (yield from self._take(due, wanted, Lost(lowest, due, self._stop, self._epochs)))
+            ):
                 return False
             yield from sink(taken)
             lowest = due = taken[-1][0].last_offset + 1
@@ -83,52 +89,37 @@ class Replacement:
         """Take the batches whose lengths and CRCs the range still has. `own` reads its segment."""
         due, position, end = self._damage.first_offset, self._damage.position, self._damage.end
         while position < end:
-            header = yield from in_thread(partial(own, position, HEADER_BYTES))
-            head = parse_head(header, 0, position) if len(header) == HEADER_BYTES else None
+            content = yield from in_thread(partial(own, position, HEADER_BYTES))
+            head = parse_head(content, 0, position) if len(content) == HEADER_BYTES else None
             if head is None or head.size > end - position:
                 return False
             is_intact = yield from in_thread(partial(is_sound, own, position, end))
-            crc = bytes(header[CRC_POSITION:ATTRIBUTES_POSITION])
+            lost = Lost(due, due, self._stop, self._epochs, header_at(content), is_intact)
             offset = head.base_offset if due <= head.base_offset < self._stop else due
-            if not (
-                taken := (yield from self._take(offset, head.size, partial(_same, head, crc, is_intact)))
-            ):
-                return False
-            if taken[0][0].base_offset < due:
+            if not (taken := (yield from self._take(offset, head.size, lost))):
                 return False
             yield from sink(taken)
             due, position = taken[0][0].last_offset + 1, position + head.size
         return position > self._damage.position
 
-    def _take(
-        self, offset: int, wanted: int, choose: Callable[[list[Batch]], list[Batch]]
-    ) -> Steps[list[Batch]]:
-        """Return what `choose` accepts from the first source that has any, which then comes first."""
-        holders, self.problems = set(), {}
+    def _take(self, offset: int, wanted: int, lost: Lost) -> Steps[list[Batch]]:
+        """Return the proven batches of the first source that has any, which then comes first."""
         for name, source in list(self._sources.items()):
             try:
                 batches = yield from fetch_sound(source, offset, wanted)
             except (ApiError, OSError) as error:
                 self.problems[name] = str(error)
+                self.can_ask |= isinstance(error, ApiError) and error.code not in _LACKING
                 continue
-            if taken := choose(list(takewhile(self._fits, batches))):
+            taken = proven(lost, [header_at(batch) for _, batch in batches], is_same_log=name != QUARANTINE)
+            if taken:
                 self._sources = {name: source} | self._sources
                 self.holders.add(name)
-                return taken
-            if batches and batches[0][0].base_offset >= self._stop >= 0 and not self._may_be_gone:
-                batches = []
-            self.problems[name] = "its batches are not provably the same" if batches else "it has none there"
-            holders |= {name} if batches else set()
-        self.holders = holders
+                return batches[taken.start : taken.stop]
+            has_any = bool(batches) and batches[0][0].base_offset < self._stop
+            self.problems[name] = "its batches are not provably the same" if has_any else "it has none there"
+            self.can_ask |= has_any and name != QUARANTINE
         return []
-
-    def _fits(self, batch: Batch) -> bool:
-        head, epochs = batch[0], self._epochs
-        if head.last_offset >= self._stop:
-            return False
-        if epochs and head.base_offset < epochs[0].start_offset:
-            return head.leader_epoch <= epochs[0].epoch
-        return not epochs or head.leader_epoch == epoch_at(epochs, head.base_offset)[0]
 
 
 def fetch_sound(source: Source, offset: int, wanted: int) -> Steps[list[Batch]]:
@@ -161,26 +152,6 @@ def lacks_range(source: Source, start: int, stop: int) -> Steps[bool]:
     return len(records) >= HEADER_BYTES and int.from_bytes(records[:8]) >= stop
 
 
-def _complete_from(lowest: int, due: int, batches: list[Batch]) -> list[Batch]:
-    """Return the leading batches that have every record from `due` on. The first may begin at `lowest`."""
-    for number, (head, _) in enumerate(batches):
-        is_next = lowest <= head.base_offset <= due <= head.last_offset
-        if not is_next or head.record_count != head.last_offset - head.base_offset + 1:
-            return batches[:number]
-        lowest = due = head.last_offset + 1
-    return batches
-
-
-def _same(own: BatchHead, crc: bytes, is_intact: bool, batches: list[Batch]) -> list[Batch]:
-    """Our base offset may be the wrong one only if the rest of the batch is intact."""
-    return [
-        (head, batch)
-        for head, batch in batches
-        if (head.size, bytes(batch[CRC_POSITION:ATTRIBUTES_POSITION])) == (own.size, crc)
-        and (is_intact or head.base_offset == own.base_offset)
-    ][:1]
-
-
 class FileSource:
     """A source that reads segments or quarantine files, which may be corrupt themselves."""
 
@@ -206,12 +177,15 @@ class FileSource:
         with closing(self._disk.open_readonly(path)) as file:
             verifier = Verifier(file.read_at, file.size(), position=position, next_offset=due)
             survey = Survey(verifier, end_offset=None, has_gaps=True)
-            for _, header, batch in survey:
+            for position, header, batch in survey:
                 if verifier.next_offset <= offset:
                     self._reached[path] = verifier.position, verifier.next_offset
                     continue
-                is_next = header[0] == due if taken else header[0] <= offset
-                if not is_next or (taken and len(taken) + len(batch) >= max_bytes):
+                is_next = header.base_offset == due if taken else header.base_offset <= offset
+                is_guessed = any(
+                    one.position == position and not one.is_certain for one in survey.damage[-1:]
+                )
+                if is_guessed or not is_next or (taken and len(taken) + len(batch) >= max_bytes):
                     break
                 taken += batch
                 due = verifier.next_offset

@@ -8,25 +8,27 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from struct import Struct
 
-from barnabas.protocol.record_batch import CRC_POSITION, HEADER, HEADER_BYTES, MAGIC, HeaderFields
+from barnabas.protocol.record_batch import CRC_POSITION, HEADER_BYTES, MAGIC, BatchHeader
 from barnabas.storage.batch_repair import (
     LENGTH_POSITION,
     MAGIC_POSITION,
     Patch,
+    header_at,
     records_are_whole,
     restore_batch,
 )
 from barnabas.storage.batch_scan import BatchHead, parse_head
-from barnabas.storage.verifier import BatchFlaw, Fault, Verifier, epoch_at, is_sound, reader_of
+from barnabas.storage.verifier import Fault, Verifier, epoch_at, is_sound, reader_of
 
 WINDOW_BYTES = 1024 * 1024
 WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
 """No larger range is tried as one batch. This is over 100 times Kafka's default limit."""
 
 BASE_OFFSET, LEADER_EPOCH, ORDER = "batch-base-offset", "batch-leader-epoch", "batch-order"
-LOG_START = "log-start"
-_CERTAIN_BYTES_MAX = 64 * 1024
-"""Other corruption in a batch of this size passes for one flipped bit once in 8,000 cases."""
+BIT, LOG_START, LOG_END = "batch-bit", "log-start", "log-end"
+
+Found = tuple[int, BatchHeader, memoryview]
+"""A batch's position, header and bytes."""
 
 _CODEC_MAX = 4
 _KNOWN_ATTRIBUTES = 0x7F
@@ -50,6 +52,7 @@ class Damage:
         is_certain: no other fault explains the bytes as well as the one that the patches undo.
         epoch: the leader epoch of the batch before the range.
         has_batches: some of it is intact batches whose offsets do not fit. A segment's name may be wrong.
+        path, reason: its segment and why it is not repaired, once a repair has worked on it.
     """
 
     position: int
@@ -62,10 +65,13 @@ class Damage:
     is_certain: bool = True
     epoch: int = 0
     has_batches: bool = False
+    path: str = ""
+    reason: str = ""
 
     def __str__(self) -> str:
         last = "the end" if self.next_offset is None else self.next_offset - 1
-        return f"offsets {self.first_offset} to {last}: {self.cause}"
+        text = f"offsets {self.first_offset} to {last}: {self.cause}"
+        return f"{self.path}, {text}; {self.reason}" if self.reason else text
 
 
 def missing(position: int, first_offset: int, next_offset: int | None, kind: str) -> Damage:
@@ -102,22 +108,24 @@ class Survey:
         self._corrupt: Damage | None = None  # the next sound batch gives its last offset
         self._epoch: int | None = None  # of the last sound batch
 
-    def __iter__(self) -> Iterator[tuple[int, HeaderFields, memoryview]]:
+    def __iter__(self) -> Iterator[Found]:
         verifier = self.verifier
         while verifier.position < verifier.size:
             due = verifier.next_offset
-            for found in verifier.batches():
-                position, header, batch = found
+            for position, fields, batch in verifier.batches():
+                header = BatchHeader._make(fields)
                 if self._is_deep and not records_are_whole(bytes(batch)):
                     verifier.position, verifier.next_offset = position, due
-                    cause = f"the batch at offset {header[0]} has a valid checksum but corrupt records"
+                    cause = f"the batch at offset {header.base_offset} has a valid CRC but corrupt records"
                     self._skip(position + len(batch), "batch-records", cause)
                     break
                 if self._corrupt is not None:
-                    self._close(header[0])
-                self._epoch, due = header[2], verifier.next_offset
-                yield found
-            if verifier.flaw is not None and (restored := self._pass(verifier.flaw)):
+                    self._close(header.base_offset)
+                self._epoch, due = header.partition_leader_epoch, verifier.next_offset
+                yield position, header, batch
+            if verifier.flaw is not None and (
+                restored := self._pass(verifier.flaw.fault, verifier.flaw.what)
+            ):
                 yield restored
         self._close(self._end_offset)
 
@@ -136,49 +144,48 @@ class Survey:
                 at = piece.find(MAGIC, at + MAGIC_POSITION + 1) - MAGIC_POSITION
         return size
 
-    def _pass(self, flaw: BatchFlaw) -> tuple[int, HeaderFields, memoryview] | None:
+    def _pass(self, fault: Fault | None, what: str) -> Found | None:
         """Move the verifier past a flaw; return the batch there if it can be restored."""
         verifier = self.verifier
         position = verifier.position
-        header = bytes(verifier.read(position, HEADER_BYTES)).ljust(HEADER_BYTES, b"\0")
-        end = position + int.from_bytes(header[LENGTH_POSITION:_EPOCH_POSITION]) + _EPOCH_POSITION
-        if flaw.fault is Fault.EPOCH:
-            return self._right_epoch(HEADER.unpack(header), end)
-        if flaw.fault is Fault.ORDER:
-            restored = self._right_offset(HEADER.unpack(header), end) if self._corrupt is None else None
+        header = header_at(bytes(verifier.read(position, HEADER_BYTES)).ljust(HEADER_BYTES, b"\0"))
+        end = position + header.size_bytes
+        if fault is Fault.EPOCH:
+            return self._right_epoch(header, end)
+        if fault is Fault.ORDER:
+            restored = self._right_offset(header, end) if self._corrupt is None else None
             if restored is None:
-                self._skip(end, ORDER, f"bytes {position} to {end - 1} hold {flaw.what}")
+                self._skip(end, ORDER, f"bytes {position} to {end - 1} hold {what}")
             return restored
-        if flaw.fault is Fault.CRC and (restored := self._right_bit(end)):
+        if fault is Fault.CRC and (restored := self._right_bit(end)):
             return restored
         stated, end = end, self.resync(position)
-        if (flaw.fault is not Fault.CRC or end != stated) and (restored := self._right_bit(end)):
+        if (fault is not Fault.CRC or end != stated) and (restored := self._right_bit(end)):
             return restored
         is_cut = end == verifier.size and self._end_offset is None
-        why = (
-            "a batch whose checksum is wrong" if flaw.fault is Fault.CRC else "an invalid or truncated batch"
-        )
+        why = "a batch whose checksum is wrong" if fault is Fault.CRC else "an invalid or truncated batch"
         self._skip(end, "batch-cut" if is_cut else "batch-crc", f"bytes {position} to {end - 1} hold {why}")
         return None
 
-    def _right_bit(self, end: int) -> tuple[int, HeaderFields, memoryview] | None:
+    def _right_bit(self, end: int) -> Found | None:
         position = self.verifier.position
         if end - position > WHOLE_BATCH_BYTES_MAX:
             return None
         patches = restore_batch(bytes(self.verifier.read(position, end - position)), end - position, position)
         if not patches:
             return None
-        kind, name = _RESTORED.get(patches[0].position - position, ("batch-bit", ""))
+        kind, name = _RESTORED.get(patches[0].position - position, (BIT, ""))
         cause = (
             f"the {name} of the batch is wrong; it can be derived from the adjacent batches"
             if name
-            else f"one bit of byte {patches[0].position} has flipped; the checksum identifies it"
+            else f"the checksum points to one flipped bit in byte {patches[0].position}; other corruption "
+            f"does so once in {2**29 // (end - position):,} cases"
         )
-        return self._restore(end, patches, kind, cause, bool(name) or end - position <= _CERTAIN_BYTES_MAX)
+        return self._restore(end, patches, kind, cause, bool(name))
 
-    def _right_offset(self, header: HeaderFields, end: int) -> tuple[int, HeaderFields, memoryview] | None:
+    def _right_offset(self, header: BatchHeader, end: int) -> Found | None:
         """Restore a base offset if only one fits between the neighbours."""
-        verifier, wrong, count = self.verifier, header[0], header[6] + 1
+        verifier, wrong, count = self.verifier, header.base_offset, header.last_offset_delta + 1
         due, upper, is_certain = verifier.next_offset, self._offset_at(end), True
         if upper is None and end == verifier.size:
             is_certain = verifier.ends_at == due + count
@@ -202,10 +209,10 @@ class Survey:
         head = self.verifier.head_at(position)
         return head.base_offset if head else self._end_offset if position == self.verifier.size else None
 
-    def _right_epoch(self, header: HeaderFields, end: int) -> tuple[int, HeaderFields, memoryview] | None:
+    def _right_epoch(self, header: BatchHeader, end: int) -> Found | None:
         """Restore a leader epoch if a neighbour confirms the cache. Otherwise stop comparing with that."""
-        verifier, wrong = self.verifier, header[2]
-        right, following = epoch_at(verifier.epochs, header[0])[0], verifier.head_at(end)
+        verifier, wrong = self.verifier, header.partition_leader_epoch
+        right, following = epoch_at(verifier.epochs, header.base_offset)[0], verifier.head_at(end)
         near = self._epoch, following.leader_epoch if following else None
 
         def is_in_order(epoch: int) -> bool:
@@ -221,7 +228,7 @@ class Survey:
 
     def _restore(
         self, end: int, patches: tuple[Patch, ...], kind: str, cause: str, is_certain: bool
-    ) -> tuple[int, HeaderFields, memoryview] | None:
+    ) -> Found | None:
         """Accept the patched batch if the verifier does."""
         verifier = self.verifier
         position = verifier.position
@@ -232,17 +239,19 @@ class Survey:
             )
         limit = min(verifier.limit, self._offset_at(end) or verifier.limit)
         alone = Verifier(reader_of(content), len(content), next_offset=verifier.next_offset, limit=limit)
-        for _, header, batch in alone.batches():
+        for _, _, batch in alone.batches():
             if self._is_deep and not records_are_whole(bytes(content)):
                 break
-            self._close(header[0])
+            header = header_at(batch)
+            self._close(first := header.base_offset)
             self.damage.append(
                 Damage(
-                    position=position, end=end, first_offset=header[0], next_offset=alone.next_offset,
+                    position=position, end=end, first_offset=first, next_offset=alone.next_offset,
                     kind=kind, cause=cause, patches=patches, is_certain=is_certain,
                 )
             )  # fmt: skip
-            verifier.position, verifier.next_offset, self._epoch = end, alone.next_offset, header[2]
+            verifier.position, verifier.next_offset = end, header.next_offset
+            self._epoch = header.partition_leader_epoch
             return position, header, batch
         if kind == LEADER_EPOCH:
             verifier.epochs = ()

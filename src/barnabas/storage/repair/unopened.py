@@ -4,25 +4,26 @@ from collections.abc import Callable, Hashable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise, product
+from itertools import product
 
 from barnabas.base.errors import ApiError
-from barnabas.protocol.record_batch import DELETE_HORIZON_BIT, HEADER, HeaderFields
+from barnabas.protocol.record_batch import DELETE_HORIZON_BIT, BatchHeader
+from barnabas.storage.batch_repair import header_at
 from barnabas.storage.batch_scan import RELATIVE_OFFSET_MAX
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.leader_epochs import EpochEntry, LeaderEpochs
 from barnabas.storage.loading.evidence import lost_segments
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import Evidence, LogFiles, SegmentEnd, has_gap, lost_start
-from barnabas.storage.repair.ranges import Obstacle, RangeRepair, read_file
+from barnabas.storage.repair.proof import is_whole
+from barnabas.storage.repair.ranges import RangeRepair, read_file
 from barnabas.storage.repair.replacement import Source, base_offset_of, fetch_sound, segments_in
-from barnabas.storage.repair.survey import LOG_START, Damage, Survey, missing
-from barnabas.storage.segment import LOG_SUFFIX, SEGMENT_SUFFIXES, file_stem
+from barnabas.storage.repair.survey import LOG_END, LOG_START, Damage, Survey, missing
+from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import Buffer, Disk
 from barnabas.timing.steps import Steps, in_thread
 
-LOG_END = "log-end"
 _RANGES_MAX = 1000
 """Of one attempt. Bounds the memory used when a disk returns garbage."""
 
@@ -41,7 +42,7 @@ class UnopenedRepair:
 
     def __init__(self, disk: Disk, path: str, evidence: Evidence, scanned_from: int) -> None:
         self.repaired = 0
-        self.obstacles: list[Obstacle] = []
+        self.obstacles: list[Damage] = []
         self._disk = disk
         self._path = path
         self._evidence = evidence
@@ -49,7 +50,7 @@ class UnopenedRepair:
         self.ranges: RangeRepair
         self.progress: Callable[[int], None] = lambda _: None
         self._seen = LeaderEpochs("")  # as the batches have them
-        self._samples: list[HeaderFields] = []  # the first and the last sound batch
+        self._samples: list[BatchHeader] = []  # the first and the last sound batch
 
     def run(
         self,
@@ -67,19 +68,9 @@ class UnopenedRepair:
             segment_bytes=segment_bytes, is_compacted=evidence.compacted, is_only_copy=is_only_copy,
             log_start=evidence.log_start, peers=peers, is_current=is_current,
         )  # fmt: skip
-        if (
-            peers
-            and found
-            and found[-1][1].kind == LOG_END
-            and (holders := (yield from self._contradicting(peers)))
-        ):
-            path, damage = found[-1][0], replace(found[-1][1], kind="log-foreign")
-            reason = (
-                "other replicas have different batches at its offsets; is it another partition's directory?"
-            )
-            self.obstacles = [
-                Obstacle(path=path, damage=damage, reason=reason, holders=holders, is_unprovable=True)
-            ]
+        if peers and found and found[-1][1].kind == LOG_END and (yield from self._is_foreign(peers)):
+            reason = "other replicas have different batches; is it another partition's directory?"
+            self.obstacles = [replace(found[-1][1], path=found[-1][0], reason=reason)]
             return
         for path, damage in found:
             is_last, is_junk = damage.kind == LOG_END, damage.first_offset == damage.next_offset
@@ -93,27 +84,21 @@ class UnopenedRepair:
                 self.repaired += 1
                 self.scanned_from = min(self.scanned_from, base_offset_of(path))
 
-    def _contradicting(self, peers: Mapping[Hashable, Source]) -> Steps[set[Hashable]]:
-        """Return the peers that show this to be another log. Its end must then not be fetched."""
-        holders: set[Hashable] = set()
-        for (name, source), own in product(peers.items(), self._samples):
+    def _is_foreign(self, peers: Mapping[Hashable, Source]) -> Steps[bool]:
+        """Whether a peer shows this to be another log, to which its batches would not belong."""
+        for source, own in product(peers.values(), self._samples):
             with suppress(ApiError, OSError):
-                for head, batch in (yield from fetch_sound(source, own[0], 1))[:1]:
-                    other = HEADER.unpack_from(batch)
-                    is_settled = other[2] == own[2] or own[0] < self._evidence.high_watermark
-                    if head.base_offset <= own[0] and is_settled and _differ_as_produced(own, other):
-                        holders.add(name)
-        return holders
-
-    def delete_before(self, log_start: int) -> None:
-        """Delete the segments before the leader's log start offset, as a follower would. Raises OSError."""
-        for segment, following in (
-            () if self._evidence.tiered else pairwise(segments_in(self._disk, self._path))
-        ):
-            if base_offset_of(following) <= log_start:
-                for suffix in reversed(SEGMENT_SUFFIXES):  # indexes alone would look like a lost segment
-                    with suppress(FileNotFoundError):
-                        self._disk.unlink(segment.removesuffix(LOG_SUFFIX) + suffix)
+                for _, batch in (yield from fetch_sound(source, own.base_offset, 1))[:1]:
+                    other = header_at(batch)
+                    is_same_epoch = other.partition_leader_epoch == own.partition_leader_epoch
+                    is_settled = is_same_epoch or own.base_offset < self._evidence.high_watermark
+                    if (
+                        other.base_offset <= own.base_offset
+                        and is_settled
+                        and _differ_as_produced(own, other)
+                    ):
+                        return True
+        return False
 
     def _find(self) -> Steps[list[tuple[str, Damage]]]:
         """Return the ranges that make the log damaged, which a torn end does not."""
@@ -158,12 +143,12 @@ class UnopenedRepair:
         survey = Survey(verifier, end_offset=next_base, has_gaps=evidence.compacted)
         due, has_skipped = base_offset, False
         for _, header, _ in survey:
-            is_after_damage = bool(survey.damage) and survey.damage[-1].next_offset == header[0]
-            has_skipped |= header[0] != due and not is_after_damage
-            due = verifier.next_offset
+            is_after_damage = bool(survey.damage) and survey.damage[-1].next_offset == header.base_offset
+            has_skipped |= header.base_offset != due and not is_after_damage
+            due = header.next_offset
             self._samples[1:] = [header]
-            if header[2] > self._seen.latest_epoch:
-                self._seen.assign(header[2], header[0])
+            if header.partition_leader_epoch > self._seen.latest_epoch:
+                self._seen.assign(header.partition_leader_epoch, header.base_offset)
         ranges, size = survey.damage, verifier.size
         end = with_indexed_to(disk, SegmentEnd(path, size, due, next_base, not has_skipped), base_offset)
         ends_corrupt = bool(ranges) and ranges[-1].end == size and not ranges[-1].patches
@@ -172,10 +157,10 @@ class UnopenedRepair:
         return ranges, due
 
 
-def _differ_as_produced(*headers: HeaderFields) -> bool:
-    """Whether batches have different CRCs, although compaction has rewritten none of them."""
-    is_original = all(one[12] == one[6] + 1 and not one[5] & DELETE_HORIZON_BIT for one in headers)
-    return is_original and len({one[4] for one in headers}) > 1
+def _differ_as_produced(own: BatchHeader, other: BatchHeader) -> bool:
+    """Whether batches have different CRCs, although compaction has rewritten neither."""
+    is_original = all(is_whole(one) and not one.attributes & DELETE_HORIZON_BIT for one in (own, other))
+    return is_original and own.crc != other.crc
 
 
 def read_epochs(disk: Disk, path: str) -> list[EpochEntry]:

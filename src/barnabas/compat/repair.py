@@ -1,0 +1,201 @@
+"""Released names of the repair and of `doctor`, expressed with today's. Only the alias table leads here.
+
+The broker no longer empties a replica or deletes a quarantine by itself, so those functions keep the files.
+"""
+
+from collections.abc import Hashable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import Any, NamedTuple
+
+from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.offline.doctor.indexes import index_finding
+from barnabas.storage.indexes.aborts_check import stored_aborts
+from barnabas.storage.indexes.index_check import IndexCheck
+from barnabas.storage.loading.recovery import repair_advice
+from barnabas.storage.loading.verdict import Evidence
+from barnabas.storage.repair.condition import Condition, State
+from barnabas.storage.repair.quarantined import batches_only_in
+from barnabas.storage.repair.replacement import base_offset_of, quarantined_segments, segments_in
+from barnabas.storage.verifier import Fault, Verifier, epoch_at
+from barnabas.timing.steps import Steps, in_thread
+
+COPIES_MAX = 0
+Known = Enum("Known", {"ALL": "all", "END": "end", "MAYBE": "maybe"})
+
+
+def DamagedLog(evidence: Evidence, scanned_from: int) -> Condition:  # noqa: N802
+    return Condition(state=State.CLOSED, evidence=evidence, scanned_from=scanned_from)
+
+
+vars(DamagedLog).update(evidence=Condition.evidence, scanned_from=Condition.scanned_from)
+
+
+class BatchFlaw(NamedTuple):
+    fault: Fault
+    what: str
+
+
+@dataclass(slots=True, kw_only=True)
+class Obstacle:
+    path: str
+    damage: Any
+    reason: str
+    holders: set[Hashable] = field(default_factory=set)
+    is_unprovable: bool = False
+
+
+class Damage:
+    """What a range that is not repaired had as an Obstacle."""
+
+    damage, holders, is_unprovable = property(lambda self: self), frozenset[Hashable](), False
+
+
+class Remains(NamedTuple):
+    size: int
+    committed_end: int = 0
+    leader_epoch: int = -1
+
+
+def remains_of(disk: Any, path: str, high_watermark: int) -> Remains:
+    found = Remains(sum(map(disk.size, segments := segments_in(disk, path))))
+    for segment in segments:
+        with closing(disk.open_readonly(segment)) as file:
+            verifier = Verifier(file.read_at, file.size(), next_offset=base_offset_of(segment))
+            for _, (_, _, epoch, *_), _ in verifier.batches():
+                if verifier.next_offset <= high_watermark:
+                    found = Remains(found.size, verifier.next_offset, epoch)
+    return found
+
+
+class Held(NamedTuple):
+    segments: Sequence[str]
+    expired_to: int = 0
+    compacted_to: int = 0
+    epochs: Sequence[Any] = ()
+
+
+class Comparison(NamedTuple):
+    batches: int
+    lacking_records: int
+
+
+def compare(disk: Any, path: str, held: Held) -> Comparison:
+    lacking = sum(
+        one.records_count
+        for one in batches_only_in(disk, path, held.segments)
+        if one.last_offset >= held.expired_to
+        if one.last_offset >= held.compacted_to
+        or epoch_at(held.epochs, one.base_offset)[0] != one.partition_leader_epoch
+    )
+    return Comparison(sum(1 for _ in batches_only_in(disk, path, ())), lacking)
+
+
+def delete_redundant(known: Any, *, expired_to: int, compacted_to: int) -> Steps[int]:
+    disk = known.directory.disk
+    held = Held(segments_in(disk, known.path), expired_to, compacted_to, known.leader_epochs.entries)
+    paths = quarantined_segments(disk, known.path)
+    return in_thread(lambda: sum(compare(disk, path, held).lacking_records for path in paths))
+
+
+class LoadedDirectory:
+    """Views of `conditions`, also for a LogRegistry."""
+
+    copying = property(lambda self: {key for key, one in self.conditions.items() if one.is_copy})
+    damaged = property(
+        lambda self: {k: one for k, one in self.conditions.items() if one.state is State.CLOSED}
+    )
+    unopened = property(lambda self: {k: one.reason for k, one in self.conditions.items() if not one.is_open})
+    problems = property(
+        lambda self: {key: one.reason for key, one in self.conditions.items() if one.is_open and one.reason}
+    )
+
+
+class LogRegistry:
+    damaged_unopened = LoadedDirectory.damaged
+
+    def begin_copy(self, damaged: Any) -> list[str]:
+        return LogRegistry.empty_unopened(self, damaged.name)
+
+    def empty_unopened(self, key: Any) -> list[str]:
+        raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key} is not emptied; `set_aside` keeps its files")
+
+
+class Replicas:
+    def advice(self, root: str, key: Any) -> str:  # noqa: ARG002
+        return repair_advice(root)
+
+    def are_all_running(self: Any, key: Any) -> bool:
+        state = self._image.partition(*key) if hasattr(self, "_image") else None
+        return state is None or len(self.peers(key)) == len(state.replicas) - 1
+
+    def leader_start(self, key: Any) -> Steps[None]:  # noqa: ARG002
+        yield None
+
+
+class UnopenedRepair:
+    def delete_before(self, log_start: int) -> None:
+        """Do nothing: retention deletes those segments once the log is open."""
+
+
+class ReplicaFetchers:
+    def suspend(self, partition: Any, is_suspended: bool) -> None:
+        """Do nothing: no replica has to stay out of the ISR."""
+
+
+class LossConsent:
+    def covers_unopened(self: Any, topic: str, partition: int, leader_id: int, last_epoch: int) -> bool:
+        key, config = (self._image.topics[topic].topic_id, partition), self._partitions.log_config_for(topic)
+        return bool(self._accepts_any_loss(config, leader_id) or self._covering(key, last_epoch))
+
+
+class TransactionIndexCheck:
+    kind, entry_bytes = "transaction-index", 34
+
+    def __init__(self, disk: Any, path: str, base_offset: int) -> None:  # noqa: ARG002
+        self.path, self.exists, self._disk = path, disk.exists(path), disk
+        self._faults: list[tuple[int, str]] = []
+
+    def fault(self, position: int, cause: str) -> None:
+        self._faults.append((position, cause))
+
+    def finding(self, cause: str, position: int | None = None) -> Any:
+        return index_finding(self.kind.removesuffix("-index"), self.path, position, cause)
+
+    def findings(self) -> Iterator[Any]:
+        return (self.finding(cause, position) for position, cause in self._faults[:1])
+
+    def finish(self, expected: Any, *, may_lack: bool, may_keep: bool) -> None:
+        stored, is_valid = stored_aborts(self._disk, self.path)
+        ends, right = {one.last_offset for one in stored}, {one.last_offset for one, _ in expected}
+        lacks = any(known is not Known.MAYBE and one.last_offset not in ends for one, known in expected)
+        differs = any(
+            known is Known.ALL and one.last_offset in ends and one not in stored for one, known in expected
+        )
+        if not is_valid or differs or (lacks and not may_lack) or (ends - right and not may_keep):
+            self.fault(0, "it does not fit the batches")
+
+
+class OffsetIndexCheck(TransactionIndexCheck):
+    kind, entry_bytes, _sealed = "offset-index", 8, False
+
+    def __init__(self, disk: Any, path: str, base_offset: int, *, clean: bool) -> None:
+        super().__init__(disk, path, base_offset)
+        self._check, self._clean = IndexCheck(disk, (path, path), base_offset, is_trimmed=clean), clean
+
+    def batch(self, batch: Any) -> None:
+        self._check.batch(batch.position, batch.header, batch.content)
+
+    def finish(self) -> None:  # type: ignore[override]
+        self._check.finish(is_closed=self.exists and (self._clean or self._sealed))
+        index = self._check.times if self.kind == TimeIndexCheck.kind else self._check.offsets
+        self._faults += filter(None, [index.fault])
+
+
+class TimeIndexCheck(OffsetIndexCheck):
+    kind, entry_bytes = "time-index", 12
+
+    def __init__(self, disk: Any, path: str, base_offset: int, *, clean: bool, sealed: bool) -> None:
+        super().__init__(disk, path, base_offset, clean=clean)
+        self._sealed = sealed
