@@ -6,6 +6,7 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_records
 from barnabas.storage.quarantine import quarantined_in
+from barnabas.storage.repair.replacement import segments_in
 from harness.batches import build_batch
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC, Stage, values_of
@@ -107,6 +108,14 @@ def kept(stage, node_id):
     return [disk.open(path).read_at(0, 1 << 20) for path in quarantined_in(disk, PATH)]
 
 
+def stored(stage, node_id):
+    """Return the values in a replica's segments, also if its log is not open."""
+    disk = stage.disks[node_id]
+    return [
+        value for path in segments_in(disk, PATH) for value in values_of(disk.open(path).read_at(0, 1 << 20))
+    ]
+
+
 def damaged(stage, node_id):
     return stage.services(node_id).logs.registry.damaged()
 
@@ -114,7 +123,7 @@ def damaged(stage, node_id):
 def wait_until_healed(stage, values=VALUES):
     def is_healed():
         registries = [stage.services(node_id).logs.registry for node_id in stage.brokers]
-        return stage.is_in_sync() and not any(one.damaged() or one.copying for one in registries)
+        return stage.is_in_sync() and not any(one.conditions for one in registries)
 
     stage.run_until(is_healed, every_ms=50)
     stage.run_for(500)

@@ -1,4 +1,4 @@
-"""A cluster heals a fault in one file of one broker by itself, and its consumers notice nothing."""
+"""No consumer notices a fault in one file of a cluster's broker. It heals, or names a command that works."""
 
 from functools import cache
 from random import Random
@@ -9,6 +9,7 @@ from barnabas.server.broker import StartError
 from barnabas.storage.deletions import remove_tree
 from tests.cluster.simulator import CONTROLLER
 from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
+from tests.damage.operator import advice, follow
 from tests.damage.world import ROOT, World, files_of, resumed
 
 VICTIM = 1
@@ -45,6 +46,11 @@ def try_to_start(world):
         return str(error)
 
 
+def is_unprovable(kind):
+    """Whether compaction or the loss of the topic id may keep a broker from repairing a fault by itself."""
+    return kind.startswith(("table", "__")) or kind.endswith("partition.metadata")
+
+
 def run_case(case, caplog):
     stop, kind, fault, _ = case
     earlier, files, expected, saved = history(stop)
@@ -63,9 +69,18 @@ def run_case(case, caplog):
             after = {}
         logs = world.services(VICTIM).logs
         world.run_until(lambda: logs.statistics()["scrub_passes"], every_ms=500)
-        world.run_until(
-            lambda: world.is_in_sync() and not logs.registry.damaged() and not logs.registry.copying
-        )
+        world.run_until(lambda: not logs.registry.damaged() or "is not repaired" in caplog.text, every_ms=100)
+        world.run_for(1000)
+        left, repairs = logs.registry.damaged(), logs.registry.repairs
+        for key in left:
+            assert is_unprovable(kind), left
+            assert world.observe() == expected
+            world.check_served()
+            command = advice(caplog.text, key)
+            assert command[0] == "mv"
+            follow(world, VICTIM, command)
+        world.run_until(lambda: world.is_in_sync() and not world.services(VICTIM).logs.registry.conditions)
+        world.check_served(), world.check_derived()
         world.run_for(200)
         assert world.observe() == expected
         world.stop(2), world.stop(3)
@@ -75,10 +90,8 @@ def run_case(case, caplog):
         assert world.observe() == expected, "the victim serves something else"
         world.check_producers(is_complete=True)
         now = files_of(world.disks[VICTIM])
-        # A quarantine is deleted once the log holds all of its records but those that a client has deleted.
-        log_start = DELETED_TO * ("is copied again" in caplog.text)
-        assert intact_batches(after, "orders", log_start) <= intact_batches(now, "orders"), "destroyed"
-    return "copied" if log_start else "repaired" if logs.registry.repairs else "served"
+        assert intact_batches(after, "orders") <= intact_batches(now, "orders"), "destroyed"
+    return "moved away" if left else "repaired" if repairs else "served"
 
 
 @pytest.mark.parametrize("case", campaign(KINDS, SAMPLE), ids=name_of)

@@ -10,6 +10,7 @@ from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC, Stage, values_of
+from tests.damage.operator import advice, follow
 from tests.damage.replicas import (
     PATH,
     VALUES,
@@ -24,6 +25,7 @@ from tests.damage.replicas import (
     put,
     remove_segment,
     scrub,
+    stored,
     wait_until_healed,
 )
 
@@ -189,14 +191,16 @@ def test_r26_corruption_before_the_log_start_offset_needs_no_source(is_open):
         assert len(kept(stage, 2)) == 1
 
 
-def test_r26_a_damaged_replica_that_was_away_drops_what_its_leader_has_deleted():
+def test_r26_a_damaged_replica_whose_range_the_leader_has_deleted_is_told_to_copy_it(caplog):
     with filled() as stage:
         stage.stop(2)
         stage.ask(1, requests.delete_records(TOPIC, 20))
         remove_segment(stage, 2, 10, ".log")
         stage.start(2)
-        stage.run_until(lambda: stage.is_in_sync() and not damaged(stage, 2))
-        assert (stage.values(2), kept(stage, 2)) == (VALUES[20:], [])
+        stage.run_for(1000)
+        assert stored(stage, 2) == VALUES[:10] + VALUES[20:]
+        follow(stage, 2, advice(caplog.text, f"{TOPIC}-0"))
+        wait_until_healed(stage, VALUES[20:])
 
 
 @pytest.mark.parametrize("others", [(2, 3), (2,)], ids=["enough others", "one other"])
@@ -240,14 +244,14 @@ def test_r26_the_only_eligible_replica_is_repaired_from_the_others_and_leads(kno
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_r26_a_replica_that_lost_its_end_is_not_elected_before_it_has_caught_up(restarts):
+def test_r26_a_replica_that_lost_its_end_is_not_elected_before_it_is_repaired(restarts):
     with filled((1, 2)) as stage:
         stage.stop(1)
         remove_segment(stage, 1, 20)
         corrupt(stage, 2, 20)
         stage.start(1)
-        stage.run_until(lambda: stage.replica(1))
-        assert (stage.state.eligible_leader_replicas, stage.values(1)) == ((1,), VALUES[:20])
+        stage.run_for(2000)
+        assert (stage.state.eligible_leader_replicas, stored(stage, 1)) == ((1,), VALUES[:20])
         if restarts:
             stage.stop(1), stage.start(1)
         stage.stop(2)
@@ -255,7 +259,7 @@ def test_r26_a_replica_that_lost_its_end_is_not_elected_before_it_has_caught_up(
         assert stage.state.leader == -1
 
 
-def test_r21_a_damaged_replica_is_not_emptied_if_the_leader_lacks_its_committed_records(caplog):
+def test_r21_a_damaged_replica_is_not_given_up_if_the_leader_lacks_its_committed_records(caplog):
     with filled(min_insync_replicas=2) as stage:
         stage.run_for(6000)  # the high watermark is checkpointed
         for node_id in (2, 3, 1):
@@ -269,10 +273,11 @@ def test_r21_a_damaged_replica_is_not_emptied_if_the_leader_lacks_its_committed_
         stage.start(1), stage.start(3), stage.start(2)
         stage.run_for(5000)
         assert (set(stage.state.isr), kept(stage, 2)) == ({1, 3}, [])
-        assert caplog.text.count("lacks its committed offsets 20 to 29") == 1
-        stage.ask(1, requests.set_config(2, TOPIC, "unclean.leader.election.enable", "true"))
-        stage.wait_for_isr(1, 2, 3)
-        assert stage.values(2) == VALUES[:20]
+        assert (stored(stage, 2), "is not repaired" in caplog.text, "`mv" in caplog.text) == (
+            VALUES,
+            True,
+            False,
+        )
 
 
 # Missing first segments
@@ -293,7 +298,7 @@ def test_r26_deleted_first_segments_make_no_other_replica_drop_records(has_room,
         stage.stop(3), stage.start(3)
         stage.run_until(stage.is_in_sync)
         stage.run_for(3000)
-        assert (stage.state.leader, stage.values(2), stage.values(3)) == (1, VALUES, VALUES)
+        assert (consume(stage), stage.values(2), stage.values(3)) == ((VALUES, E.NONE), VALUES, VALUES)
         assert stage.values(1) == (VALUES if has_room else VALUES[20:])
         assert values_of(stage.fetch(1, 0).records)[0] == VALUES[0 if has_room else 20]
         assert bool(damaged(stage, 1)) is not has_room
@@ -343,96 +348,102 @@ def test_r26_a_less_compacted_source_brings_back_no_deleted_key():
 
 
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
-def test_r26_an_unprovable_range_ends_in_a_whole_copy_whose_quarantine_is_then_deleted(victim, caplog):
+def test_r26_an_unprovable_range_stays_until_the_operator_follows_the_advice(victim, caplog):
     with compacted() as stage:
         expected = stage.values(3)
         unprovable(stage, victim)
+        before = stage.log_bytes(victim, TOPIC)
+        stage.run_for(15_000)
+        assert (stage.log_bytes(victim, TOPIC), set(stage.state.isr)) == (before, {1, 2, 3})
+        assert (stage.state.leader, caplog.text.count("is not repaired")) == (3 - victim, 1)
+        follow(stage, victim, advice(caplog.text, f"{TOPIC}-0"))
         wait_until_healed(stage, expected)
-        assert "is copied again" in caplog.text
-        stage.run_until(lambda: not kept(stage, victim))
 
 
-@pytest.mark.parametrize("obstacle", ["a broker is down", "min.insync.replicas", "room", "both are damaged"])
-def test_r26_a_whole_copy_never_takes_the_isr_below_what_writes_need(obstacle, caplog, monkeypatch):
-    with compacted(min_insync_replicas=3 if obstacle == "min.insync.replicas" else 2) as stage:
-        size, expected = stage.replica(2).log.size, stage.values(1)
-        if obstacle == "a broker is down":
-            stage.stop(3)
-        if obstacle == "room":
-            monkeypatch.setattr(stage.disks[2], "space", lambda _: (2 * size, size))
-        unprovable(stage, 2)
-        if obstacle == "both are damaged":
-            unprovable(stage, 3)
-        for _ in range(300):
-            stage.run_for(50)
-            assert len(stage.state.isr) >= 2 + (obstacle in ("min.insync.replicas", "room"))
-        if obstacle == "both are damaged":
-            wait_until_healed(stage, expected)
-        else:
-            assert (stage.replica(2).log.size, caplog.text.count("is not copied again")) == (size, 1)
-            assert f"move {TOPIC}-0 out of its log directory" in caplog.text
-
-
-@pytest.mark.parametrize("slow", ["the copy", "the controller"])
-def test_r26_no_write_waits_for_a_whole_copy(slow):
-    with compacted(replica_lag_time_max_ms=3000, broker_session_timeout_ms=20_000) as stage:
-        stage.run_for(3000)
-        unprovable(stage, 2)
-        is_slow = {
-            "the copy": lambda source, target, _: (
-                (source, target) == (2, 1) and not stage.replica(2).log.size
-            ),
-            "the controller": lambda source, _, api_key: (
-                (source, api_key) == (2, ApiKey.ASSIGN_REPLICAS_TO_DIRS)
-            ),
-        }
-        stage.holds.append(is_slow[slow])
-        for _ in range(150):
-            before_ms = stage.now_ms
-            put(stage, b"k", b"v")
-            assert stage.now_ms - before_ms < 150
-            stage.run_for(50)
-        assert (2 in stage.state.isr) is (slow == "the controller")
-
-
-def test_r26_a_replica_is_copied_only_so_often(caplog):
+def test_r26_two_damaged_replicas_pass_the_partition_to_the_intact_one_and_stay_in_sync(caplog):
     with compacted() as stage:
-        for _ in range(COPIES_MAX + 1):
-            unprovable(stage, 2)
-            stage.run_for(8000)
-        assert caplog.text.count("is copied again") == COPIES_MAX
-        assert list(damaged(stage, 2)) == [(TOPIC, 0)]
+        corrupt(stage, 2, 6, at=0, content=bytes(30))
+        scrub(stage, 2), unprovable(stage, 1)
+        stage.run_for(20_000)
+        assert (stage.state.leader, set(stage.state.isr), caplog.text.count("hands over")) == (
+            3,
+            {1, 2, 3},
+            2,
+        )
+        stage.stop(3)
+        stage.run_for(1000)
+        assert stage.state.leader in (1, 2)
+        put(stage, b"k", b"v")
 
 
-@pytest.mark.parametrize("restarts", [False, True])
-def test_r26_an_emptied_replica_is_not_elected_before_it_has_caught_up(restarts):
-    with compacted(min_insync_replicas=2) as stage:
-        expected = stage.values(1)
-        unprovable(stage, 2)
-        stage.run_until(lambda: 2 not in stage.state.isr, every_ms=1)
-        with stage.holding(2, 1, ApiKey.FETCH):
-            stage.run_until(lambda: not stage.replica(2).log.size)
-            if restarts:
-                stage.stop(2), stage.start(2)
-            stage.stop(3), stage.stop(1)
-            stage.run_for(2000)
-            assert (stage.state.leader, 2 in stage.services(2).replicas.offline_replicas(stage.state)) == (
-                -1,
-                True,
-            )
-            assert stage.disks[2].size(f"{PATH}/{0:020d}.log"), "its segments are put back"
-        stage.start(1), stage.start(3)
-        wait_until_healed(stage, expected)
+def test_r26_no_partition_is_handed_to_a_replica_that_would_serve_the_same_corruption():
+    with compacted() as stage:
+        corrupt(stage, 2, 3, at=70)
+        unprovable(stage, 1)
+        stage.run_for(5000)
+        assert stage.state.leader == 1
 
 
-# The quarantines of 0.5.0
+def test_r26_no_partition_is_handed_to_replicas_that_lack_their_first_segments(caplog):
+    with Stage() as stage:
+        keyed(stage, (1, 2, 3), "compact")
+        for node_id in (2, 3):
+            stage.stop(node_id), remove_segment(stage, node_id, 0), stage.start(node_id)
+            stage.wait_for_isr(1, 2, 3)
+        corrupt(stage, 1, 3, at=0, content=bytes(30))
+        scrub(stage, 1)
+        stage.run_for(15_000)
+        assert (stage.state.leader, values_of(stage.fetch(1, 4).records)[0]) == (1, VALUES[4])
+        assert "waits until the replica on broker 1 is repaired" in caplog.text
+
+
+def test_r26_a_leader_that_blocks_a_follower_hands_over_although_writes_need_it():
+    with compacted() as stage:
+        stage.stop(3)
+        unprovable(stage, 1)
+        stage.run_for(3000)
+        assert stage.state.leader == 1
+        del stage.disks[3]
+        stage.start(3)
+        stage.wait_for_isr(1, 2, 3)
+        assert (stage.state.leader, stage.values(3)) == (2, stage.values(2))
+
+
+# Removed segments
+
+
+@pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
+@pytest.mark.parametrize(("bases", "suffix"), [([10], ".log"), ([10], ""), ([0], ""), ([0, 10], ".log")])
+def test_r26_segments_that_are_removed_under_a_running_replica_are_fetched_once(
+    victim, bases, suffix, caplog
+):
+    with filled() as stage:
+        for base_offset in bases:
+            remove_segment(stage, victim, base_offset, suffix)
+        scrub(stage, victim)
+        wait_until_healed(stage)
+        assert caplog.text.count("is repaired from") == len(bases)
+
+
+def test_r26_a_replica_that_writes_need_is_not_closed_for_a_removed_segment():
+    with filled() as stage:
+        stage.stop(3)
+        remove_segment(stage, 2, 10)
+        scrub(stage, 2)
+        for _ in range(50):
+            stage.run_for(50)
+            assert set(stage.state.isr) == {1, 2}
+        stage.start(3)
+        wait_until_healed(stage)
+
+
+# Copies that 0.5.0 or 0.6.0 left unfinished
 
 
 def begin_copy_as_release_0_5(stage, node_id, copied):
     """Leave a stopped replica as that release did, with a copy of so many batches."""
-    disk, log = stage.disks[node_id], stage.replica(node_id).log
-    _, position, _ = locate(stage, node_id, copied)
-    start = log.segments.first.leased.file.read_at(0, position)
+    disk = stage.disks[node_id]
+    start = disk.open(f"{PATH}/{0:020d}.log").read_at(0, copied and locate(stage, node_id, copied)[1])
     stage.stop(node_id)
     for name in disk.list_dir(PATH):
         if name.endswith(".log"):
@@ -481,33 +492,51 @@ def test_r26_records_that_are_put_back_are_quarantined_again_if_the_leader_lacks
         stage.start(1)
         wait_until_healed(stage, VALUES[:20])
         stage.run_for(2000)
-        assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]
+        assert VALUES[20:] in [values_of(one) for one in kept(stage, 2)]
 
 
-def test_r26_a_quarantine_is_deleted_only_as_far_as_the_log_holds_its_records():
+@pytest.mark.parametrize("restarts", [False, True])
+def test_r26_an_unfinished_copy_is_not_elected_before_it_has_caught_up(restarts):
+    with filled() as stage:
+        stage.stop(3)
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        with stage.holding(2, 1, ApiKey.FETCH):
+            stage.start(2)
+            if restarts:
+                stage.stop(2), stage.start(2)
+            stage.stop(1)
+            stage.run_for(2000)
+            assert (stage.state.eligible_leader_replicas, stage.state.leader) == ((1, 2), -1)
+            assert stage.values(2) == VALUES, "its segments are put back"
+        stage.start(1), stage.start(3)
+        wait_until_healed(stage)
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_r26_an_unfinished_copy_of_an_unprovable_range_comes_back_whole(has_leader):
+    with compacted() as stage:
+        expected = stage.values(1)
+        corrupt(stage, 2, 6, at=0, content=bytes(30))
+        begin_copy_as_release_0_5(stage, 2, copied=0)
+        if not has_leader:
+            stage.stop(3), stage.stop(1)
+        stage.start(2)
+        stage.run_for(2000)
+        if not has_leader:
+            stage.start(1), stage.start(3)
+        wait_until_healed(stage, expected)
+        assert log_notes.COPYING_FILE not in stage.disks[2].list_dir(PATH)
+
+
+def test_r26_no_quarantine_is_deleted():
     with filled() as stage:
         begin_copy_as_release_0_5(stage, 2, copied=2)
-        stage.ask(1, requests.delete_records(TOPIC, 10))
-        other = stage.disks[2].open(quarantined_in(stage.disks[2], PATH)[-1])
-        other.write_at(12, [(7).to_bytes(4)])  # a batch of another leader
-        stage.start(2)
-        wait_until_healed(stage, VALUES[10:])
-        stage.run_for(2000)
-        assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]
-
-
-def test_r26_a_quarantine_that_no_copy_has_replaced_outlasts_the_deletion_of_its_offsets():
-    with filled((1, 2), min_insync_replicas=1) as stage:
-        begin_copy_as_release_0_5(stage, 2, copied=2)
-        stage.disks[2].open(quarantined_in(stage.disks[2], PATH)[-1]).write_at(12, [(7).to_bytes(4)])
+        before = kept(stage, 2)
         stage.start(2)
         wait_until_healed(stage)
-        stage.run_for(2000)
-        stage.ask(1, requests.delete_records(TOPIC, 30))
-        stage.run_for(2000)
         stage.stop(2), stage.start(2)
         stage.run_for(5000)
-        assert [values_of(one) for one in kept(stage, 2)] == [VALUES[20:]]
+        assert kept(stage, 2) == before
 
 
 # Misleading files and peers
@@ -520,16 +549,19 @@ def keyed(stage, replicas, policy):
     stage.run_for(1500)
 
 
-def test_r26_a_stray_segment_costs_no_intact_batch():
+def test_r26_a_stray_segment_costs_no_intact_batch(caplog):
     with filled() as stage:
         stage.stop(2)
         stage.disks[2].open(f"{PATH}/{5:020d}.log", create=True)
         stage.start(2)
+        stage.run_for(1000)
+        assert stored(stage, 2) == VALUES
+        follow(stage, 2, advice(caplog.text, f"{TOPIC}-0"))
         wait_until_healed(stage)
 
 
 @pytest.mark.parametrize("policy", ["delete", "compact"])
-def test_r26_segments_that_every_replica_lacks_start_no_copy_and_stop_no_new_follower(policy, caplog):
+def test_r26_segments_that_every_replica_lacks_cause_no_handover_and_stop_no_new_follower(policy, caplog):
     with Stage(min_insync_replicas=1) as stage:
         keyed(stage, (1, 2), policy)
         for node_id in (2, 1):
@@ -537,7 +569,6 @@ def test_r26_segments_that_every_replica_lacks_start_no_copy_and_stop_no_new_fol
         stage.start(1), stage.start(2)
         stage.run_until(stage.is_in_sync)
         stage.run_for(12_000)
-        assert "is copied again" not in caplog.text
         assert "hands over" not in caplog.text
         stage.ask(1, requests.reassign(TOPIC, 0, [1, 2, 3]))
         stage.wait_for_isr(1, 2, 3)

@@ -77,7 +77,6 @@ def test_r26_apache_kafka_supplies_ranges_as_leader_and_as_follower(tmp_path):
         ours.start()
         cluster.wait_in_sync("follows")
         assert ours.log_bytes("follows", 0) == cluster.brokers[2].log_bytes("follows", 0)
-        assert "is copied again" not in ours.log_path.read_text()
 
 
 def test_r26_a_range_that_the_other_replica_has_only_in_tiered_storage_is_repaired(tmp_path):
@@ -145,7 +144,7 @@ def test_r26_one_batch_of_a_gigabyte_costs_one_batch_and_no_write(tmp_path, vict
 @pytest.mark.parametrize("seed", [0, 1])
 def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, seed):
     chance, data, written = Random(seed), tmp_path / "data", {"expiring": [], "table": []}
-    others = [KAFKA, "feb5ee0e", KAFKA, "aee2a7b4"]
+    others = [KAFKA, "feb5ee0e", KAFKA, "aee2a7b4", "b98008d3"]
     chance.shuffle(others)
     settings = SCRUB | {"log.segment.delete.delay.ms": "0"}
     for number, program in enumerate([None, *(one for other in others for one in (other, None))]):

@@ -6,12 +6,11 @@ from functools import cache
 from random import Random
 
 import pytest
-from click.testing import CliRunner
 
-from barnabas.cli.root import root
 from barnabas.server.broker import StartError
 from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
-from tests.damage.world import ROOT, Standalone, UnavailableError, disk_with, files_of, resumed
+from tests.damage.operator import doctor
+from tests.damage.world import ROOT, Standalone, UnavailableError, files_of, resumed
 
 SAMPLE = 36
 UNSYNCED = ("table", "__consumer_offsets", "__transaction_state")
@@ -34,21 +33,6 @@ def history(stop):
         seen = world.observe()
         world.stop(1) if stop == "clean" else world.kill(1)
         return earlier, files_of(world.disks[1]), seen, world.saved()
-
-
-def doctor(world, tmp_path, mode):
-    """Run the command on a real copy of the stopped broker's files; return its exit code and output."""
-    folder = tmp_path / f"{mode}-{len(list(tmp_path.iterdir()))}"
-    for path, content in files_of(world.disks[1]).items():
-        (folder / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-        (folder / path[1:]).write_bytes(content)
-    result = CliRunner().invoke(root, ["doctor", f"{folder}{ROOT}", "-j", "1", "--repair", mode])
-    assert result.exit_code in (0, 1), result.output
-    assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-    inside = (path for path in (folder / ROOT[1:]).rglob("*") if path.is_file())
-    repaired = {f"/{path.relative_to(folder).as_posix()}": path.read_bytes() for path in inside}
-    world.disks[1] = disk_with(repaired, world.clock)
-    return result.exit_code, result.output
 
 
 def attempt(world, caplog):
@@ -93,6 +77,7 @@ def run_case(case, tmp_path, caplog):
         if seen != expected:
             outcome = check_loss(case, seen, expected, outcome, warned)
         if "orders" in seen:
+            world.check_served()
             world.check_producers(is_complete=seen == expected)
     return outcome
 

@@ -3,11 +3,12 @@
 from contextlib import ExitStack, contextmanager
 from copy import deepcopy
 from functools import partial
+from itertools import product
 from unittest import mock
 
 from barnabas.config.settings import load_settings
 from barnabas.protocol import messages as m
-from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_records
+from barnabas.protocol.record_batch import crc_matches, iter_batches, parse_header, parse_records
 from barnabas.server.broker import Broker
 from barnabas.sim.disk import MemoryDisk
 from harness.batches import build_batch
@@ -33,6 +34,25 @@ SETTINGS = {
 
 class UnavailableError(Exception):
     """A client gets an error that retrying does not cure."""
+
+
+def consumed(result):
+    """Return (offset, key, value) of a response's records that are not aborted, and the next offset."""
+    found, offset, aborting, records = [], 0, set(), result.records or b""
+    aborted = {(one.producer_id, one.first_offset) for one in result.aborted_transactions or ()}
+    for at, header in iter_batches(records, allow_partial_tail=True):
+        assert crc_matches(records, at, header), "a corrupt batch was served"
+        begun = {one for one in aborted if one[1] <= header.last_offset}
+        aborting, aborted = aborting | {producer for producer, _ in begun}, aborted - begun
+        if header.is_control:
+            aborting.discard(header.producer_id)
+        elif header.producer_id not in aborting:
+            found += [
+                (one.offset, bytes(one.key or b""), bytes(one.value))
+                for one in parse_records(records, at, header)
+            ]
+        offset = header.next_offset
+    return found, offset
 
 
 def files_of(disk, path=ROOT):
@@ -79,10 +99,11 @@ class World(ClusterSimulator):
         self.topic_ids, self.times, self.producer_ids = {}, [], set()
         self.idempotent = self.last_batch = None
         self.sequence = self.written = 0
+        self.acknowledged = {name: {} for name in TOPICS}
 
     def saved(self):
         """Return what `resumed` needs apart from the files."""
-        names = "topic_ids", "times", "producer_ids", "last_batch", "now_ms"
+        names = "topic_ids", "times", "producer_ids", "last_batch", "now_ms", "acknowledged"
         return {name: getattr(self, name) for name in names}
 
     def leader(self, topic):
@@ -117,7 +138,9 @@ class World(ClusterSimulator):
 
     def produce(self, topic, batch, **fields):
         request = requests.produce(self.topic_ids[topic], 0, batch, timeout_ms=5000, **fields)
-        return self.call(topic, request).base_offset
+        offset = self.call(topic, request).base_offset
+        self.acknowledged[topic][offset] = bytes(parse_records(batch, 0, parse_header(batch))[0].value)
+        return offset
 
     def batch(self, text, **fields):
         self.written += 1
@@ -156,23 +179,45 @@ class World(ClusterSimulator):
 
     def records(self, topic):
         """Return (offset, key, value) of what a read_committed consumer gets that checks no CRC."""
-        found, offset, aborting = [], self.offset(topic, -2), set()
+        found, offset = [], self.offset(topic, -2)
         while True:
-            request = requests.fetch(self.topic_ids[topic], 0, offset, isolation_level=1)
-            result = self.call(topic, request)
+            result = self.call(topic, requests.fetch(self.topic_ids[topic], 0, offset, isolation_level=1))
             if not result.records:
                 return found
-            aborted = {(one.producer_id, one.first_offset) for one in result.aborted_transactions or ()}
-            for at, header in iter_batches(result.records, allow_partial_tail=True):
-                assert crc_matches(result.records, at, header), "a corrupt batch was served"
-                begun = {one for one in aborted if one[1] <= header.last_offset}
-                aborting, aborted = aborting | {producer for producer, _ in begun}, aborted - begun
-                if header.is_control:
-                    aborting.discard(header.producer_id)
-                elif header.producer_id not in aborting:
-                    records = parse_records(result.records, at, header)
-                    found += [(one.offset, bytes(one.key or b""), bytes(one.value)) for one in records]
-                offset = header.next_offset
+            records, offset = consumed(result)
+            found += records
+
+    def check_served(self):
+        """Check that each record that a replica serves, at either isolation level, is the acknowledged one.
+
+        A consumer starts at every offset, because the aborted transactions in a response depend on that.
+        """
+        for node_id, topic, level in product(self.brokers, TOPICS, (0, 1)):
+            acknowledged, reached = self.acknowledged[topic], 0
+            for start in range(max(acknowledged, default=0) + 5):
+                if start < reached and (not level or topic != "orders"):
+                    continue
+                request = requests.fetch(self.topic_ids[topic], 0, start, isolation_level=level)
+                records, reached = consumed(requests.result(self.ask(node_id, request)))
+                for offset, _, value in records:
+                    where = f"broker {node_id} serves {value} at {topic} {offset}, isolation level {level}"
+                    assert value == acknowledged.get(offset), where
+                    assert not (level and value.startswith(b"aborted")), where
+
+    def check_derived(self):
+        """Check that all replicas have the same aborted transactions and producers, from the log start on."""
+
+        def derived(node_id):
+            log = self.partition(node_id, "orders").log
+            start, states = log.log_start_offset, (one.snapshot() for one in log.producers.producers.values())
+            entries = (one for segment in log.segments for one in segment.transaction_index.entries)
+            return (
+                [one for one in entries if one.first_offset >= start],
+                sorted(one for one in states if one.last_offset >= start),
+            )
+
+        first, *others = map(derived, self.replicas)
+        assert others == [first] * len(others)
 
     def observe(self):
         """Return all that clients can see, by the topic that holds it. Raises UnavailableError."""

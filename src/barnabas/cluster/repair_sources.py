@@ -26,7 +26,7 @@ from barnabas.storage.partition_directory import stray_name
 from barnabas.storage.repair.condition import Condition
 from barnabas.storage.repair.log_repair import Replicas
 from barnabas.storage.repair.ranges import LogChangedError
-from barnabas.storage.repair.replacement import Source, fetch_sound, lacks_range
+from barnabas.storage.repair.replacement import LACKING, Source, fetch_sound, lacks_range
 from barnabas.storage.repair.survey import LOG_END, LOG_START
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import Steps, wait_for
@@ -131,34 +131,37 @@ class ClusterReplicas(Replicas):
             self._logs.checkpoints.unopened_marks[key] = partition.high_watermark
 
     def examine(self, key: TopicPartition, condition: Condition) -> Steps[str | None]:
-        logs, peers, is_intact = self._logs, self.peers(key), {}
+        logs, is_intact, lacking = self._logs, {}, set()
         for name, source in self.peers(key, DEBUGGING_REPLICA_ID).items():
             try:
                 if (yield from self._has_all(source, condition)):
                     is_intact[name] = True
+                    continue
             except ApiError as error:
+                if error.code not in LACKING:
+                    continue
                 if error.code is ErrorCode.CORRUPT_MESSAGE:
                     is_intact[name] = False
+            lacking.add(name)
         committed = logs.checkpoints.unopened_marks.get(key, 0)
         if not condition.is_open and (yield from self._leader_end(key)) < committed:
-            is_intact = {}  # this may be the only copy of committed records (R21)
+            is_intact, lacking = {}, lacking | set(is_intact)  # it may be the only copy of those (R21)
         state, known = self._image.partition(*key), logs.logs.get(key)
         if state is None or logs.conditions.get(key) is not condition:
             raise LogChangedError
         condition.is_intact = is_intact
-        stopped = [str(one) for one in state.replicas if one != self._node_id and one not in peers]
         if any(is_intact.get(one) for one in self.successors(state)):
             root = logs.directory_of(key).path
             stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
             command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
             return f"to copy the log from an intact replica, stop the broker and run `{command}`"
-        if stopped:
-            return f"start broker {' and '.join(stopped)}, which may have it"
+        if awaited := [str(one) for one in state.replicas if one != self._node_id and one not in lacking]:
+            return f"it waits until broker {' and '.join(awaited)} is in sync, or is no longer a replica"
         hole = next((one for one in condition.left if one.kind == LOG_START), None)
         if known and hole:
-            for source in peers.values():
+            for name, source in self.peers(key).items():
                 if not (yield from lacks_range(source, hole.first_offset, hole.next_offset or 0)):
-                    return None
+                    return f"it waits until the replica on broker {name} is repaired, which has them"
             known.hole_is_final = True  # followers may now copy the gap
         return None
 

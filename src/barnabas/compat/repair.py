@@ -10,7 +10,11 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.offline.doctor.findings import Finding, Severity
 from barnabas.offline.doctor.indexes import index_finding
+from barnabas.protocol.checksum import crc32c
+from barnabas.protocol.record_batch import ATTRIBUTES_POSITION, HEADER_BYTES
+from barnabas.storage.batch_repair import header_at
 from barnabas.storage.indexes.aborts_check import stored_aborts
 from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.loading.recovery import repair_advice
@@ -29,7 +33,7 @@ def DamagedLog(evidence: Evidence, scanned_from: int) -> Condition:  # noqa: N80
     return Condition(state=State.CLOSED, evidence=evidence, scanned_from=scanned_from)
 
 
-vars(DamagedLog).update(evidence=Condition.evidence, scanned_from=Condition.scanned_from)
+vars(DamagedLog).update({name: vars(Condition)[name] for name in ("evidence", "scanned_from")})
 
 
 class BatchFlaw(NamedTuple):
@@ -199,3 +203,41 @@ class TimeIndexCheck(OffsetIndexCheck):
     def __init__(self, disk: Any, path: str, base_offset: int, *, clean: bool, sealed: bool) -> None:
         super().__init__(disk, path, base_offset, clean=clean)
         self._sealed = sealed
+
+
+class SegmentScan:
+    def resync(self: Any, position: int, header: object) -> int:  # noqa: ARG002
+        return int(self._survey.resync(position))
+
+
+class PartitionReport:
+    is_corrupt = property(lambda self: any(one.severity is Severity.DAMAGE for one in self.damage))
+
+
+def crc_matches_at(file: Any, position: int, size: int) -> bool:
+    batch = file.read_at(position, size)
+    return (
+        HEADER_BYTES <= size == len(batch) and crc32c(batch[ATTRIBUTES_POSITION:], 0) == header_at(batch).crc
+    )
+
+
+class EpochRuns:
+    """Reports each batch whose leader epoch contradicts leader-epoch-checkpoint."""
+
+    def __init__(self) -> None:
+        self._batches: list[tuple[int, int, str, int]] = []
+
+    def batch(self, epoch: int, base_offset: int, path: str, position: int) -> None:
+        self._batches.append((epoch, base_offset, path, position))
+
+    def first_offsets(self) -> list[tuple[int, int]]:
+        return sorted({epoch: offset for epoch, offset, _, _ in reversed(self._batches)}.items())
+
+    def findings(self, file: Any, may_lack_from: int | None) -> Iterator[Finding]:
+        for epoch, offset, path, position in self._batches:
+            right = max((one for one, start in file or () if start <= offset), default=epoch)
+            if right != epoch and (may_lack_from is None or offset < may_lack_from):
+                yield Finding(
+                    severity=Severity.DAMAGE, kind="batch-leader-epoch", file=path, position=position,
+                    offset=offset, cause=f"the batch has leader epoch {epoch}, not {right}",
+                )  # fmt: skip

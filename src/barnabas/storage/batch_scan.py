@@ -9,11 +9,8 @@ from struct import Struct
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import (
-    ATTRIBUTES_POSITION,
     CONTROL_BIT,
-    CRC_POSITION,
     HEADER,
     HEADER_BYTES,
     LOG_OVERHEAD_BYTES,
@@ -174,14 +171,6 @@ def read_heads_in_order(file: DiskFile, end: int, base_offset: int) -> Iterator[
             raise corrupt(file, head.position, what)
         yield head
         due = head.last_offset + 1
-
-
-def crc_matches_at(file: DiskFile, position: int, size: int) -> bool:
-    """Whether the file has a batch of `size` bytes with a valid CRC at `position`."""
-    if not HEADER_BYTES <= size <= file.size() - position:
-        return False
-    batch = memoryview(file.read_at(position, size))
-    return crc32c(batch[ATTRIBUTES_POSITION:], 0) == int.from_bytes(batch[CRC_POSITION:ATTRIBUTES_POSITION])
 
 
 def parse_head(buffer: bytes | bytearray | memoryview, at: int, position: int) -> BatchHead | None:

@@ -6,13 +6,17 @@ from random import Random
 
 import pytest
 
+from barnabas.base.errors import ApiError
+from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.lost_offsets import empty_batch
-from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches
 from barnabas.storage.repair.log_repair import LogRepair
 from barnabas.storage.repair.replacement import FileSource, fetch_sound, segments_in
 from barnabas.storage.repair.survey import Survey
 from barnabas.storage.verifier import Verifier, reader_of
 from barnabas.timing.steps import StepRunner, in_thread
+from harness.batches import build_batch
 from tests.support.log_manager_setup import LogManagerHarness
 from tests.support.storage_setup import FIRST_TIMESTAMP, batch
 
@@ -41,7 +45,10 @@ def repair(machine, manager, *copies):
     """Scrub, and give the repair one attempt with these machines as the other replicas."""
     calls = []
     repairs = LogRepair(manager, machine.clock, lambda delay_ms, call: delay_ms or calls.append(call))
-    sources = {n: FileSource(one.disk, segments_in(one.disk, PATH)) for n, one in enumerate(copies)}
+    sources = {
+        n: one if callable(one) else FileSource(one.disk, segments_in(one.disk, PATH))
+        for n, one in enumerate(copies)
+    }
     repairs.replicas.peers = lambda _: sources
     manager.scrub.begin()
     manager.scrub.step(1 << 30)
@@ -81,7 +88,7 @@ def test_any_flipped_bit_is_restored_without_another_copy(seed, is_open):
         machine.disk.unlink(f"{PATH}/{0:020d}.index")
     flip(machine, chance)
     manager = manager if is_open else machine.start()
-    assert (list(manager.registry.logs), repair(machine, manager)) == ([("t", 0)], {})
+    assert (repair(machine, manager), list(manager.registry.logs)) == ({}, [("t", 0)])
     # At the start of an epoch, its neighbours cannot say which one a batch had.
     assert without_epochs(content(machine)) == without_epochs(sound)
 
@@ -98,6 +105,72 @@ def test_a_corrupt_copy_makes_no_sound_batch_wrong_and_a_sound_one_repairs_all(s
     assert all(new in (old, right) for new, old, right in zip(content(machine), before, sound, strict=True))
     assert repair(machine, manager, corrupt_copy, sound_copy) == {}
     assert without_epochs(content(machine)) == without_epochs(sound)
+
+
+def with_large_batch(size):
+    """Return a stopped machine whose second batch has this many random bytes, and their position."""
+    machine = LogManagerHarness(segment_bytes=1 << 22)
+    log = machine.log(manager := machine.start(), batches=1)
+    position = log.size + 100
+    log.append([build_batch([Random(0).randbytes(size)], timestamp=FIRST_TIMESTAMP)], leader_epoch=0)
+    log.append([batch()], leader_epoch=0)
+    manager.shutdown()
+    machine.disk.unlink(f"{PATH}/{0:020d}.index")
+    return machine, machine.disk.open(f"{PATH}/{0:020d}.log"), position
+
+
+@pytest.mark.parametrize(
+    ("size", "source", "is_repaired"),
+    [
+        (60_000, None, True),
+        (70_000, None, False),
+        (70_000, "sound", True),
+        (60_000, E.KAFKA_STORAGE_ERROR, True),
+        (60_000, E.OFFSET_OUT_OF_RANGE, True),
+        (60_000, E.NETWORK_EXCEPTION, False),
+        (60_000, E.TOPIC_AUTHORIZATION_FAILED, False),
+    ],
+)
+def test_a_bit_is_guessed_only_in_a_small_batch_and_if_no_replica_can_be_asked(size, source, is_repaired):
+    (machine, file, position), (other, *_) = with_large_batch(size), with_large_batch(size)
+    file.write_at(position, [bytes([file.read_at(position, 1)[0] ^ 4])])
+    before = content(machine)
+
+    def refuse(*_):
+        raise ApiError(source)
+
+    copies = [other if source == "sound" else refuse] if source else []
+    assert (not repair(machine, machine.start(), *copies)) is is_repaired
+    assert content(machine) == (content(other) if is_repaired else before)
+
+
+def test_a_blank_sector_that_passes_for_a_flipped_bit_is_not_guessed():
+    machine, file, position = with_large_batch(60_000)
+    file.write_at(position + 1000, [bytes(512)])
+    start, size = position - 100, 12 + int.from_bytes(file.read_at(position - 92, 4))
+    covered = bytearray(file.read_at(start + 21, size - 21))
+    covered[200] ^= 1
+    file.write_at(start + 17, [crc32c(covered, 0).to_bytes(4)])
+    before = content(machine)
+    assert (list(repair(machine, machine.start())), content(machine)) == ([("t", 0)], before)
+
+
+@pytest.mark.parametrize(("has_crc", "is_same"), [(True, True), (True, False), (False, True), (False, False)])
+def test_a_quarantine_is_a_source_only_for_a_batch_whose_crc_survives(has_crc, is_same):
+    machine, manager, _ = filled(batches=8)
+    path, sound = segments_in(machine.disk, PATH)[0], content(machine)
+    position, header = list(iter_batches(sound))[3]
+    kept = bytearray(sound)
+    if not is_same:  # another record with the same offset, size and leader epoch
+        kept[position + 30] ^= 1
+        kept[position + 17 : position + 21] = crc32c(
+            kept[position + 21 : position + header.size_bytes], 0
+        ).to_bytes(4)
+    machine.disk.open(f"{path}.1.quarantine", create=True).write_at(0, [kept])
+    machine.disk.open(path).write_at(position + (40 if has_crc else 0), [b"\xff\x0f" * 11])
+    before = content(machine)
+    assert (not repair(machine, manager)) is (has_crc and is_same)
+    assert content(machine) == (sound if has_crc and is_same else before)
 
 
 def test_the_same_offsets_of_another_leader_are_no_replacement():

@@ -1,10 +1,11 @@
 """Turns the survey of a segment (`storage/repair/survey.py`) into findings, and checks records too."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, Severity
 from barnabas.protocol.record_batch import BatchHeader
+from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.repair.survey import Damage, Survey
 from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 from barnabas.storage.verifier import Verifier
@@ -38,6 +39,7 @@ class SegmentPlace:
         gaps: whether offsets may be missing, as in a compacted topic.
         synced_to: data at or after this offset was never guaranteed to be on disk.
         recovery_point: as checkpointed. It can confirm the end of a last batch with a corrupt base offset.
+        epochs: the leader epoch cache, as far as it is complete.
     """
 
     path: str
@@ -46,6 +48,7 @@ class SegmentPlace:
     gaps: bool
     synced_to: int
     recovery_point: int | None = None
+    epochs: Sequence[EpochEntry] = ()
 
 
 class SegmentScan:
@@ -63,18 +66,15 @@ class SegmentScan:
         self._place = place
         is_last = place.limit is None
         verifier = Verifier(
-            file.read_at, file.size(), next_offset=next_offset,
+            file.read_at, file.size(), next_offset=next_offset, epochs=place.epochs,
             limit=place.base_offset + RELATIVE_OFFSET_MAX + 1 if place.limit is None else place.limit,
             ends_at=place.recovery_point if is_last else None, may_end_in_gap=place.gaps or not is_last,
         )  # fmt: skip
         self._survey = Survey(verifier, end_offset=place.limit, has_gaps=place.gaps, is_deep=True)
 
     def __iter__(self) -> Iterator[GoodBatch]:
-        for position, fields, content in self._survey:
-            header, (due, self.next_offset) = (
-                BatchHeader._make(fields),
-                (self.next_offset, fields[0] + fields[6] + 1),
-            )
+        for position, header, content in self._survey:
+            due, self.next_offset = self.next_offset, header.next_offset
             if not self._add_findings() and header.base_offset > due and not self._place.gaps:
                 cause = f"offsets {due} to {header.base_offset - 1} are missing; the topic is not compacted"
                 self.findings.append(
@@ -86,35 +86,32 @@ class SegmentScan:
             yield GoodBatch(position=position, header=header, content=bytes(content))
         self._add_findings()
 
-    def resync(self, position: int, header: BatchHeader | None) -> int:  # noqa: ARG002
-        """Search past corruption; return the position of the next valid batch, or the file size."""
-        return self._survey.resync(position)
-
     def _add_findings(self) -> bool:
         damage, self._survey.damage = self._survey.damage, []
-        self.findings += map(self._finding, damage)
+        self.findings += (finding_of(one, self._place.path, self._place.synced_to) for one in damage)
         return bool(damage)
 
-    def _finding(self, damage: Damage) -> Finding:
-        first, following = damage.first_offset, damage.next_offset
-        found = Finding(
-            severity=Severity.DAMAGE, kind=damage.kind, file=self._place.path, position=damage.position,
-            end=damage.end, offset=first, cause=damage.cause, fix=Fix.RESTORE, patches=damage.patches,
-        )  # fmt: skip
-        if damage.patches:
-            return found
-        is_torn = first >= self._place.synced_to
-        loss = Loss(
-            first_offset=first,
-            last_offset=-1 if following is None else following - 1,
-            records=-1 if following is None else max(0, following - first),
-            size_bytes=damage.end - damage.position,
-        )
-        return replace(
-            found,
-            severity=Severity.NOTE if is_torn else Severity.DAMAGE,
-            cause=damage.cause
-            + "; they were never synced, and startup quarantines the log from there" * is_torn,
-            fix=Fix.CUT if following is None else Fix.DROP,
-            loss=loss,
-        )
+
+def finding_of(damage: Damage, path: str, synced_to: int) -> Finding:
+    """Return the finding for a range of the segment at `path`. From `synced_to` on, it is only torn."""
+    first, following = damage.first_offset, damage.next_offset
+    found = Finding(
+        severity=Severity.DAMAGE, kind=damage.kind, file=path, position=damage.position, end=damage.end,
+        offset=first, cause=damage.cause, fix=Fix.RESTORE, patches=damage.patches,
+    )  # fmt: skip
+    if damage.patches:
+        return found
+    is_torn = first >= synced_to
+    loss = Loss(
+        first_offset=first,
+        last_offset=-1 if following is None else following - 1,
+        records=-1 if following is None else max(0, following - first),
+        size_bytes=damage.end - damage.position,
+    )
+    return replace(
+        found,
+        severity=Severity.NOTE if is_torn else Severity.DAMAGE,
+        cause=damage.cause + "; they were never synced, and startup quarantines the log from there" * is_torn,
+        fix=Fix.CUT if following is None else Fix.DROP,
+        loss=loss,
+    )

@@ -71,6 +71,7 @@ class Finding:
         end: the byte position after the corrupt range; only for batches.
         leader_epoch: the epoch in effect at the corrupt batches; -1 if unknown.
         patches: for RESTORE.
+        markers: for DROP, the abort markers that must stay, or aborted records would become visible.
     """
 
     severity: Severity
@@ -84,6 +85,7 @@ class Finding:
     end: int | None = None
     leader_epoch: int = -1
     patches: tuple[Patch, ...] = ()
+    markers: tuple[bytes, ...] = ()
 
     def to_json(self) -> dict[str, Any]:
         """Return the finding as a JSON-serializable dict, whose keys are stable across releases."""
@@ -151,11 +153,6 @@ class PartitionReport:
     def damage(self) -> Iterator[Finding]:
         """The findings that only truncating the log or dropping batches can repair."""
         return (f for f in self.findings if f.fix in (Fix.CUT, Fix.DROP))
-
-    @property
-    def is_corrupt(self) -> bool:
-        """Whether synced batches are corrupt. The recovery point then keeps startup from truncating them."""
-        return any(finding.severity is Severity.DAMAGE for finding in self.damage)
 
     @property
     def written_end_offset(self) -> int:

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.base.uuids import uuid_text
-from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan
-from barnabas.offline.doctor.epochs import EpochRuns, check_epoch_file
+from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan, finding_of
+from barnabas.offline.doctor.epochs import check_epoch_file
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.indexes import abort_findings, index_findings
 from barnabas.offline.doctor.metadata_files import check_metadata_files
@@ -22,8 +22,10 @@ from barnabas.offline.dump.decoded_records import decoder_for
 from barnabas.protocol.record_batch import parse_records
 from barnabas.storage import log_notes, quarantine
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
-from barnabas.storage.indexes.aborts_check import AbortsCheck
+from barnabas.storage.indexes.aborts_check import AbortsCheck, stored_aborts
 from barnabas.storage.indexes.index_check import IndexCheck
+from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
 from barnabas.storage.loading.directory_check import differs_in_one
 from barnabas.storage.loading.evidence import lost_segments, with_own_evidence
 from barnabas.storage.loading.segment_check import with_indexed_to
@@ -42,6 +44,8 @@ from barnabas.storage.partition_metadata import PartitionMetadataError, read_top
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.quarantined import batches_only_in, old_log
 from barnabas.storage.repair.replacement import quarantined_segments, segments_in
+from barnabas.storage.repair.survey import missing
+from barnabas.storage.repair.unopened import read_epochs
 from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -220,11 +224,7 @@ def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionRep
 
 
 def _is_as_written(disk: Disk, path: str, topic_id: bytes) -> bool:
-    file = disk.open_readonly(path)
-    try:
-        lines = file.read_at(0, 1024).decode("utf-8", "replace").splitlines()
-    finally:
-        file.close()
+    lines = bytes(read_entries(disk, path)).decode("utf-8", "replace").splitlines()
     return lines == ["version: 0", f"topic_id: {uuid_text(topic_id)}"]
 
 
@@ -247,7 +247,10 @@ class _Examination:
         )
         self._aborts = AbortsCheck()
         self._snapshots = sorted(files.snapshots)
-        self._epochs = EpochRuns()
+        self._epochs = read_epochs(disk, target.path)
+        if (incomplete_from := self._epochs_incomplete_from()) is not None:
+            self._epochs = [one for one in self._epochs if one.start_offset < incomplete_from]
+            self._epochs.append(EpochEntry(UNDEFINED_EPOCH, incomplete_from))
         self._epoch = -1  # of the last valid batch
         self._decode = decoder_for(target.topic)
         self._first_corruption: Finding | None = None
@@ -274,8 +277,6 @@ class _Examination:
         self._check_snapshot_exists()
         if not self._target.live:
             self._judge(entries[0][1] if entries else None)
-        report.add_all(self._epochs.findings(entries, self._epochs_incomplete_from()))
-        report.epochs = self._epochs.first_offsets()
         report.cut_loss = self._cut_loss()
 
     def _segment(self, base: int, limit: int | None) -> None:
@@ -292,7 +293,7 @@ class _Examination:
         indexes = IndexCheck(self._disk, index_paths, base, is_trimmed=is_finished)
         place = SegmentPlace(
             path=path, base_offset=base, limit=limit, gaps=target.compacted, synced_to=self._synced_to(),
-            recovery_point=self._evidence.known_end,
+            recovery_point=self._evidence.known_end, epochs=self._epochs,
         )  # fmt: skip
         with closing(self._disk.open_readonly(path)) as file:
             scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()
@@ -328,41 +329,19 @@ class _Examination:
 
     def _between_segments(self, path: str, base: int) -> None:
         due, before = self._next_offset, self._ends[-1]
+        size, cause = self._disk.size(before.path), f"offsets {due} to {base - 1} are missing after it"
+        is_lost = has_gap(before._replace(next_offset=due), self._lost_segments, self._evidence)
+        found = Finding(severity=Severity.NOTE, kind="offset-gap", file=before.path, offset=due, cause=cause)
         if base < due:
             cause = f"begins with offset {base}, the previous segment ends at {due - 1}"
-            finding = Finding(severity=Severity.DAMAGE, kind="offset-gap", file=path, offset=due, cause=cause)
-        else:
-            is_lost = has_gap(before._replace(next_offset=due), self._lost_segments, self._evidence)
-            is_lost |= not self._disk.size(before.path) and (due, HOLE) in self._findings
-            if self._ends_corrupt or (self._target.compacted and not is_lost):
-                return
-            if not is_lost:
-                self._producers.mark_uncertain()
-                cause = f"offsets {due} to {base - 1} are missing after it, as after compaction"
-                self._report.add(
-                    Finding(
-                        severity=Severity.NOTE, kind="offset-gap", file=before.path, offset=due, cause=cause
-                    )
-                )
-                return
-            is_torn = due >= self._synced_to()
-            size = self._disk.size(before.path)
-            finding = Finding(
-                severity=Severity.NOTE if is_torn else Severity.DAMAGE,
-                kind="offset-gap",
-                file=before.path,
-                position=size,
-                end=size,
-                offset=due,
-                cause=f"offsets {due} to {base - 1} are missing after it"
-                + "; they were never synced, and startup quarantines the log from there" * is_torn,
-                fix=Fix.DROP,
-                leader_epoch=self._epoch,
-                loss=Loss(first_offset=due, last_offset=base - 1, records=base - due),
-            )
-            self._first_corruption = self._first_corruption or finding
-        self._producers.mark_uncertain()
-        self._report.add(finding)
+            self._add_flaw(replace(found, severity=Severity.DAMAGE, file=path, cause=cause))
+        elif self._ends_corrupt:
+            return
+        elif is_lost or (not size and (due, HOLE) in self._findings):
+            gap = replace(missing(size, due, base, "offset-gap"), cause=cause)
+            self._add_flaw(finding_of(gap, before.path, self._synced_to()))
+        elif not self._target.compacted:
+            self._add_flaw(replace(found, cause=f"{cause}, as after compaction"))
 
     def _synced_to(self) -> int:
         if self._target.live:
@@ -371,16 +350,32 @@ class _Examination:
 
     def _collect_findings(self, scan: SegmentScan) -> None:
         for found in scan.findings:
-            finding = self._with_lost_end(replace(found, leader_epoch=self._epoch))
-            if finding.kind == "offset-gap" and self._evidence.may_have_gap(finding.file):
-                self._producers.mark_uncertain()
-                self._report.add(replace(finding, severity=Severity.NOTE))
-                continue
-            self._report.add(finding)
-            if finding.fix in (Fix.CUT, Fix.DROP) or finding.kind == "offset-gap":
-                self._producers.mark_uncertain()
-                self._first_corruption = self._first_corruption or finding
+            is_allowed = found.kind == "offset-gap" and self._evidence.may_have_gap(found.file)
+            self._add_flaw(
+                replace(found, severity=Severity.NOTE) if is_allowed else self._with_lost_end(found)
+            )
         scan.findings.clear()
+
+    def _add_flaw(self, found: Finding) -> None:
+        markers = self._lost_markers(found.loss) if found.fix is Fix.DROP else ()
+        self._report.add(finding := replace(found, leader_epoch=self._epoch, markers=markers))
+        if finding.fix is not Fix.RESTORE:
+            self._producers.mark_uncertain()
+        if finding.fix in (Fix.CUT, Fix.DROP):
+            self._first_corruption = self._first_corruption or finding
+
+    def _lost_markers(self, loss: Loss) -> tuple[bytes, ...]:
+        """Return the abort markers among lost offsets that a transaction index still shows."""
+        names = sorted(name for name in self._files.names if name.endswith(TRANSACTION_INDEX_SUFFIX))
+        stored = (
+            one for name in names for one in stored_aborts(self._disk, f"{self._target.path}/{name}")[0]
+        )
+        lost = {
+            one.last_offset: one for one in stored if loss.first_offset <= one.last_offset <= loss.last_offset
+        }
+        return tuple(
+            filter(None, (self._producers.abort(lost[at], max(self._epoch, 0)) for at in sorted(lost)))
+        )
 
     def _with_lost_end(self, finding: Finding) -> Finding:
         """Return a corrupt tail's finding with DROP in place of CUT, so the repair keeps the log end offset.
@@ -404,10 +399,11 @@ class _Examination:
     def _batch(self, batch: GoodBatch, segment_base: int, path: str) -> None:
         header = batch.header
         self._compare_snapshots(header.base_offset)
-        self._epoch = header.partition_leader_epoch
+        if header.partition_leader_epoch > self._epoch:
+            self._report.epochs.append((header.partition_leader_epoch, header.base_offset))
+            self._epoch = header.partition_leader_epoch
         self._report.batches += 1
         self._report.records += header.records_count
-        self._epochs.batch(header.partition_leader_epoch, header.base_offset, path, batch.position)
         self._producers.batch(batch, segment_base)
         if header.is_transactional:
             with suppress(ApiError):  # another type of control record
@@ -512,7 +508,8 @@ class _Examination:
                 offset=first,
                 cause=cause,
                 leader_epoch=self._epoch,
-                loss=Loss(first_offset=first, last_offset=end - 1, records=end - first),
+                loss=(loss := Loss(first_offset=first, last_offset=end - 1, records=end - first)),
+                markers=self._lost_markers(loss) if kind == "log-end" else (),
             )
         )
 
@@ -524,7 +521,7 @@ class _Examination:
         entries, finding = check_epoch_file(
             self._disk,
             f"{target.path}/{LEADER_EPOCH_FILE}",
-            self._epochs.first_offsets(),
+            self._report.epochs,
             report=self._report,
             log_start_offset=max(target.log_start_offset, self._report.log_start_offset),
             may_lack_from=self._epochs_incomplete_from(),

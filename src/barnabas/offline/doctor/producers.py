@@ -9,8 +9,10 @@ from contextlib import suppress
 from barnabas.base.errors import ApiError
 from barnabas.offline.doctor.batches import GoodBatch
 from barnabas.offline.doctor.findings import Finding, Fix, Severity
+from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.storage.batch_scan import parse_head
 from barnabas.storage.indexes.index_file import read_entries
+from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.producer_state.snapshots import SnapshotEntry, SnapshotError
@@ -56,6 +58,17 @@ class ProducerTracker:
             if (marker := parse_marker(batch.content)) and (ended := self._states.apply_marker(head, marker)):
                 self._states.complete(ended)
                 self._states.high_watermark_advanced(_EVERYTHING)
+
+    def abort(self, entry: AbortedTransaction, leader_epoch: int) -> bytes | None:
+        """Return a new marker for an aborted transaction; None unless it has records before this point."""
+        state = self._states.producers.get(entry.producer_id)
+        if state is None or state.txn_first_offset is None:
+            return None
+        return build_end_txn_batch(
+            control_type=ControlType.ABORT, coordinator_epoch=max(state.coordinator_epoch, 0),
+            producer_id=entry.producer_id, producer_epoch=state.epoch, timestamp=state.last_timestamp,
+            base_offset=entry.last_offset, partition_leader_epoch=leader_epoch,
+        )  # fmt: skip
 
     def mark_uncertain(self) -> None:
         """Note that batches are missing, which makes the state uncertain from here on."""

@@ -5,12 +5,13 @@ a later check does not report the gap as a new loss.
 """
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 
 from barnabas.offline.doctor.findings import Finding, Patch
 from barnabas.protocol.lost_offsets import empty_batch
+from barnabas.protocol.record_batch import parse_header
 from barnabas.storage.quarantine import quarantine
 from barnabas.system.disk import Disk, DiskFile
 
@@ -63,7 +64,7 @@ def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
                 with closing(disk.open_readonly(other_path)) as other:
                     written += _copy(other, target, begin, stop, written, ())
             if first not in rewrite.batches and 0 <= first <= last and last - first <= _DELTA_MAX:
-                written += target.write_at(written, [empty_batch(first, last, max(gap.leader_epoch, 0))])
+                written += target.write_at(written, list(_filling(gap)))
             position = gap.end if gap.end is not None else end
             quarantine(disk, path, start, position)
         _copy(source, target, position, end, written, rewrite.patches)
@@ -74,6 +75,16 @@ def rewrite_segment(disk: Disk, rewrite: SegmentRewrite) -> None:
         target.close()
     disk.rename(temporary, rewrite.new_path or path)
     disk.sync_dir(os.path.dirname(path))
+
+
+def _filling(gap: Finding) -> Iterator[bytes]:
+    """Yield the markers that a dropped range keeps, and empty batches for its other offsets."""
+    due, end = gap.loss.first_offset, gap.loss.last_offset + 1
+    for offset, marker in (*((parse_header(one).base_offset, one) for one in gap.markers), (end, b"")):
+        if due < offset:
+            yield empty_batch(due, offset - 1, max(gap.leader_epoch, 0))
+        yield marker
+        due = offset + 1
 
 
 def _copy(  # noqa: PLR0917 - two files and three positions

@@ -9,15 +9,13 @@ only its own partition from opening.
 """
 
 import logging
-import zlib
 from collections.abc import Callable, Iterable, Iterator
-from struct import Struct
+from contextlib import closing, suppress
 
 from barnabas.base.entropy import Entropy
-from barnabas.protocol.record_batch import LOG_OVERHEAD_BYTES
 from barnabas.storage.letter_case import TopicNameFor, as_in_metadata
 from barnabas.storage.loading.directory_loading import METADATA_PARTITION, LogManagerError
-from barnabas.storage.loading.segment_check import UnsupportedLogError
+from barnabas.storage.loading.segment_check import refuse_old_format
 from barnabas.storage.partition_directory import parse_name, stray_name
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
@@ -26,10 +24,6 @@ from barnabas.system.disk import Disk, DiskFile
 
 _log = logging.getLogger(__name__)
 
-_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
-_CRC_FROM = 16
-_SIZE_MIN = 26
-_MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 _USE = "barnabas, broker epoch "
 _CLUSTER = "cluster "
 _USE_BYTES_MAX = 400
@@ -90,7 +84,9 @@ def check_formats(disk: Disk, roots: Iterable[str]) -> None:
             stems = (name.removesuffix(LOG_SUFFIX) for name in names if name.endswith(LOG_SUFFIX))
             first = next(filter(is_offset, stems), None)
             if first is not None:
-                _check_first_batch(disk, f"{path}/{first}{LOG_SUFFIX}")
+                # An I/O error is reported when the log is opened.
+                with suppress(OSError), closing(disk.open_readonly(f"{path}/{first}{LOG_SUFFIX}")) as file:
+                    refuse_old_format(file, file.size(), 0)
 
 
 def partitions_in(disk: Disk, root: str) -> Iterator[TopicPartition]:
@@ -103,31 +99,6 @@ def partitions_in(disk: Disk, root: str) -> Iterator[TopicPartition]:
         key = parse_name(name)
         if key is not None and key != METADATA_PARTITION:
             yield key
-
-
-def _check_first_batch(disk: Disk, path: str) -> None:
-    try:
-        file = disk.open_readonly(path)
-    except OSError:
-        return  # reported when the log is opened
-    try:
-        head = file.read_at(0, _HEAD.size)
-        if len(head) < _HEAD.size:
-            return
-        length, stored, magic = _HEAD.unpack(head)
-        size = length + LOG_OVERHEAD_BYTES
-        if magic not in (0, 1) or not _SIZE_MIN <= size <= min(file.size(), _MESSAGE_BYTES_MAX):
-            return
-        if zlib.crc32(file.read_at(_CRC_FROM, size - _CRC_FROM)) != stored:
-            return  # corruption, not an old format
-    except OSError:
-        return
-    finally:
-        file.close()
-    raise UnsupportedLogError(
-        f"{path} holds message format {magic}; this broker reads format 2 (Kafka 0.11 and later): copy the "
-        "topic into a new one with Apache Kafka, or let retention delete the old records first"
-    )
 
 
 def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:

@@ -43,7 +43,7 @@ _AHEAD_BYTES = 8 * 1024 * 1024
 
 _OLD_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
 _OLD_CRC_FROM = 16
-_OLD_SIZE_MIN = 26
+_OLD_SIZE_MIN, _OLD_SIZE_MAX = 26, 64 * 1024 * 1024
 
 _KIND = TRANSACTIONAL_BIT | CONTROL_BIT
 _KEPT_BATCH = Struct(f">q{HEADER_BYTES}sbi")
@@ -164,7 +164,7 @@ def _scan(request: ScanRequest, file: DiskFile | None, progress: Callable[[int],
                 key = producer_id, epoch_of_id, attributes & _KIND
                 kept.add(key, position, header, sequence, delta, max_time)
     if file is not None and verifier.flaw is not None:
-        _refuse_old_format(file, request.size, verifier.position)
+        refuse_old_format(file, request.size, verifier.position)
     progress(verifier.position)
     if next_offset > base_offset:
         time_index.maybe_append(max_timestamp, max_timestamp_offset)
@@ -330,7 +330,7 @@ def _reader(file: DiskFile | None, size: int, progress: Callable[[int], None]) -
     return read
 
 
-def _refuse_old_format(file: DiskFile, size: int, position: int) -> None:
+def refuse_old_format(file: DiskFile, size: int, position: int) -> None:
     """Raise UnsupportedLogError if the bytes that are no valid batch are a valid message of format 0 or 1."""
     head = file.read_at(position, _OLD_HEAD.size)
     if len(head) == _OLD_HEAD.size:
@@ -338,10 +338,11 @@ def _refuse_old_format(file: DiskFile, size: int, position: int) -> None:
         whole = length + LOG_OVERHEAD_BYTES
         if (
             magic in (0, 1)
-            and _OLD_SIZE_MIN <= whole <= size - position
+            and _OLD_SIZE_MIN <= whole <= min(size - position, _OLD_SIZE_MAX)
             and zlib.crc32(file.read_at(position + _OLD_CRC_FROM, whole - _OLD_CRC_FROM)) == stored
         ):
             raise UnsupportedLogError(
-                f"{file.path} holds message format {magic} at byte {position}; "
-                "only format 2 (Kafka 0.11 and later) is supported"
+                f"{file.path} holds message format {magic} at byte {position}; this broker reads format 2 "
+                "(Kafka 0.11 and later): copy the topic into a new one with Apache Kafka, or let retention "
+                "delete the old records first"
             )

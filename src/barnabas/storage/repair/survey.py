@@ -89,7 +89,7 @@ class Survey:
         verifier: at the first batch to look at. Its reads must not reuse a buffer.
         end_offset: the next segment's base offset, or the end of an open log; otherwise None.
         has_gaps: the log may have gaps, so a batch need not follow its predecessor.
-        is_deep: the records of each batch must parse too.
+        is_deep: the records of each batch must parse too, and its leader epoch must fit without a cache.
 
     Attributes:
         damage: a range is added before the batch that follows it, or that restores it, is yielded.
@@ -118,6 +118,10 @@ class Survey:
                     verifier.position, verifier.next_offset = position, due
                     cause = f"the batch at offset {header.base_offset} has a valid CRC but corrupt records"
                     self._skip(position + len(batch), "batch-records", cause)
+                    break
+                if self._is_deep and self._is_lone_epoch(header, end := position + len(batch)):
+                    verifier.position, verifier.next_offset = position, due
+                    yield from filter(None, [self._restore_epoch(header, end, self._epoch or 0)])
                     break
                 if self._corrupt is not None:
                     self._close(header.base_offset)
@@ -210,7 +214,7 @@ class Survey:
         return head.base_offset if head else self._end_offset if position == self.verifier.size else None
 
     def _right_epoch(self, header: BatchHeader, end: int) -> Found | None:
-        """Restore a leader epoch if a neighbour confirms the cache. Otherwise stop comparing with that."""
+        """Restore a leader epoch if the neighbours confirm the cache. Otherwise stop comparing with that."""
         verifier, wrong = self.verifier, header.partition_leader_epoch
         right, following = epoch_at(verifier.epochs, header.base_offset)[0], verifier.head_at(end)
         near = self._epoch, following.leader_epoch if following else None
@@ -219,11 +223,29 @@ class Survey:
             return (near[0] is None or near[0] <= epoch) and (near[1] is None or epoch <= near[1])
 
         is_possible = wrong in near or (is_in_order(wrong) and wrong in dict(verifier.epochs))
-        if is_possible or right not in near or not is_in_order(right):
+        if is_possible or (right not in near and is_in_order(wrong)) or not is_in_order(right):
             verifier.epochs, self.epochs_fit = (), False
             return None
-        patch = Patch(position=verifier.position + _EPOCH_POSITION, content=_EPOCH.pack(right))
-        cause = f"the batch has leader epoch {wrong}, the adjacent batches have {right}"
+        return self._restore_epoch(header, end, right)
+
+    def _is_lone_epoch(self, header: BatchHeader, end: int) -> bool:
+        """Whether both neighbours have one other leader epoch, at an offset that the cache does not cover."""
+        if (
+            header.partition_leader_epoch == self._epoch
+            or epoch_at(self.verifier.epochs, header.base_offset)[0] >= 0
+        ):
+            return False
+        following = self.verifier.head_at(end)
+        return following is not None and (following.leader_epoch, following.base_offset) == (
+            self._epoch,
+            header.next_offset,
+        )
+
+    def _restore_epoch(self, header: BatchHeader, end: int, right: int) -> Found | None:
+        patch = Patch(position=self.verifier.position + _EPOCH_POSITION, content=_EPOCH.pack(right))
+        cause = (
+            f"the batch has leader epoch {header.partition_leader_epoch}, the adjacent batches have {right}"
+        )
         return self._restore(end, (patch,), LEADER_EPOCH, cause, True)
 
     def _restore(

@@ -4,10 +4,12 @@ from collections.abc import Sequence
 
 import pytest
 
-from barnabas.offline.doctor.epochs import EpochRuns, check_epoch_file
+from barnabas.offline.doctor.epochs import check_epoch_file
 from barnabas.offline.doctor.findings import PartitionReport
+from barnabas.offline.doctor.partition import PartitionToExamine, examine_partition
 from barnabas.sim.disk import MemoryDisk
 from barnabas.system.disk import write_file_durably
+from tests.support.storage_setup import batch
 
 PATH = "/t-0/leader-epoch-checkpoint"
 SEEN = [(0, 0), (3, 40), (5, 80)]
@@ -73,12 +75,23 @@ def test_after_a_kill_a_first_epoch_that_begins_after_the_log_start_is_accepted(
     assert "leader epoch 3 of offset 40" in cause("0\n2\n0 10\n5 80\n", 0, may_lack_from=100)
 
 
-@pytest.mark.parametrize(("may_lack_from", "wrong"), [(None, 1), (41, 1), (40, 0), (0, 0)])
+@pytest.mark.parametrize(
+    ("epochs", "recovery_point", "wrong"),
+    [([2, 3], None, [1]), ([2, 3], 2, [1]), ([2, 3], 1, []), ([2, 3], 0, []), ([2, 9, 2], 0, [1]), ([2, 0, 2], 0, [1])],
+)  # fmt: skip
 def test_an_epoch_missing_from_the_checkpoint_is_a_finding_unless_it_began_in_the_unsynced_tail(
-    may_lack_from: int | None, wrong: int
+    epochs: list[int], recovery_point: int | None, wrong: list[int]
 ) -> None:
-    runs = EpochRuns()
-    runs.batch(2, 0, "segment", 0)
-    runs.batch(3, 40, "segment", 500)
-    found = list(runs.findings([(2, 0)], may_lack_from))
-    assert [finding.position for finding in found] == [500] * wrong
+    disk = MemoryDisk()
+    disk.make_dirs("/t-0")
+    write_file_durably(disk, PATH, b"0\n1\n2 0\n")
+    batches = [bytes(batch(base_offset=offset)) for offset in range(len(epochs))]
+    content = b"".join(
+        one[:12] + epoch.to_bytes(4) + one[16:] for one, epoch in zip(batches, epochs, strict=True)
+    )
+    write_file_durably(disk, f"/t-0/{0:020d}.log", content)
+    target = PartitionToExamine(
+        path="/t-0", topic="t", partition=0, clean=recovery_point is None, recovery_point=recovery_point
+    )
+    found = examine_partition(disk, target).findings
+    assert [one.offset for one in found if one.kind == "batch-leader-epoch"] == wrong

@@ -109,7 +109,7 @@ def test_a_log_that_a_repair_opens_between_two_steps_stays_in_the_checkpoint(nam
         logs = Logs()
         list(logs.steps(name))
         registry, key, log = logs.manager.registry, TopicPartition("t", 0), logs.logs[0]
-        registry.damaged_unopened[key] = registry.close_as_damaged(key, "damaged")
+        registry.close_as_damaged(key, "damaged")
         logs.checkpoints.unopened_marks[key] = 7
         steps = logs.steps(name)
         for _ in range(pause):

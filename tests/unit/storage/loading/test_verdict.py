@@ -10,7 +10,17 @@ from barnabas.storage import log_notes
 from barnabas.storage.batch_repair import has_flipped_bit
 from barnabas.storage.loading.recovery import CorruptLogError
 from barnabas.storage.loading.segment_check import UnsupportedLogError
-from barnabas.storage.loading.verdict import CASES, Evidence, Facts, Flaw, LogFiles, SegmentEnd, State, judge
+from barnabas.storage.loading.verdict import (
+    CASES,
+    START_CASES,
+    Evidence,
+    Facts,
+    Flaw,
+    LogFiles,
+    SegmentEnd,
+    State,
+    judge,
+)
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.storage.repair.replacement import FileSource, quarantined_segments
 from tests.support.recovery_setup import CONFIG, SIZE, damage, filled, name
@@ -78,10 +88,11 @@ def test_the_verdict_on_a_logs_start(files, evidence, state, start):
     assert (verdict.state, verdict.start) == (state, start)
 
 
-def test_every_combination_of_facts_matches_exactly_one_case():
-    matches = [[case.name for case in CASES if case.matches(Facts(*facts))] for facts in EVERY_FACTS]
+@pytest.mark.parametrize("table", [CASES, START_CASES])
+def test_every_combination_of_facts_matches_exactly_one_case(table):
+    matches = [[case.name for case in table if case.matches(Facts(*facts))] for facts in EVERY_FACTS]
     assert {len(names) for names in matches} == {1}
-    assert {names[0] for names in matches} == {case.name for case in CASES}
+    assert {names[0] for names in matches} == {case.name for case in table}
 
 
 @pytest.mark.parametrize("seed", range(200))
