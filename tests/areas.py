@@ -16,7 +16,10 @@ AREAS = {
         fuzz simulation unit
     """,
     "durability": "crash damage power_loss",
-    "repair": "damage/test_no_false_alarms.py damage/test_real_brokers.py damage/test_second_faults.py",
+    "repair": """
+        damage/test_histories.py damage/test_no_false_alarms.py damage/test_only_proof.py
+        damage/test_real_brokers.py damage/test_second_faults.py
+    """,
     "server": "console golden net redrive registry security server tiered transcripts",
     "limits": "server/test_route_loads.py",
     "partitions": "server/test_most_partitions.py",

@@ -14,6 +14,7 @@ from barnabas.protocol.record_batch import iter_batches
 from barnabas.storage import log_notes
 from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
+from harness.broker import BarnabasBroker
 from harness.console import Visitor, console_broker, reserved_port
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import retry, wait_until
@@ -283,3 +284,12 @@ def test_a_metadata_snapshot_with_older_content_rolls_nothing_back(data):
     assert (code, "content of an older snapshot" in output) == (1, True)
     with ThreadedBroker(data) as broker:
         assert {"first", "second", "second-too"} <= set(broker.topic_ids())
+
+
+def test_doctor_and_startup_agree_that_an_interrupted_retention_is_no_damage(data):
+    with BarnabasBroker(data.parent / "broker", data_dir=data) as broker:
+        broker.kill()
+    for path in (data / "orders-0").glob(f"{0:020d}.*"):
+        path.rename(f"{path}.deleted")
+    code, output = run(CHECK, data)
+    assert (code, "should start there" in output, read(data)) == (0, False, (VALUES[10:], 30)), output

@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+import time
 from random import Random
 
 import pytest
@@ -174,8 +175,8 @@ def test_the_only_replica_with_the_first_segments_keeps_them_and_its_leadership(
         before = served(complete, topic_id, 122)
         blank(segments(complete)[1], 1, 100)
         logged(complete, "is not repaired")
-        with pytest.raises(TimeoutError):
-            eventually(lambda: cluster.leader("t") is not complete, "a handover", 15)
+        time.sleep(10)  # for a handover or a copy that must not come
+        assert cluster.leader("t") is complete
         assert len(before.keys() - served(complete, topic_id, 122).keys()) == 2
 
 

@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from barnabas.protocol import messages as m
 from barnabas.server.broker import StartError
 from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
 from tests.damage.operator import doctor
@@ -115,3 +116,28 @@ def check_loss(case, seen, expected, outcome, warned):
 @pytest.mark.parametrize("case", campaign(FILES, SAMPLE), ids=name_of)
 def test_no_fault_in_one_file_of_a_standalone_broker_goes_wrong(case, tmp_path, caplog, record_property):
     record_property("outcome", run_case(case, tmp_path, caplog))
+
+
+@pytest.mark.parametrize("lost", ["the marker", "its segment"])
+def test_dropping_an_abort_marker_shows_no_aborted_record(lost, tmp_path):
+    with Standalone() as world:
+        world.create()
+        for text, count in (("aborted", 10), ("committed", 10)):
+            producer = world.new_producer("txn")
+            for sequence in range(count):
+                batch = world.batch(text, base_sequence=sequence, is_transactional=True, **producer)
+                world.produce("orders", batch, transactional_id="txn")
+            end = m.EndTxnRequest(transactional_id="txn", committed=text == "committed", **producer)
+            world.call("__transaction_state", end)
+            world.run_for(100)
+        segment = world.partition(1, "orders").log.segments.floor(10)
+        path, (position, _) = segment.path(".log"), segment.find(10)
+        world.stop(1)
+        if lost == "the marker":
+            world.disks[1].open(path).write_at(position, [bytes(40)])
+        else:
+            world.disks[1].unlink(path)
+        assert doctor(world, tmp_path, "drop-batches")[0] == 0
+        world.start(1)
+        assert {value.split()[0] for _, _, value in world.records("orders")} == {b"committed"}
+        world.check_served()

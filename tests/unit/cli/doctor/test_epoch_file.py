@@ -77,7 +77,8 @@ def test_after_a_kill_a_first_epoch_that_begins_after_the_log_start_is_accepted(
 
 @pytest.mark.parametrize(
     ("epochs", "recovery_point", "wrong"),
-    [([2, 3], None, [1]), ([2, 3], 2, [1]), ([2, 3], 1, []), ([2, 3], 0, []), ([2, 9, 2], 0, [1]), ([2, 0, 2], 0, [1])],
+    [([2, 3], None, [1]), ([2, 3], 2, [1]), ([2, 3], 1, []), ([2, 3], 0, []),
+     ([2, 9, 2], 0, [1]), ([2, 0, 2], 0, [1])],
 )  # fmt: skip
 def test_an_epoch_missing_from_the_checkpoint_is_a_finding_unless_it_began_in_the_unsynced_tail(
     epochs: list[int], recovery_point: int | None, wrong: list[int]
