@@ -15,6 +15,15 @@ FAULTS = ("missing", "empty", "zeroed", "flipped", "cut", "stale")
 PLACES = 2
 """How many places of a file are tried for a flipped bit and for a cut."""
 METADATA = "__cluster_metadata"
+SCRUB = {
+    "log.initial.task.delay.ms": "0",
+    "log.retention.ms": "-1",
+    "log.scrub.interval.ms": "500",
+    "log.scrub.bytes.per.second": str(1 << 30),
+    "log.retention.check.interval.ms": "300",
+    "log.cleaner.backoff.ms": "300",
+}
+"""Settings with which a real broker finds a fault within a second."""
 
 _OF_SEGMENT = ("log", "index", "timeindex", "txnindex", "snapshot", "batches")
 _OF_PARTITION = ("leader-epoch-checkpoint", "partition.metadata")

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.storage import log_notes
 from barnabas.system.disk import OsDisk
@@ -293,3 +294,12 @@ def test_doctor_and_startup_agree_that_an_interrupted_retention_is_no_damage(dat
         path.rename(f"{path}.deleted")
     code, output = run(CHECK, data)
     assert (code, "should start there" in output, read(data)) == (0, False, (VALUES[10:], 30)), output
+
+
+def test_doctor_takes_a_batch_from_a_copy_before_it_guesses_a_bit(data):
+    sound = (path := data / f"orders-0/{10:020d}.log").read_bytes()
+    # This noise changes the CRC exactly as a flip of the bit before it would.
+    noise = (crc32c(b"\1", 0) ^ crc32c(b"\0", 0)).to_bytes(4, "little")
+    overwrite(path, 68, bytes(a ^ b for a, b in zip(sound[68:72], noise, strict=True)))
+    assert "other corruption does so once in" in run(CHECK, data)[1]
+    assert (run(COPY_FROM, data)[0], path.read_bytes()) == (0, sound)

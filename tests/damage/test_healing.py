@@ -1,10 +1,12 @@
 """How a damaged replica is repaired, also when others are damaged or away (R26, R27)."""
 
 import errno
+import re
 
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
+from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in
@@ -409,7 +411,95 @@ def test_r26_a_leader_that_blocks_a_follower_hands_over_although_writes_need_it(
         assert (stage.state.leader, stage.values(3)) == (2, stage.values(2))
 
 
+# The advice
+
+
+@pytest.mark.parametrize(("policy", "end"), [("delete", 5), ("compact", 5), ("delete", 9)])
+def test_r26_a_follower_that_ends_within_the_leaders_hole_gets_in_sync(policy, end):
+    with Stage(min_insync_replicas=1) as stage:
+        stage.create([(1, 2)], internal_segment_bytes="800", cleanup_policy=policy)
+        for number, value in enumerate(VALUES):
+            if number == end:
+                stage.run_for(1500), stage.stop(2), stage.run_for(500)
+            put(stage, b"%02d" % number, value)
+        stage.stop(1), remove_segment(stage, 1, 0)
+        stage.start(1), stage.start(2)
+        stage.wait_for_isr(1, 2)
+
+
+def test_r26_the_last_message_has_the_current_advice(caplog):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        stage.stop(2), unprovable(stage, 1), stage.run_for(2000)
+        for act, words in ((stage.start, ["mv"]), (stage.kill, []), (stage.start, ["mv"])):
+            act(2), stage.run_for(12_000)
+            assert advice(caplog.text, f"{TOPIC}-0")[:1] == words
+
+
+def test_r26_two_offline_replicas_are_told_to_copy_from_each_other(caplog):
+    with filled((1, 2)) as stage:
+        stage.stop(2), stage.stop(1)
+        remove_segment(stage, 1, 0, ".log"), remove_segment(stage, 2, 10, ".log")
+        stage.start(1), stage.start(2), stage.run_for(3000)
+        assert (advice(caplog.text, f"{TOPIC}-0")[4:6], "drop-batches" in caplog.text) == (
+            ["lossless", "--copy-from"],
+            False,
+        )
+
+
+def test_r26_the_only_eligible_replica_is_not_told_to_drop_what_the_others_have(caplog):
+    with compacted(min_insync_replicas=1) as stage:
+        expected = stage.values(2)
+        stage.stop(3), stage.stop(2), stage.stop(1)
+        corrupt(stage, 1, 3, at=0, content=bytes(30)), remove_segment(stage, 1, 0, ".index")
+        stage.start(1), stage.start(2), stage.start(3), stage.run_for(3000)
+        assert advice(caplog.text, f"{TOPIC}-0") == ["barnabas", "cluster", "recover", "--without", "1"]
+        stage.stop(1), stage.recover(without=[1])
+        assert stage.values(stage.state.leader) == expected
+
+
+def test_r26_a_replica_that_lost_its_end_keeps_what_its_damaged_leader_needs(caplog, tmp_path):
+    with filled((1, 2)) as stage:
+        stage.stop(1), remove_segment(stage, 1, 20)
+        corrupt(stage, 2, 20), corrupt(stage, 2, 4), scrub(stage, 2)
+        stage.start(1), stage.run_for(3000)
+        assert "`mv" not in caplog.text
+        follow(
+            stage,
+            1,
+            advice("\n".join(re.findall(".*from the leader.*", caplog.text)), f"{TOPIC}-0"),
+            tmp_path,
+        )
+        stage.run_for(3000)
+        assert consume(stage) == (VALUES[:20], E.CORRUPT_MESSAGE)
+
+
+def test_r26_a_full_disk_is_not_told_to_take_a_second_copy(caplog, monkeypatch):
+    with filled() as stage:
+        stage.stop(2), remove_segment(stage, 2, 0)
+        monkeypatch.setattr(stage.disks[2], "space", lambda _: (100_000, 20_000))
+        stage.start(2), stage.run_for(3000)
+        assert ("free some disk space" in caplog.text, "`mv" in caplog.text) == (True, False)
+
+
+def test_r26_a_damaged_log_of_a_deleted_topic_is_reported_once(caplog):
+    with filled() as stage:
+        stage.stop(2)
+        stage.disks[2].open(f"{PATH}/partition.metadata").truncate(5)
+        stage.ask(1, m.DeleteTopicsRequest(topics=[m.DeleteTopicsRequestDeleteTopicState(name=TOPIC)]))
+        stage.start(2), stage.run_for(3000)
+        assert caplog.text.count("no longer has that replica") == 1
+
+
 # Removed segments
+
+
+@pytest.mark.parametrize("is_known", [True, False])
+def test_r26_a_replica_is_not_closed_for_a_removed_segment_if_it_could_not_open_again(is_known):
+    with filled((1, 2), min_insync_replicas=1) as stage:
+        corrupt(stage, 1, 25), corrupt(stage, 2, 25), remove_segment(stage, 2, 10)
+        scrub(stage, 2) if is_known else stage.replica(2).log.report_damage("gone", at=(10, 0))
+        stage.run_for(5000)
+        assert set(stage.state.isr) == {1, 2}
 
 
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
@@ -526,6 +616,13 @@ def test_r26_an_unfinished_copy_of_an_unprovable_range_comes_back_whole(has_lead
             stage.start(1), stage.start(3)
         wait_until_healed(stage, expected)
         assert log_notes.COPYING_FILE not in stage.disks[2].list_dir(PATH)
+
+
+def test_r26_without_repairs_recover_does_not_count_half_a_copy():
+    with filled((1, 2), log_repair_enable="false") as stage:
+        begin_copy_as_release_0_5(stage, 2, copied=2)
+        stage.kill(1), stage.start(2), stage.run_for(5000)
+        assert [one.choices for one in stage.recovery(without=[1])[0].survey() if one.choices] == []
 
 
 def test_r26_no_quarantine_is_deleted():

@@ -17,7 +17,7 @@ from harness.cluster import Cluster, eventually
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.cluster import requests
-from tests.damage.test_real_brokers import SCRUB
+from tests.damage.faults import SCRUB
 from tests.damage.world import consumed
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

@@ -19,18 +19,11 @@ from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.cluster import requests
 from tests.cluster.stage import values_of
+from tests.damage.faults import SCRUB
 from tests.support.releases import release_program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 
-SCRUB = {
-    "log.initial.task.delay.ms": "0",
-    "log.retention.ms": "-1",
-    "log.scrub.interval.ms": "500",
-    "log.scrub.bytes.per.second": str(1 << 30),
-    "log.retention.check.interval.ms": "300",
-    "log.cleaner.backoff.ms": "300",
-}
 MIB = 1 << 20
 
 

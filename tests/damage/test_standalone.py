@@ -11,6 +11,7 @@ from barnabas.protocol import messages as m
 from barnabas.server.broker import StartError
 from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
 from tests.damage.operator import doctor
+from tests.damage.replicas import locate
 from tests.damage.world import ROOT, Standalone, UnavailableError, files_of, resumed
 
 SAMPLE = 36
@@ -141,3 +142,21 @@ def test_dropping_an_abort_marker_shows_no_aborted_record(lost, tmp_path):
         world.start(1)
         assert {value.split()[0] for _, _, value in world.records("orders")} == {b"committed"}
         world.check_served()
+
+
+def test_dropping_a_commit_marker_and_a_whole_aborted_transaction_hides_no_committed_record(tmp_path):
+    with Standalone() as world:
+        world.create()
+        for text in ("committed", "aborted", "committed"):
+            producer = world.new_producer("txn")
+            batch = world.batch(text, base_sequence=0, is_transactional=True, **producer)
+            world.produce("orders", batch, transactional_id="txn")
+            end = m.EndTxnRequest(transactional_id="txn", committed=text == "committed", **producer)
+            world.call("__transaction_state", end)
+            world.run_for(100)
+        world.stop(1)
+        (file, start, _), (_, end, _) = locate(world, 1, 1), locate(world, 1, 4)
+        file.write_at(start, [bytes(end - start)])
+        doctor(world, tmp_path, "drop-batches")
+        world.start(1)
+        assert [offset for offset, _, _ in world.records("orders")] == [0, 4]

@@ -16,7 +16,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.cluster.channel import OnResponse
 from barnabas.cluster.peers import Peers
 from barnabas.controller.directory_changes import directory_of
-from barnabas.metadata.image import MetadataImage, PartitionImage
+from barnabas.metadata.image import NO_LEADER, MetadataImage, PartitionImage
 from barnabas.protocol import messages as m
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID
 from barnabas.replica.replica_manager import ReplicaManager
@@ -25,8 +25,8 @@ from barnabas.storage.offset_lookup import LATEST_TIMESTAMP
 from barnabas.storage.partition_directory import stray_name
 from barnabas.storage.repair.condition import Condition
 from barnabas.storage.repair.log_repair import Replicas
-from barnabas.storage.repair.ranges import LogChangedError
-from barnabas.storage.repair.replacement import LACKING, Source, fetch_sound, lacks_range
+from barnabas.storage.repair.ranges import NO_ROOM, LogChangedError, doctor_command
+from barnabas.storage.repair.replacement import Source, fetch_sound, lacks_range
 from barnabas.storage.repair.survey import LOG_END, LOG_START
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import Steps, wait_for
@@ -131,56 +131,56 @@ class ClusterReplicas(Replicas):
             self._logs.checkpoints.unopened_marks[key] = partition.high_watermark
 
     def examine(self, key: TopicPartition, condition: Condition) -> Steps[str | None]:
-        logs, is_intact, lacking = self._logs, {}, set()
+        replies = {}
         for name, source in self.peers(key, DEBUGGING_REPLICA_ID).items():
-            try:
-                if (yield from self._has_all(source, condition)):
-                    is_intact[name] = True
-                    continue
-            except ApiError as error:
-                if error.code not in LACKING:
-                    continue
-                if error.code is ErrorCode.CORRUPT_MESSAGE:
-                    is_intact[name] = False
-            lacking.add(name)
-        committed = logs.checkpoints.unopened_marks.get(key, 0)
-        if not condition.is_open and (yield from self._leader_end(key)) < committed:
-            is_intact, lacking = {}, lacking | set(is_intact)  # it may be the only copy of those (R21)
-        state, known = self._image.partition(*key), logs.logs.get(key)
-        if state is None or logs.conditions.get(key) is not condition:
+            replies[name] = yield from _reply_of(source, condition)
+        committed = self._logs.checkpoints.unopened_marks.get(key, 0)
+        is_dispensable = condition.is_open or (yield from self._leader_end(key)) >= committed  # R21
+        if self._logs.conditions.get(key) is not condition:
             raise LogChangedError
-        condition.is_intact = is_intact
-        if any(is_intact.get(one) for one in self.successors(state)):
-            root = logs.directory_of(key).path
-            stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
-            command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
-            return f"to copy the log from an intact replica, stop the broker and run `{command}`"
-        if awaited := [str(one) for one in state.replicas if one != self._node_id and one not in lacking]:
-            return f"it waits until broker {' and '.join(awaited)} is in sync, or is no longer a replica"
+        known = {ErrorCode.NONE: is_dispensable or None, ErrorCode.CORRUPT_MESSAGE: False}
+        condition.is_intact = {one: fact for one in replies if (fact := known.get(replies[one])) is not None}
+        advice = self._advice(key, condition, replies, is_dispensable)
         hole = next((one for one in condition.left if one.kind == LOG_START), None)
-        if known and hole:
+        if advice is None and hole and (log := self._logs.logs.get(key)):
             for name, source in self.peers(key).items():
                 if not (yield from lacks_range(source, hole.first_offset, hole.next_offset or 0)):
                     return f"it waits until the replica on broker {name} is repaired, which has them"
-            known.hole_is_final = True  # followers may now copy the gap
-        return None
+            log.hole_is_final = True  # followers may now copy the gap
+        return advice
 
-    def _has_all(self, source: Source, condition: Condition) -> Steps[bool]:
-        """Whether a replica serves the ranges that are left. Raises ApiError."""
-        for damage in condition.left:
-            if not condition.is_open and damage.kind == LOG_END:
-                continue  # `_leader_end` covers it
-            try:
-                batches = yield from fetch_sound(source, damage.first_offset, 1)
-            except ApiError as error:
-                if condition.is_open or error.code is not ErrorCode.OFFSET_OUT_OF_RANGE:
-                    raise
-                continue  # it has deleted them
-            if not batches or (
-                damage.kind == LOG_START and batches[0][0].base_offset >= (damage.next_offset or 0)
-            ):
-                return False
-        return True
+    def _advice(
+        self,
+        key: TopicPartition,
+        condition: Condition,
+        replies: Mapping[Hashable, ErrorCode],
+        is_dispensable: bool,
+    ) -> str | None:
+        """Return how the other replicas can end the damage; None if every one lacks the ranges."""
+        state, root = self._image.partition(*key), self._logs.directory_of(key).path
+        roots = [one.path for one in self._logs.directories]
+        if state is None or self._node_id not in state.replicas:
+            return f"this broker no longer has that replica, so you may delete {root}/{key}"
+        if any(condition.is_intact.get(one) for one in self.successors(state)):
+            if any(NO_ROOM in one.reason for one in condition.left):
+                return "free some disk space"
+            stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
+            command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
+            return f"if the disk has room for a second copy of the log, stop the broker and run `{command}`"
+        for one in (one for one in state.replicas if one != self._node_id):
+            reply = replies.get(one)
+            if reply is ErrorCode.KAFKA_STORAGE_ERROR:
+                command = doctor_command(roots, f"lossless --copy-from COPY/{key}")
+                return f"broker {one} is offline too, so copy its {key} into a directory COPY, {command}"
+            if reply is ErrorCode.NONE and state.leader == NO_LEADER:
+                command = f"barnabas cluster recover --without {self._node_id}"
+                return f"broker {one} has it, but may lack later records; stop the broker and run `{command}`"
+            is_lacking = reply in (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.CORRUPT_MESSAGE)
+            if not is_lacking and (is_dispensable or reply is not ErrorCode.NONE):
+                return f"it waits until broker {one} is in sync, or is no longer a replica"
+        if is_dispensable and [one.kind for one in condition.left] == [LOG_END]:
+            return f"to fetch the rest from the leader, {doctor_command(roots, 'truncate')}"
+        return None
 
     def _leader_end(self, key: TopicPartition) -> Steps[int]:
         """Return the leader's log end offset, or -1."""
@@ -190,3 +190,24 @@ class ClusterReplicas(Replicas):
         request = list_offset_request(key, LATEST_TIMESTAMP, state.leader_epoch, self._node_id)
         response: Any = yield from wait_for(partial(self._peers.send, state.leader, request))
         return int(response.topics[0].partitions[0].offset) if response else -1
+
+
+def _reply_of(source: Source, condition: Condition) -> Steps[ErrorCode]:
+    """Return NONE if a replica serves the ranges that are left, and otherwise its error or one that fits."""
+    try:
+        yield from source(0, 1)  # it declines at any offset
+    except ApiError as error:
+        if error.code is not ErrorCode.OFFSET_OUT_OF_RANGE:
+            return error.code
+    for damage in (one for one in condition.left if one.kind != LOG_END):
+        stop = damage.next_offset or 0
+        try:
+            last = yield from source(max(stop - 1, 0), 1)
+            batches = yield from fetch_sound(source, damage.first_offset, 1)
+        except ApiError as error:
+            if condition.is_open or error.code is not ErrorCode.OFFSET_OUT_OF_RANGE:
+                return error.code
+            continue  # it has deleted them, or they were never committed
+        if not (last and batches) or (damage.kind == LOG_START and batches[0][0].base_offset >= stop):
+            return ErrorCode.OFFSET_OUT_OF_RANGE
+    return ErrorCode.NONE

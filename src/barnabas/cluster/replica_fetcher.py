@@ -368,7 +368,7 @@ class ReplicaFetcher:
         # Compaction can remove a whole epoch from the leader, which truncates more but loses nothing.
         lost_from = leader_end_offset if partition.log.config.compact else offset
         lost_from = max(lost_from, partition.log.log_start_offset)
-        if lost_from < partition.high_watermark:
+        if _has_records(partition.log, lost_from, partition.high_watermark):
             lost = f"the committed offsets {lost_from} to {partition.high_watermark - 1}"
             if not (self._accepts_loss(partition) or (yield from self._is_accepted(one))):
                 raise ApiError(
@@ -509,6 +509,13 @@ def _without_doubt(one: Following, records: Buffer) -> Buffer:
                 raise _DoubtfulGapError
         position, due = end, head.last_offset + 1
     return records
+
+
+def _has_records(log: Log, start: int, end: int) -> bool:
+    """Whether a log has batches from `start` up to `end`. Compaction may have left none."""
+    if start >= end or not log.config.compact:
+        return start < end
+    return log.offset_metadata(start)[1:] != log.offset_metadata(end)[1:]
 
 
 def _quarantine_from(log: Log, offset: int) -> Steps[None]:

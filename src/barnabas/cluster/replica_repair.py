@@ -168,7 +168,7 @@ class ReplicaRepair:
         logs, now_ms = self._logs, self._replicas.clock.monotonic_ms()
         if not (condition.is_copy and condition.may_put_back and key in logs.quarantined):
             return False
-        if condition.is_busy or not logs.config.repairs:
+        if condition.is_busy:
             return False
         hosted = self._replicas.partitions.by_name.get(key)
         following = hosted and self._fetchers.following(hosted)

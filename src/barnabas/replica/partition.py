@@ -324,6 +324,8 @@ class Partition:
                     log_start_offset,
                     diverging_epoch=diverging,
                 )
+        if log.findings and self._declines(params, fetch_offset):
+            return FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
         if not log_start_offset <= fetch_offset <= log_end.message_offset:
             return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
         result = FetchPartitionResult(
@@ -336,8 +338,6 @@ class Partition:
         else:
             bound, is_read_committed = log_end, False
         bound_offset = bound.message_offset
-        if log.findings and self._declines(params, fetch_offset):
-            return FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
         if fetch_offset < bound_offset:
             try:
                 data = log.read(
@@ -369,7 +369,8 @@ class Partition:
         if params.replica_id == DEBUGGING_REPLICA_ID:
             return log.damage is not None or not log.hole_is_final
         try:
-            return params.is_from_follower and not log.hole_is_final and offset < log.hole_end()
+            is_waiting = params.is_from_follower and not log.hole_is_final
+            return is_waiting and log.log_start_offset <= offset < log.hole_end()
         except OSError:
             return True
 

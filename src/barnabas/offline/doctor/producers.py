@@ -60,9 +60,9 @@ class ProducerTracker:
                 self._states.high_watermark_advanced(_EVERYTHING)
 
     def abort(self, entry: AbortedTransaction, leader_epoch: int) -> bytes | None:
-        """Return a new marker for an aborted transaction; None unless it has records before this point."""
+        """Return a new marker for an aborted transaction; None unless it is the one that is open here."""
         state = self._states.producers.get(entry.producer_id)
-        if state is None or state.txn_first_offset is None:
+        if state is None or state.txn_first_offset is None or state.txn_first_offset < entry.first_offset:
             return None
         return build_end_txn_batch(
             control_type=ControlType.ABORT, coordinator_epoch=max(state.coordinator_epoch, 0),

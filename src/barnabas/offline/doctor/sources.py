@@ -1,13 +1,16 @@
 """Collects a partition's lost batches from its quarantine and from a copy, as a running broker does."""
 
 from collections.abc import Hashable
+from dataclasses import replace
 
 from barnabas.offline.doctor.examination import Examination
-from barnabas.offline.doctor.findings import Finding, PartitionReport, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.partition import PartitionToExamine
 from barnabas.offline.doctor.planning import Batches
+from barnabas.protocol.record_batch import HEADER_BYTES
+from barnabas.storage.batch_repair import header_at
 from barnabas.storage.checkpoints.checkpoint_file import CLEANER_OFFSET_FILE
-from barnabas.storage.repair.ranges import Stage, stage_replacement
+from barnabas.storage.repair.ranges import Stage, read_file, stage_replacement
 from barnabas.storage.repair.replacement import (
     QUARANTINE,
     FileSource,
@@ -16,7 +19,7 @@ from barnabas.storage.repair.replacement import (
     quarantined_segments,
     segments_in,
 )
-from barnabas.storage.repair.survey import Damage
+from barnabas.storage.repair.survey import BIT, Damage
 from barnabas.storage.repair.unopened import read_epochs
 from barnabas.system.disk import Disk
 from barnabas.timing.steps import StepRunner, Steps
@@ -31,7 +34,8 @@ def stage_lost(
         for one in report.findings
         if one.loss.records > 0 and (one.severity is Severity.DAMAGE or one.kind == "log-start")
     ]
-    if not losses:
+    guesses = {_as_loss(disk, one): one for one in report.findings if one.kind == BIT}
+    if not losses and not guesses:
         return {}
     files = {
         copy: segments_in(disk, copy) if copy else [],
@@ -52,6 +56,7 @@ def stage_lost(
             next_offset=loss.loss.last_offset + 1, kind=loss.kind, cause=loss.cause,
         )  # fmt: skip
         may_resize = not is_compacted or loss.loss.last_offset >= report.log_end_offset
+        may_resize &= loss not in guesses
         stage = Stage(disk, target.path, segment_bytes=2**62)
         try:
             if (
@@ -64,6 +69,15 @@ def stage_lost(
         finally:
             stage.clear()
 
-    for loss in losses if sources else ():
+    for loss in [*losses, *guesses] if sources else ():
         StepRunner().run(take(loss))
+        if loss in guesses and loss.offset in batches:
+            report.findings[report.findings.index(guesses[loss])] = loss
     return batches
+
+
+def _as_loss(disk: Disk, guess: Finding) -> Finding:
+    """Return the finding for a batch with a guessed bit, for the case that a source has that batch."""
+    header = header_at(read_file(disk, guess.file, guess.position or 0, HEADER_BYTES))
+    loss = Loss(first_offset=header.base_offset, last_offset=header.last_offset, records=header.records_count)
+    return replace(guess, fix=Fix.DROP, patches=(), loss=loss)

@@ -5,6 +5,7 @@ derived one. It is right if a read_committed consumer gets the same records with
 """
 
 from collections.abc import Sequence
+from itertools import pairwise
 
 from barnabas.protocol.record_batch import BatchHeader, HeaderFields
 from barnabas.storage.indexes.index_check import INDEX_BYTES_MAX
@@ -81,4 +82,5 @@ def stored_aborts(disk: Disk, path: str) -> tuple[list[AbortedTransaction], bool
     is_valid = (
         size <= INDEX_BYTES_MAX and not len(content) % ENTRY.size and not any(one[0] for one in entries)
     )
-    return [AbortedTransaction._make(one[1:]) for one in entries], is_valid
+    stored = [AbortedTransaction._make(one[1:]) for one in entries]
+    return stored, is_valid and all(one.last_offset < other.last_offset for one, other in pairwise(stored))

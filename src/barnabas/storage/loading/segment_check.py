@@ -21,6 +21,7 @@ from barnabas.protocol.record_batch import (
     HEADER_BYTES,
     LOG_OVERHEAD_BYTES,
     TRANSACTIONAL_BIT,
+    BatchHeader,
     HeaderFields,
 )
 from barnabas.storage.batch_scan import BatchHead
@@ -196,12 +197,13 @@ class _Run:
         """Return (position, header) of a synthetic batch spanning those between the first and last five."""
         if not self.last:
             return None
-        position, header = self.last[0]
-        sequence = header[11]
-        if not (count := sequence - self.second_sequence):
+        position, header = self.last[0][0], BatchHeader._make(self.last[0][1])
+        if not (count := header.base_sequence - self.second_sequence):
             return None
-        producer = header[9], header[10], self.second_sequence
-        return position, (*header[:6], count - 1, header[7], self.max_timestamp, *producer, count)
+        return position, header._replace(
+            last_offset_delta=count - 1, max_timestamp=self.max_timestamp, base_sequence=self.second_sequence,
+            records_count=count,
+        )  # fmt: skip
 
 
 class _ProducerBatches:

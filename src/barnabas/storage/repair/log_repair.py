@@ -141,8 +141,8 @@ class LogRepair:
         places = {f"{one.path} {one.position} {advice}": str(one) for one in condition.left}
         for place, what in (places or {advice: condition.reason}).items():
             if place not in condition.reported:
-                condition.reported.add(place)
                 log.error("%s is not repaired: %s; %s", key, what, advice)
+        condition.reported = set(places or [advice])
 
     # Open logs
 
@@ -242,16 +242,31 @@ class LogRepair:
         if ranges.is_compacted or higher is None:
             return replace(lost, path=path, reason="only closed segments of an uncompacted log are put back")
         if not ranges.peers or not self.replicas.can_spare(key):
-            return replace(lost, path=path, reason="too few other replicas are in sync")
+            why = "there is no other copy" if ranges.is_only_copy else "too few other replicas are in sync"
+            return replace(lost, path=path, reason=why)
         size = segment.size or known.size * (end - first) // max(1, known.log_end_offset - end)
         try:
             require_room(ranges.disk, known.path, size, _FREE_SHARE_TO_REFILL)
         except OSError as error:
             return replace(lost, path=path, reason=str(error.strerror))
+        if (yield from self._has_later_damage(key, known, segment)):
+            return replace(lost, path=path, reason="the log could not be opened again with its later damage")
         install = partial(self._close_with, key, known, segment, ranges)
         if rest := (yield from ranges.repair(path, lost, install, _FREE_SHARE_TO_REFILL)):
             return rest
         raise LogChangedError
+
+    def _has_later_damage(self, key: TopicPartition, known: Log, segment: LogSegment) -> Steps[bool]:
+        for later in known.segments.at_or_above(segment.base_offset + 1):
+            ranges = self._ranges(key, known, later)
+            if not ranges.disk.exists(later.path(LOG_SUFFIX)):
+                continue
+            if any(base_offset == later.base_offset for base_offset, _ in known.findings):
+                return True
+            for damage in (yield from self._survey(known, later, None, ranges))[0][:1]:
+                known.report_damage(str(damage), at=(later.base_offset, damage.position))
+                return True
+        return False
 
     def _close_with(
         self, key: TopicPartition, known: Log, segment: LogSegment, ranges: RangeRepair, stage: Stage
@@ -260,6 +275,8 @@ class LogRepair:
         disk, reason = ranges.disk, "its missing segments are put back"
         yield from in_thread(partial(log_notes.mark, disk, known.path, log_notes.SUSPECT_FILE))
         ranges.require_current()
+        if not self.replicas.can_spare(key):
+            raise LogChangedError
         known.end_cleaning()
         try:
             for base_offset, staged in reversed(stage.files.items()):

@@ -40,6 +40,7 @@ from barnabas.timing.steps import Steps, in_thread
 log = logging.getLogger(__name__)
 
 STAGED_SUFFIX = ".repair" + DELETED_SUFFIX
+NO_ROOM = "no room"
 _KEPT_BYTES_MAX = 64 * 1024 * 1024
 """Bad bytes that have a verified replacement are kept only while a partition's quarantine is smaller."""
 
@@ -76,7 +77,7 @@ def require_room(disk: Disk, path: str, size: int, free_share: int = _FREE_SHARE
     total, free = disk.space(path)
     if total and free - size < total // free_share:
         raise OSError(
-            errno.ENOSPC, f"no room for {size} more bytes, with 1/{free_share} of the disk left free"
+            errno.ENOSPC, f"{NO_ROOM} for {size} more bytes, with 1/{free_share} of the disk left free"
         )
 
 
@@ -285,9 +286,15 @@ def _name(source: Hashable) -> str:
     return f"broker {source}" if isinstance(source, int) else str(source)
 
 
+def doctor_command(roots: Sequence[str], mode: str) -> str:
+    return f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair {mode}`"
+
+
 def doctor_advice(roots: Sequence[str], left: Sequence[Damage]) -> str:
     """Return the command that ends the damage, given all log directories and the ranges that are left."""
-    command = f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair"
     if left and all(damage.patches for damage in left):
-        return f"{command} lossless`"
-    return f"{command} drop-batches`, which gives up what is lost, unless you add --copy-from with a backup"
+        return doctor_command(roots, "lossless")
+    command = doctor_command(roots, "drop-batches")
+    return (
+        f"{command}, which gives up all that the broker's logs have lost, unless --copy-from names a backup"
+    )

@@ -32,7 +32,7 @@ PIECE_BYTES = 4 * 1024 * 1024
 QUARANTINE = "the quarantine"
 """The name of the one source that is neither a replica nor an operator's choice."""
 
-LACKING = (
+_LACKING = (
     ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.OFFSET_NOT_AVAILABLE, ErrorCode.CORRUPT_MESSAGE,
     ErrorCode.KAFKA_STORAGE_ERROR,
 )  # fmt: skip
@@ -110,7 +110,7 @@ class Replacement:
                 batches = yield from fetch_sound(source, offset, wanted)
             except (ApiError, OSError) as error:
                 self.problems[name] = str(error)
-                self.can_ask |= isinstance(error, ApiError) and error.code not in LACKING
+                self.can_ask |= isinstance(error, ApiError) and error.code not in _LACKING
                 continue
             taken = proven(lost, [header_at(batch) for _, batch in batches], is_same_log=name != QUARANTINE)
             if taken:

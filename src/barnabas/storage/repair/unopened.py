@@ -66,7 +66,7 @@ class UnopenedRepair:
         ranges = self.ranges = RangeRepair(
             disk=disk, directory=self._path, epochs=read_epochs(disk, self._path) or self._seen.entries,
             segment_bytes=segment_bytes, is_compacted=evidence.compacted, is_only_copy=is_only_copy,
-            log_start=evidence.log_start, peers=peers, is_current=is_current,
+            log_start=max(evidence.log_start, evidence.kept_start or 0), peers=peers, is_current=is_current,
         )  # fmt: skip
         if peers and found and found[-1][1].kind == LOG_END and (yield from self._is_foreign(peers)):
             reason = "other replicas have different batches; is it another partition's directory?"
