@@ -95,7 +95,7 @@ def damaged(files, earlier, kind, fault, chance: Random):
     return None if after == files else after
 
 
-def intact_batches(files, topic):
+def intact_batches(files, topic, log_start=0):
     """Return what the checksum covers of each valid batch that the topic's directories have, anywhere."""
     found = set()
     for path, content in files.items():
@@ -103,7 +103,9 @@ def intact_batches(files, topic):
             for magic in re.finditer(b"\x02", content):
                 at = magic.start() - 16
                 head = parse_head(content, at, 0) if 0 <= at <= len(content) - HEADER_BYTES else None
-                is_whole = head is not None and at + head.size <= len(content)
+                is_whole = (
+                    head is not None and at + head.size <= len(content) and head.last_offset >= log_start
+                )
                 if is_whole and crc_matches(content, at, parse_batch_header(content, at)):
                     found.add(content[at + 17 : at + head.size])
     return found

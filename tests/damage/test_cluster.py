@@ -94,7 +94,9 @@ def run_case(case, caplog):
         assert world.observe() == expected, "the victim serves something else"
         world.check_producers(is_complete=True)
         now = files_of(world.disks[VICTIM])
-        assert intact_batches(after, "orders") <= intact_batches(now, "orders"), "destroyed"
+        # A replacement begins at the log start, so retention then removes what a client has deleted.
+        log_start = DELETED_TO * (kind == "orders first log" and repairs > 0)
+        assert intact_batches(after, "orders", log_start) <= intact_batches(now, "orders"), "destroyed"
     return "moved away" if left else "repaired" if repairs else "served"
 
 

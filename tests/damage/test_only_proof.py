@@ -23,7 +23,11 @@ from tests.damage.world import consumed
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 SMALL = {"internal_segment_bytes": "2000"}
-COMPACTED = SMALL | {"cleanup_policy": "compact", "min_cleanable_dirty_ratio": "0"}
+COMPACTED = SMALL | {
+    "cleanup_policy": "compact",
+    "min_cleanable_dirty_ratio": "0",
+    "index_interval_bytes": "0",
+}
 OFFSETS = "__consumer_offsets"
 
 
@@ -183,15 +187,15 @@ def test_the_only_replica_with_the_first_segments_keeps_them_and_its_leadership(
 def test_a_damaged_follower_of_a_damaged_leader_keeps_its_log_and_stays_in_sync(tmp_path):
     with Cluster(tmp_path, overrides=SCRUB) as cluster:
         topic_id = fill_compacted(cluster)
+        leader, follower, _ = cluster.live
+        leader.properties["log.scrub.bytes.per.second"] = "0"
         without_cleaner(cluster)
-        leader = cluster.leader("t")
-        follower, intact = (node for node in cluster.live if node is not leader)
+        assert cluster.leader("t") is leader
         blank(segments(follower)[0], 5, 100), blank(segments(leader)[0], 2, 100)
         before = follower.log_bytes("t", 0)
         logged(follower, "is not repaired")
-        eventually(lambda: cluster.leader("t") is intact, "the intact replica to lead", 60)
-        cluster.wait_in_sync("t")
-        assert follower.log_bytes("t", 0) == before
+        time.sleep(10)  # for a copy that must not come
+        assert (follower.log_bytes("t", 0), len(cluster.partitions("t")[0].isr_nodes)) == (before, 3)
         write(cluster, topic_id, b"later", key=b"later")
 
 

@@ -254,7 +254,7 @@ class OpeningLog:
             result = self._result(start, end)
             if log_notes.DAMAGED_FILE in (self._names or ()) or start == verdict.lost_from:
                 self._recall_findings(result.log)
-            has_moved = self.keeps_start and start > max(evidence.log_start, evidence.kept_start or 0)
+            has_moved = self.keeps_start and start > evidence.deleted_to
             if has_moved or (evidence.clean and start > (first or 0) and start != evidence.kept_start):
                 result.log.note_offsets()
         if self._is_rebuilt:

@@ -61,6 +61,11 @@ class Evidence:
             return 2**63 - 1
         return max(self.known_end or 0, self.closed_at)
 
+    @property
+    def deleted_to(self) -> int:
+        """The records below this offset were deleted on purpose."""
+        return max(self.log_start, self.kept_start or 0)
+
     def was_synced(self, offset: int) -> bool:
         return offset < self.synced_to
 
@@ -240,7 +245,11 @@ def judge(files: LogFiles, evidence: Evidence) -> Verdict:
 def has_gap(segment: SegmentEnd, lost_segments: Sequence[int], evidence: Evidence) -> bool:
     """Whether offsets are missing after a segment, and neither compaction nor retention removed them."""
     end, next_base = segment.next_offset, segment.next_base
-    if next_base is None or end >= next_base or next_base <= min(evidence.log_start, evidence.known_end or 0):
+    if (
+        next_base is None
+        or end >= next_base
+        or next_base <= min(evidence.deleted_to, evidence.known_end or 0)
+    ):
         return False
     if any(end <= offset < next_base for offset in (segment.indexed_to, *lost_segments)):
         return True
@@ -256,7 +265,7 @@ def lost_start(files: LogFiles, evidence: Evidence) -> int | None:
 
     Retention would have moved the noted start and the first leader epoch, though a crash can outdate either.
     """
-    first, start = files.first_offset, max(evidence.log_start, evidence.kept_start or 0)
+    first, start = files.first_offset, evidence.deleted_to
     if first is None or evidence.tiered or evidence.was_tiered or start >= first:
         return None
     known = [one for one in (*files.lost_segments, files.epochs_start) if one is not None and one < first]

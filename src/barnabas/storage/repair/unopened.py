@@ -66,7 +66,7 @@ class UnopenedRepair:
         ranges = self.ranges = RangeRepair(
             disk=disk, directory=self._path, epochs=read_epochs(disk, self._path) or self._seen.entries,
             segment_bytes=segment_bytes, is_compacted=evidence.compacted, is_only_copy=is_only_copy,
-            log_start=max(evidence.log_start, evidence.kept_start or 0), peers=peers, is_current=is_current,
+            log_start=evidence.deleted_to, peers=peers, is_current=is_current,
         )  # fmt: skip
         if peers and found and found[-1][1].kind == LOG_END and (yield from self._is_foreign(peers)):
             reason = "other replicas have different batches; is it another partition's directory?"
@@ -105,7 +105,7 @@ class UnopenedRepair:
         disk, path, evidence = self._disk, self._path, self._evidence
         lost, segments = lost_segments(disk, path, disk.list_dir(path)), segments_in(disk, path)
         bases, found = list(map(base_offset_of, segments)), []
-        end = bases[0] if bases else max(evidence.log_start, evidence.kept_start or 0, min(lost, default=0))
+        end = bases[0] if bases else max(evidence.deleted_to, min(lost, default=0))
         if bases and lost and (start := lost_start(LogFiles(end, (), lost), evidence)) is not None:
             found.append((file_stem(path, start) + LOG_SUFFIX, missing(0, start, end, LOG_START)))
         for segment, next_base in zip(segments, [*bases[1:], None], strict=False):
