@@ -7,14 +7,9 @@ on it is only split at LF. Text in an encoding without a byte order mark keeps i
 import codecs
 from collections.abc import Callable, Iterator
 
+from barnabas.base.text import WIDE_MARKS, wide_encoding
 from barnabas.cli.record_text import DelimitedReader, InputError
 
-_ENCODINGS = {
-    codecs.BOM_UTF32_LE: "UTF-32",  # begins with the mark of UTF-16, so it comes first
-    codecs.BOM_UTF32_BE: "UTF-32",
-    codecs.BOM_UTF16_LE: "UTF-16",
-    codecs.BOM_UTF16_BE: "UTF-16",
-}
 _HEAD_BYTES_MAX = 64 * 1024
 _EXACT = "--delimiter '\\n' or --input whole keeps every byte"
 
@@ -70,10 +65,9 @@ class TextLines:
 
 def _wide_encoding(head: bytes, *, final: bool) -> str | None:
     """Return the UTF-16 or UTF-32 encoding that the input starts in, "" if neither, or None if undecided."""
-    if not final and any(mark.startswith(head) for mark in _ENCODINGS):
+    if not final and any(mark.startswith(head) for mark in WIDE_MARKS):
         return None
-    encoding = next((name for mark, name in _ENCODINGS.items() if head.startswith(mark)), "")
-    if not encoding:
+    if not (encoding := wide_encoding(head)):
         return ""
     # Binary data can begin like a byte order mark, so the first line has to look like text too.
     first, newline, _ = codecs.getincrementaldecoder(encoding)("replace").decode(head, final).partition("\n")

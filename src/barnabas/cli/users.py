@@ -6,6 +6,7 @@ from typing import BinaryIO
 
 import click
 
+from barnabas.base.text import decode_text
 from barnabas.cli.options import Bootstrap, bootstrap_option, connect, output_option
 from barnabas.cli.output import Column, print_json, print_line, print_notice, print_table
 from barnabas.cli.root import CommandFailed
@@ -109,7 +110,7 @@ def _password(file: BinaryIO | None) -> str:
     if file is None and sys.stdin.isatty():
         return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     content = (file or sys.stdin.buffer).read(_TEXT_BYTES_MAX + 1)
-    password = content.decode("utf-8-sig", "replace").rstrip("\r\n")
+    password = decode_text(content, "replace").rstrip("\r\n")
     if not password or len(content) > _TEXT_BYTES_MAX or set(password) & set("\0\r\n\ufffd"):
         raise click.UsageError(f"the password must be one line of UTF-8, 1 to {_TEXT_BYTES_MAX} bytes long")
     if password != password.strip():

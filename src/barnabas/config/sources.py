@@ -1,11 +1,11 @@
 """Settings as text with their origin, and reading them from files and overrides."""
 
-import codecs
 import logging
 import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, NamedTuple
 
+from barnabas.base.text import decode_text
 from barnabas.config.definitions import broker_definition
 from barnabas.config.java_properties import numbered_properties
 
@@ -47,9 +47,7 @@ def read_text_file(path: str) -> str:
         content = file.read(FILE_BYTES_MAX + 1)
     if len(content) > FILE_BYTES_MAX:
         raise ValueError(f"larger than {FILE_BYTES_MAX} bytes")
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.decode("utf-16")
-    return content.decode("utf-8-sig", "surrogateescape")
+    return decode_text(content, "surrogateescape")
 
 
 def as_latin_1(text: str) -> str:

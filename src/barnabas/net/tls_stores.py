@@ -4,11 +4,11 @@ PKCS12 needs `cryptography` (the `pkcs12` extra). JKS is rejected with a convers
 library reads it, and Java has defaulted to PKCS12 since version 9.
 """
 
-import codecs
 import re
 from ssl import DER_cert_to_PEM_cert
 from typing import TYPE_CHECKING, NamedTuple
 
+from barnabas.base.text import decode_text
 from barnabas.net.tls_config import StoreConfig, TlsConfigError
 from barnabas.system.extras import install_hint
 
@@ -72,8 +72,7 @@ def _pem_text(store: StoreConfig) -> str:
     if store.key is not None or store.certificates is not None:
         raise TlsConfigError(f"{store.prefix}.location and inline PEM are both set: set one of them")
     data = _read(store, store.location)
-    is_utf_16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    text = data.decode("utf-16" if is_utf_16 else "utf-8", "replace")
+    text = decode_text(data, "replace")
     if data.startswith((*_JKS_MAGICS, _ASN1_SEQUENCE)) and "-----BEGIN " not in text:
         raise TlsConfigError(f"{store.location} is not a PEM file: set {store.prefix}.type to what it is")
     return text

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, unquote, urlsplit
 
+from barnabas.base.text import decode_text
 from barnabas.registry import serde
 from barnabas.registry.errors import Code, RegistryError
 from barnabas.registry.formats import EXACT, Parsed, Parser, Style
@@ -119,6 +120,5 @@ def read_schema(path: Path) -> Schema:
     """Return the schema in a file, whose suffix gives the format. Raises OSError or ValueError."""
     if path.suffix.lower() not in _SUFFIXES:
         raise ValueError("the name of a schema file must end in .avsc, .proto or .json")
-    data = path.read_bytes()
-    text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    text = decode_text(path.read_bytes())
     return Schema(type=_SUFFIXES[path.suffix.lower()], text=text.replace("\r\n", "\n").replace("\r", "\n"))

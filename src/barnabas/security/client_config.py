@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote_plus, urlencode
 
+from barnabas.base.text import decode_text
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.net.tls_config import StoreConfig, TlsConfig, TlsConfigError
 from barnabas.security.errors import AuthenticationError, SecurityConfigError
@@ -157,7 +158,7 @@ def _token_source(get: Lookup, options: Mapping[str, str]) -> Callable[[], str]:
     def token() -> str:
         try:
             if url.startswith("file:"):
-                return read_document(url).decode("utf-8-sig").strip()
+                return decode_text(read_document(url)).strip()
             return str(json.loads(read_document(url, form, headers, tls))["access_token"])
         except OSError as error:
             raise AuthenticationError(f"cannot read {_TOKEN_URL}: {error}") from None
