@@ -3,6 +3,7 @@
 Text that comes back unchanged gives the original bytes, whatever encoding it again would produce.
 """
 
+import json
 import re
 from collections.abc import Callable
 from contextlib import suppress
@@ -19,9 +20,12 @@ if TYPE_CHECKING:
 _NOT_EDITABLE: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f\ufeff]")
 """Browsers and editors drop or change these characters."""
 
+_JSON_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*+"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:\s]+')
+_INDENT_MAX: Final = 20
+
 
 class Editable(NamedTuple):
-    """`original` as `text`. Its `form` is "json" if a schema encodes the text."""
+    """`original` as `text`."""
 
     original: bytes | None
     form: Literal["text", "hex", "json", "null"]
@@ -31,6 +35,36 @@ class Editable(NamedTuple):
     def edited(self, text: str) -> bytes | None:
         """Return the bytes for `text`, or raise DataError."""
         return self.original if text == self.text else self.encode(text)
+
+
+def indented(text: str) -> str:
+    """Indent valid JSON. `json.dumps` would round decimals and drop duplicate keys."""
+    pieces, depth = [], 0
+    for token in _JSON_TOKEN.findall(text):
+        depth += (token in ("{", "[")) - (token in ("}", "]"))
+        line = "\n" + "  " * min(depth, _INDENT_MAX)
+        if token in ("}", "]"):
+            pieces.append(line + token)
+        else:
+            pieces.append(token + (line if token in ("{", "[", ",") else " " if token == ":" else ""))
+    return "".join(pieces)
+
+
+def _compact(text: str) -> bytes:
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError) as error:
+        raise DataError(f"it is not JSON: {error}") from None
+    return "".join(_JSON_TOKEN.findall(text)).encode()
+
+
+def for_editor(old: Editable) -> Editable:
+    """Return JSON indented. A line of JSON without a schema is stored as one line again."""
+    if old.form == "text" and old.text.startswith(("{", "[")) and "\n" not in old.text:
+        with suppress(DataError):
+            _compact(old.text)
+            old = old._replace(form="json", encode=_compact)
+    return old._replace(text=indented(old.text)) if old.form == "json" else old
 
 
 def from_hex(text: str) -> bytes:
@@ -55,7 +89,7 @@ def as_plain(data: bytes | None) -> Editable:
 
 def with_schema(data: bytes, find: Callable[[int], Parsed], style: Style = EXACT) -> Editable:
     """Return data with a schema id as JSON, to be encoded with the same id and message. Raises DataError."""
-    decoder, number = serde.Decoder(find, style), serde.schema_id(data)
+    decoder, number = serde.Decoder(find, style._replace(zeros=True)), serde.schema_id(data)
     text, message = decoder.decode(data), decoder.message_name(data)
     if style.map_entries is None and message is not None:  # number a nested message as its writer did
         with suppress(DataError):
@@ -69,4 +103,4 @@ def with_schema(data: bytes, find: Callable[[int], Parsed], style: Style = EXACT
 
 def with_message(data: bytes, message: "LocalMessage") -> Editable:
     """Return a Protobuf message as JSON. Raises DataError."""
-    return Editable(data, "json", message.decode(data), partial(message.encode, original=data))
+    return Editable(data, "json", message.decode(data, zeros=True), partial(message.encode, original=data))

@@ -40,12 +40,15 @@ class Style(NamedTuple):
     Attributes:
         is_exact: add to decoded JSON what `encode` needs to write the same value again.
         map_entries: whether Protobuf map fields count in the indexes of nested messages; None if unknown.
-        warn: called if `map_entries` is None and some clients would misread an encoded record.
+        warn: called if `map_entries` is None and some clients would misread an encoded record,
+            or if a time has no zone.
+        zeros: also show the Protobuf fields that have their zero value.
     """
 
     is_exact: bool = True
     map_entries: Literal["counted", "skipped"] | None = None
     warn: Callable[[str], None] = lambda _: None
+    zeros: bool = False
 
 
 EXACT: Final = Style()

@@ -147,23 +147,26 @@ def _format_time(number: int, name: object) -> int | str:
     return text if name.startswith("local") else f"{text}Z"
 
 
-def _parse_time(text: str, name: str) -> int:
+def _parse_time(text: str, name: str, warn: Callable[[str], None]) -> int:
     if name.startswith("time-"):
         moment = datetime.combine(date(1970, 1, 1), time.fromisoformat(text))
     else:
         moment = datetime.fromisoformat(text)
     if moment.tzinfo is not None:
         moment = moment.astimezone(UTC).replace(tzinfo=None)
+    elif name.startswith("timestamp-"):
+        warn("a timestamp without a zone is read as UTC")
     number, rest = divmod((moment - _EPOCH) // timedelta(microseconds=1), _UNITS_US[name])
     if rest:
         raise ValueError(f"it is more precise than {name}")
     return number
 
 
-def write(schema: Any, text: str) -> bytes:
+def write(schema: Any, text: str, warn: Callable[[str], None] = lambda _: None) -> bytes:
     try:
         value = json.loads(text, parse_float=Decimal)
-        data = _Writer(Budget("encoding the record", 100_000 + 100 * len(text))).encoded(schema, value, "$")
+        budget = Budget("encoding the record", 100_000 + 100 * len(text))
+        data = _Writer(budget, warn=warn).encoded(schema, value, "$")
         return BinaryDecoder(io.BytesIO(data)).read_bytes() if schema.type == "bytes" else data
     except json.JSONDecodeError as error:
         raise DataError(f"it is not JSON: {error}") from None
@@ -182,8 +185,10 @@ def is_default(schema: Any, value: object, budget: Budget) -> bool:
 class _Writer:
     """Encodes JSON values as Avro. In field defaults, logical types are raw and unions are not wrapped."""
 
-    def __init__(self, budget: Budget, *, is_default: bool = False) -> None:
-        self._budget, self._is_default = budget, is_default
+    def __init__(
+        self, budget: Budget, *, is_default: bool = False, warn: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self._budget, self._is_default, self._warn = budget, is_default, warn
 
     def encoded(self, schema: Any, value: Any, path: str) -> bytes:
         self._budget.spend(2)
@@ -286,7 +291,7 @@ class _Writer:
         kind, logical = schema.type, None if self._is_default else _logical(schema)[0]
         is_number = type(value) in (int, float, Decimal)
         if kind in _BITS and isinstance(value, str) and isinstance(logical, str) and logical in _UNITS_US:
-            value = _parse_time(value, logical)
+            value = _parse_time(value, logical, self._warn)
         if kind in _BITS and type(value) in (float, Decimal) and not self._is_default:
             number = Decimal(str(value))  # as pandas writes a column with missing values
             value = int(number) if number.adjusted() < 20 and number == int(number) else value

@@ -185,8 +185,8 @@ class AvroSchema(Parsed):
         return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
     def encode(self, text: str, message: str | None = None, style: Style = EXACT) -> bytes:
-        del message, style
-        return avro_data.write(self.schema, text)
+        del message
+        return avro_data.write(self.schema, text, style.warn)
 
 
 def outline(text: str) -> str:

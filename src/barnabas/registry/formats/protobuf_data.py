@@ -110,9 +110,12 @@ class Codec:
             name: str = self._read(payload, style).DESCRIPTOR.full_name
         return None if name == self._name([0]) else name
 
-    def _document(self, message: Any) -> Any:
+    def _document(self, message: Any, *, zeros: bool = False) -> Any:
         return json_format.MessageToDict(
-            message, preserving_proto_field_name=True, descriptor_pool=self._pool
+            message,
+            always_print_fields_with_no_presence=zeros,
+            preserving_proto_field_name=True,
+            descriptor_pool=self._pool,
         )
 
     @cached_property
@@ -128,17 +131,19 @@ class Codec:
         with _as_data_error():
             message = self._read(payload, style)
             is_implied = message.DESCRIPTOR.full_name == self._name([0])
-            return self._text(message, len(payload), is_exact=style.is_exact, is_implied=is_implied)
+            return self._text(message, len(payload), style, is_implied=is_implied)
 
-    def decode_message(self, name: str, data: bytes) -> str:
+    def decode_message(self, name: str, data: bytes, *, zeros: bool = False) -> str:
         """Decode the pool's message `name`, without indexes, to exact JSON."""
         with _as_data_error():
-            return self._text(self._class(name).FromString(data), len(data), is_exact=True, is_implied=True)
+            return self._text(
+                self._class(name).FromString(data), len(data), Style(zeros=zeros), is_implied=True
+            )
 
-    def _text(self, message: Any, size_bytes: int, *, is_exact: bool, is_implied: bool) -> str:
-        document, chars_max = self._document(message), 1_000_000 + 50 * size_bytes
+    def _text(self, message: Any, size_bytes: int, style: Style, *, is_implied: bool) -> str:
+        document, chars_max = self._document(message, zeros=style.zeros), 1_000_000 + 50 * size_bytes
         text = _bounded_json(document, chars_max)
-        if not is_exact or not isinstance(document, dict):
+        if not style.is_exact or not isinstance(document, dict):
             return text
         extras = {}
         if not is_implied and sum(document.keys() <= one for one in self._fields.values()) > 1:
@@ -178,7 +183,8 @@ class Codec:
         if wire is None:
             message = json_format.Parse(text, self._class(name)(), descriptor_pool=self._pool)
             return bytes(message.SerializeToString())
-        if self._document(self._class(name).FromString(data := base64.b64decode(wire))) != json.loads(text):
+        message = self._class(name).FromString(data := base64.b64decode(wire))
+        if json.loads(text) not in (self._document(message), self._document(message, zeros=True)):
             raise DataError(f"its fields differ from {_WIRE}; remove that to change them")
         return data
 

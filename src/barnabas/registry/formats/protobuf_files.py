@@ -1,8 +1,4 @@
-"""Protobuf messages from local .proto files and descriptor sets, for records that name no schema.
-
-An import is looked up in the given folders, and then in the importing file's folder and those above it, so
-no include path is needed.
-"""
+"""Protobuf messages from local .proto files and descriptor sets, for records that name no schema."""
 
 from collections.abc import Iterable, Sequence
 from itertools import islice
@@ -10,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from google.protobuf import descriptor_pool
-from google.protobuf.descriptor_pb2 import FileDescriptorSet
+from google.protobuf.descriptor_pb2 import DescriptorProto, EnumDescriptorProto, FileDescriptorSet
 from google.protobuf.message import Error as ProtobufError
 
 from barnabas.registry import serde
@@ -18,8 +14,7 @@ from barnabas.registry.errors import DataError, RegistryError
 from barnabas.registry.formats import protoc
 from barnabas.registry.formats.protobuf_compatibility import messages_by_name
 from barnabas.registry.formats.protobuf_data import Codec, split_indexes
-from barnabas.registry.formats.protobuf_source import imports_of
-from barnabas.registry.formats.protobuf_text import quoted
+from barnabas.registry.formats.protobuf_folders import Sources, is_source, sources_in
 
 _FILES_MAX: Final = 1000
 """Each file is an argument of protoc."""
@@ -39,9 +34,9 @@ class LocalMessage:
         """Skip a registry's schema id and message indexes. No Protobuf message starts with a zero byte."""
         return split_indexes(data[serde.HEADER_BYTES :])[1] if serde.schema_id(data) else data
 
-    def decode(self, data: bytes) -> str:
+    def decode(self, data: bytes, *, zeros: bool = False) -> str:
         try:
-            return self._codec.decode_message(self.name, self._body(data))
+            return self._codec.decode_message(self.name, self._body(data), zeros=zeros)
         except DataError as error:
             raise DataError(f"it is no {self.name}: {str(error)[:500]}") from None
 
@@ -62,17 +57,32 @@ class LocalMessages:
         self._paths, self._read_paths = paths, list[Path]()
         try:
             given = self._listed()
-            files = self._compile([one for one in given if one.suffix == ".proto"])
-            files += [file for one in given if one.suffix != ".proto" for file in self._descriptors(one)]
+            groups = list(
+                Sources([*filter(Path.is_dir, paths)], [*filter(is_source, given)], self._read).compiled()
+            )
+            described = [file for one in given if not is_source(one) for file in self._descriptors(one)]
             self._stamps = self._stat(given)
         except (OSError, RegistryError) as error:
             raise ValueError(str(error)) from None
-        found = messages_by_name(files).items()
-        self._known = {name[1:] for name, one in found if not one.options.map_entry}
-        self.names = sorted(name for name in self._known if not name.startswith(_LIBRARIES))
+        self._known: dict[str, list[tuple[str, Any, Codec]]] = {}
+        own = set[str]()
+        if described:  # a descriptor set may import a given .proto file
+            first, shown = groups[0] if groups else ([], {})
+            groups[:1] = [(first + described, shown)]
+        for files, shown in groups:
+            pool = _pool(files)
+            codec = Codec(files, pool)
+            for file in files:
+                for name in (
+                    x[1:] for x, one in messages_by_name([file]).items() if not one.options.map_entry
+                ):
+                    home = shown.get(file.name, file.name), pool.FindMessageTypeByName(name), codec
+                    self._known.setdefault(name, []).append(home)
+                    if not (name.startswith(_LIBRARIES) or file.name.startswith("google/protobuf/")):
+                        own.add(name)
+        self.names = sorted(own)
         if not self.names:
             raise ValueError(f"there is no Protobuf message in {', '.join(map(str, paths))}")
-        self._codec = Codec(files, _pool(files))
 
     @property
     def is_current(self) -> bool:
@@ -94,12 +104,18 @@ class LocalMessages:
             problem = "name the message" if fitting else f"there is no message {name}"
             more = ", …" * (len(choices) > _NAMES_SHOWN)
             raise ValueError(f"{problem}; choose from {', '.join(choices[:_NAMES_SHOWN])}{more}")
-        return LocalMessage(fitting[0], self._codec)
+        homes = self._known[fitting[0]]
+        if len({_shape(descriptor) for _, descriptor, _ in homes}) > 1:
+            files = " and ".join(dict.fromkeys(file for file, _, _ in homes))
+            raise ValueError(
+                f"{fitting[0]} has different definitions in {files}; give only one service's files"
+            )
+        return LocalMessage(fitting[0], homes[0][2])
 
     def _listed(self) -> list[Path]:
         found: list[Path] = []
         for path in self._paths:
-            found += sorted(islice(path.rglob("*.proto"), _FILES_MAX + 1)) if path.is_dir() else [path]
+            found += sorted(islice(sources_in(path), _FILES_MAX + 1)) if path.is_dir() else [path]
         return found
 
     def _stat(self, given: list[Path]) -> list[tuple[Path, int, int]]:
@@ -123,29 +139,17 @@ class LocalMessages:
             raise ValueError(f"{path} is no descriptor set, and its name does not end in .proto")
         return files
 
-    def _compile(self, given: Sequence[Path]) -> list[Any]:
-        """Compile the files, each under the name by which it is imported, if it is."""
-        roots = [one.resolve() for one in self._paths if one.is_dir()]
-        pending = list(dict.fromkeys(one.resolve() for one in given))
-        texts: dict[Path, str] = {}
-        named: dict[str, Path] = {}
-        for path in pending:
-            data = self._read(path)
-            texts[path] = data.decode(
-                "utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8", "replace"
-            )
-            for name in imports_of(texts[path]):
-                places = (folder / name for folder in (*roots, *path.parents))
-                if name not in named and (found := next(filter(Path.is_file, places), None)):
-                    named[name] = found.resolve()
-                    pending += [named[name]] * (named[name] not in pending)
-        for path in [one for one in pending if one not in named.values()]:
-            names = (Path(*path.parts[at:]).as_posix() for at in range(len(path.parts) - 1, -1, -1))
-            named[next(name for name in names if name not in named)] = path
-        if not named:
-            return []
-        main = 'syntax = "proto3";' + "".join(f"import {quoted(name)};" for name in named)
-        return protoc.compile_text(main, {name: texts[path] for name, path in named.items()}).files[:-1]
+
+def _shape(message: Any) -> frozenset[tuple[str, bytes]]:
+    """Return the definitions of a message and of all types that it uses."""
+    found, pending = dict[str, bytes](), [message]
+    for one in pending:
+        if one.full_name not in found:
+            is_message = hasattr(one, "fields")
+            one.CopyToProto(proto := DescriptorProto() if is_message else EnumDescriptorProto())
+            found[one.full_name] = proto.SerializeToString(deterministic=True)
+            pending += filter(None, (x.message_type or x.enum_type for x in getattr(one, "fields", ())))
+    return frozenset(found.items())
 
 
 def _pool(files: Iterable[Any]) -> Any:

@@ -57,8 +57,23 @@ def outline(text: str) -> str:
 
 def imports_of(text: str) -> list[str]:
     """Return the names of the files that a file imports."""
-    words = [word for word in _words(text) if word not in ("public", "weak")]
+    words = [word for word in _words(text) if word not in ("public", "weak", "option")]
     return [name[1:-1] for word, name in pairwise(words) if word == "import" and name[0] in "\"'"]
+
+
+def declared_names(text: str) -> frozenset[str]:
+    """Return the full names that a file adds to its package, which include the values of its enums."""
+    package, names, kind, depth = "", [], "", 0
+    for word, following in pairwise(_words(text)):
+        depth += (word in "{[") - (word in "}]")
+        if depth == 0 and word == "package":
+            package = f"{following}."
+        elif depth == 0 and word in ("message", "enum", "service", "extend"):
+            kind = word
+            names += [following] * (word != "extend")
+        elif depth == 1 and kind in ("enum", "extend") and following == "=" and word.isidentifier():
+            names += [word] * (word not in ("allow_alias", "deprecated"))
+    return frozenset(package + name for name in names)
 
 
 def with_imports_renamed(text: str, names: Mapping[str, str]) -> str:

@@ -2,13 +2,12 @@
 
 import json
 import math
-import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from datetime import datetime, timedelta
 
+from barnabas.registry.editing import indented
+
 UNKNOWN = "–"
-_JSON_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*+"|\{\s*\}|\[\s*\]|[][{},:]|[^][{},:\s]+')
-_INDENT_MAX = 20
 
 
 def count(value: float | None) -> str:
@@ -57,22 +56,10 @@ def payload(data: bytes, form: str) -> str:
     if form == "json":
         try:
             json.loads(text)
-            text = "".join(_indented(text))
+            text = indented(text)
         except (ValueError, RecursionError):
             pass
     return "".join(one if one.isprintable() or one in "\n\t" else ascii(one)[1:-1] for one in text)
-
-
-def _indented(text: str) -> Iterator[str]:
-    """Yield JSON text indented, in pieces. `json.dumps` would round decimals and drop duplicate keys."""
-    depth = 0
-    for token in _JSON_TOKEN.findall(text):
-        depth += (token in ("{", "[")) - (token in ("}", "]"))
-        line = "\n" + "  " * min(depth, _INDENT_MAX)
-        if token in ("}", "]"):
-            yield line + token
-        else:
-            yield token + (line if token in ("{", "[", ",") else " " if token == ":" else "")
 
 
 FILTERS: dict[str, Callable[..., str]] = {
