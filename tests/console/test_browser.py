@@ -23,7 +23,7 @@ from harness import security, toolchain
 from harness.console import Visitor, axe_source, console_broker, open_browser
 from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.redrive.letters import spring_headers, write
+from tests.redrive.letters import spring_headers, spring_report, write
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 TIMEOUT_S = 90
@@ -333,6 +333,37 @@ def test_markup_in_schemas_and_decoded_values_stays_text(page):
 
 
 @pytest.mark.slow
+def test_the_console_shows_why_a_letter_failed_and_sends_it_home_edited(page):
+    with KafkaBroker(console=True, topics={"orders": 3, "orders-dlt": 1}) as kafka:
+        kafka.produce("orders", '{"id":1,"coupon":"A"}', '{"id":2}', key="k", partition=2, timestamp_ms=5)
+        for offset, group in ((0, "billing"), (0, MARKUP), (1, "billing")):
+            headers = spring_report("orders", 2, offset, 5, group, f"java.io.Failure{offset}: {MARKUP}")
+            write(kafka, "orders-dlt", [(b"k", b'{"id":%d}' % (offset + 1), headers)])
+        page.goto(f"{kafka.console_url}redrive?topic=orders-dlt")
+        expect(page.locator("#apply")).to_have_text("Send 2 letters")
+        audit(page, "redrive-records")
+        follow(page, "link", "java.io.Failure0")
+        expect(page.locator("#apply")).to_have_text("Send 1 letter")
+        follow(page, "link", "1")
+        expect(card(page, "Dead letter")).to_contain_text(f"java.io.Failure0: {MARKUP}")
+        expect(card(page, "Dead letter")).to_contain_text("Not sent")
+        audit(page, "letter")
+        follow(page, "link", "Edit and send to origin")
+        expect(page.locator("[name=value]")).to_have_value('{\n  "id": 1,\n  "coupon": "A"\n}')
+        audit(page, "letter-edit")
+        submit(page, "Send record", value='{"id": 1, "coupon": "B"}')
+        expect(page.get_by_role("status")).to_contain_text("orders, partition 2 at offset 2")
+        audit(page, "letter-sent")
+        page.goto(f"{kafka.console_url}record?topic=orders-dlt&offset=1")
+        expect(card(page, "Dead letter")).to_contain_text("Sent to orders")
+        page.set_viewport_size({"width": 390, "height": 800})
+        audit(page, "letter-narrow")
+        follow(page, "link", "orders-2 at 0")
+        expect(card(page, "Value")).to_contain_text('"coupon":"A"')
+        assert kafka.records("orders")[2].value == b'{"id":1,"coupon":"B"}'
+
+
+@pytest.mark.slow
 def test_the_console_resends_redrives_purges_and_deletes(page, tmp_path):
     (tmp_path / "order.proto").write_text('syntax = "proto3"; package shop; message Order { string id = 1; }')
     config = {"console.protobuf.paths": str(tmp_path)}
@@ -380,6 +411,11 @@ def test_the_console_resends_redrives_purges_and_deletes(page, tmp_path):
         assert len(kafka.records("orders")) == 20_002
 
         follow(page, "link", "Purge")
+        submit(page, "Preview", partition="0", before="1")
+        page.go_back()
+        expect(page.locator("main")).to_contain_text("20,002 offsets, in all partitions, before the end")
+        expect(page.locator("[name=before]")).to_have_value("")
+        expect(page.locator("[name=partition]")).to_have_value("")
         submit(page, "Preview", before="100")
         page.set_viewport_size({"width": 390, "height": 800})
         audit(page, "purge")

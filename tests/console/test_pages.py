@@ -199,6 +199,7 @@ def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, ge
         " partitions replicas configs headers plan parked_skip partitions_sort groups_sort at_offset find"
     )
     names += " to to_partition from before origin again confirm value value_format key_format value_message"
+    names += " home exception prefer superseded partitioner unmarked"
     generator = random.Random(1)
     for _ in range(4000 if slow else 300):
         path = generator.choice(sorted(PAGES))

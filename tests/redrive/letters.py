@@ -3,6 +3,7 @@
 import html
 import json
 import re
+import sys
 import time
 
 from click.testing import CliRunner
@@ -11,7 +12,9 @@ from barnabas.cli.root import root
 from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
 from barnabas.client.producer import Producer
-from barnabas.client.redrive import LETTER_HEADER
+from barnabas.client.redrive import LETTER_HEADER, RECORD_HEADER
+
+STAMPS = (LETTER_HEADER, RECORD_HEADER)
 
 
 def run(kafka, line, *more, text=None):
@@ -35,6 +38,21 @@ def form_of(get, path):
     fields += re.findall(r'(?s)<textarea name="(\w+)"[^>]*>\n(.*?)</textarea>', text)
     fields += re.findall(r'(?s)<select name="(\w+)">.*?value="(\w+)" selected', text)
     return {name: html.unescape(value).replace("\n", "\r\n") for name, value in fields}
+
+
+def editor(monkeypatch, folder, *replacements):
+    """Make $VISUAL apply one (old, new) pair each time it opens. The result lists what it showed."""
+    (log := folder / "shown.json").write_text("[]")
+    (folder / "editor.py").write_text(f"""if True:
+        import json, pathlib, sys
+        file, log = pathlib.Path(sys.argv[1]), pathlib.Path({str(log)!r})
+        shown = [*json.loads(log.read_text()), file.read_text()]
+        log.write_text(json.dumps(shown))
+        for old, new in {replacements!r}[len(shown) - 1 :][:1]:
+            file.write_text(shown[-1].replace(old, new))
+    """)
+    monkeypatch.setenv("VISUAL", f"{sys.executable} {folder}/editor.py")
+    return lambda: json.loads(log.read_text())
 
 
 def client(kafka):
@@ -61,9 +79,21 @@ def spring_headers(topic, partition=0, offset=0, prefix="kafka_dlt-original-"):
     return [(prefix + name, value) for name, value in fields.items()]
 
 
-def contents(records):
-    """Return each record's partition, key, value and headers, without the header that a redrive adds."""
+def spring_report(topic, partition, offset, timestamp_ms, group, cause="java.io.IOException: down"):
+    """Return the headers of a recoverer's letter, with a stack trace of several kilobytes."""
+    frames = "\n\tat demo.Listener.handle(Listener.java:1)" * 40
+    trace = f"demo.Outer: failed{frames}\nCaused by: demo.Middle\n\t... 1 more\nCaused by: {cause}{frames}"
     return [
-        (one.partition, one.key, one.value, [pair for pair in one.headers if pair[0] != LETTER_HEADER])
+        ("kafka_dlt-exception-stacktrace", trace.encode()),
+        *spring_headers(topic, partition, offset),
+        ("kafka_dlt-original-timestamp", timestamp_ms.to_bytes(8)),
+        ("kafka_dlt-original-consumer-group", group.encode()),
+    ]
+
+
+def contents(records):
+    """Return each record's partition, key, value and headers, without the headers that a redrive adds."""
+    return [
+        (one.partition, one.key, one.value, [pair for pair in one.headers if pair[0] not in STAMPS])
         for one in records
     ]

@@ -20,7 +20,7 @@ def test_each_action_needs_its_acl(tmp_path):
             wire.make_topic(name)
         write(broker, "payroll", [(None, b"secret", [])])
         letters = [(b"v", "open"), (b"v", "payroll"), (None, "payroll")]
-        write(broker, "dlq", [(None, value, text_headers(origin)) for value, origin in letters])
+        write(broker, "dlq", [(value, value, text_headers(origin)) for value, origin in letters])
         security.add_acls(wire, "ann allow read topic dlq")
         ann, admin = Visitor(broker.url), Visitor(broker.url)
         for visitor, user in ((ann, "ann"), (admin, "admin")):
@@ -33,6 +33,7 @@ def test_each_action_needs_its_acl(tmp_path):
 
         security.add_acls(wire, "ann allow read group barnabas-redrive-dlq", "ann allow write topic open")
         assert "not authorized to write to payroll" in ann("/redrive?topic=dlq")[1]
+        assert "needs Read and DescribeConfigs" in ann("/redrive?topic=dlq")[1]
         for path, expected in (
             ("/redrive?topic=dlq", "1 sent, 2 not"),
             ("/redrive?topic=dlq&to=open", "2 sent, 1 not"),

@@ -1,16 +1,21 @@
 """Redrives of the letters that Spring Kafka and Kafka Connect really write."""
 
+import json
 import os
 import subprocess
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from barnabas.client.groups import committed_with_metadata
 from barnabas.testing import KafkaBroker
 from harness import jvm, toolchain
+from harness.console import Visitor
+from harness.waiting import wait_until
 from tests.bugs.programs import spring_classpath
-from tests.redrive.letters import contents, redrive, write
+from tests.redrive.letters import client, contents, redrive, run, write
 
 pytestmark = [pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(600)]
 FOLDER = Path(__file__).parent
@@ -43,13 +48,61 @@ def test_spring_kafkas_letters_return_as_they_were_and_fail_afresh(tmp_path):
             assert (report["sent"], report["from_origin"]) == ({topic: 3}, 1)
             assert sorted(contents(kafka.records(topic)[3:]), key=repr) == sorted(SENT, key=repr)
             second = kafka.wait_for_records(f"{topic}-dlt", 6, timeout=200)[3:]
-            assert sorted(len(one.headers) - 1 for one in second) == sorted(len(one.headers) for one in first)
+            assert sorted(len(one.headers) - 2 for one in second) == sorted(len(one.headers) for one in first)
             report = redrive(kafka, f"{topic}-dlt --dry-run")
             assert (report["sent"], report["sent_before"], report["returned"]) == ({topic: 3}, 3, 3)
         kafka.wait_for_records("twice-dlt-dlt", 3, timeout=200)
         assert redrive(kafka, "twice-dlt-dlt")["sent"] == {"twice-dlt": 3}
         assert redrive(kafka, "twice-dlt -p 1 --from-offset 3")["sent"] == {"twice": 3}
         assert contents(kafka.records("twice")[3:]) == SENT
+
+
+def boot_classpath():
+    return ":".join(map(str, sorted(toolchain._jars("boot-jars", FOLDER / "boot/pom.xml").glob("*.jar"))))
+
+
+def has_committed(cluster, group):
+    return committed_with_metadata(cluster, group).get(("orders", 2), [0])[0] == 2
+
+
+def test_a_spring_boot_service_with_two_groups_gets_each_record_back_once_and_whole(tmp_path):
+    classes = toolchain.compiled_java(FOLDER / "boot", boot_classpath)
+    command = [toolchain.java_command(), "-cp", f"{classes}:{boot_classpath()}", "OrderService"]
+    tea, poison = b'{"id":1,"item":"tea","coupon":"NEW10"}', b'{"id":"two","item":"poison"}'
+    with KafkaBroker(topics={"orders": 3, "orders-dlt": 3, "handled": 1}, console=True) as kafka:
+        write(kafka, "orders", [(b"1", tea, OWN), (b"2", poison, [])], 2)
+        with running(command, kafka, tmp_path / "log"):
+            letters = kafka.wait_for_records("orders-dlt", 4, timeout=200)
+            with client(kafka) as cluster:
+                for group in ("billing", "shipping"):
+                    wait_until(partial(has_committed, cluster, group), "a commit", 200)
+        assert not {one.value for one in letters} & {tea, poison}
+        report = redrive(kafka, "orders-dlt --dry-run")
+        assert (report["sent"], report["same_record"], report["differs"]) == ({"orders": 2}, 2, 2)
+        assert {name.rpartition(".")[2]: count for name, count in report["exceptions"].items()} == {
+            "SocketTimeoutException": 2,
+            "InvalidFormatException": 2,
+        }
+        assert redrive(kafka, "orders-dlt --exception SocketTimeoutException --prefer origin")["sent"] == {
+            "orders": 1
+        }
+
+        offset = next(one.offset for one in letters if dict(one.headers)["__TypeId__"] == b"[B")
+        line, fixed = f"resend orders-dlt 2 {offset} --to-origin", b'{"id":2,"item":"coffee"}'
+        assert json.loads(run(kafka, f"{line} --dry-run").stdout)["value"] == poison.decode()
+        assert run(kafka, f"{line} --value", fixed.decode()).exit_code == 0
+        page = Visitor(kafka.console_url)(f"/record?topic=orders-dlt&partition=2&offset={offset}")[1]
+        assert all(text in page for text in ("orders-2 at 1", "Sent to orders", "Caused by", "/group?group="))
+        assert redrive(kafka, "orders-dlt")["sent"] == {}
+        assert contents(kafka.records("orders")[2:]) == [(2, b"1", tea, OWN), (2, b"2", fixed, [])]
+
+        with running([*command, "--repaired=true"], kafka, tmp_path / "repaired"):
+            kafka.wait_for_records("handled", 4, timeout=200)
+        assert sorted(one.value for one in kafka.records("handled")) == [
+            f'"{group} {item}"'.encode()
+            for group in ("billing", "shipping")
+            for item in ("coffee orders:2:1", "tea orders:2:0")
+        ]
 
 
 def test_a_connect_workers_letters_return_as_they_were(tmp_path):

@@ -13,7 +13,7 @@ from barnabas.registry.formats.protobuf_files import LocalMessages
 from barnabas.testing import KafkaBroker, StartupError
 from harness.console import Visitor
 from harness.waiting import wait_until
-from tests.redrive.letters import form_of, run
+from tests.redrive.letters import editor, form_of, run
 
 FILES = {
     "shop/order.proto": """
@@ -74,6 +74,91 @@ def test_bad_files_get_a_reason(protos):
             LocalMessages([path])
 
 
+def service(package, note="string text = 1;"):
+    head = f'syntax = "proto3"; package {package};'
+    return {
+        "order.proto": f'{head} import "common.proto"; message Order {{ string item = 1; Note note = 2; }}',
+        "common.proto": f"{head} message Note {{ {note} }}",
+    }
+
+
+def under(folder, texts):
+    return {f"{folder}/{name}": text for name, text in texts.items()}
+
+
+def folder_of(path, texts):
+    for name, text in texts.items():
+        (path / name).parent.mkdir(parents=True, exist_ok=True)
+        (path / name).write_bytes(text if isinstance(text, bytes) else text.encode())
+    return path
+
+
+SHOP, GOOGLE = service("shop"), files("grpc_tools") / "_proto/google/protobuf"
+FOLDERS = {
+    "two services": under("billing", service("billing", "int32 n = 1;")) | under("shop", SHOP),
+    "a shared copy": under("a", SHOP) | under("b", SHOP),
+    "a stale build": under("x/main/proto", SHOP) | under("target/classes", service("shop", "int32 n = 1;")),
+    "another module": {
+        "a/proto/order.proto": SHOP["order.proto"],
+        "b/proto/common.proto": SHOP["common.proto"],
+    },
+    "vendored": under(
+        "third_party/google/protobuf", {"timestamp.proto": (GOOGLE / "timestamp.proto").read_text()}
+    )
+    | SHOP
+    | FILES
+    | {"shop/order.proto": FILES["shop/order.proto"].replace("Order", "Other")},
+    "from a Mac": SHOP | {"._order.proto": b"\0\5\x16\7\0\2", ".git/x.proto": "broken"},
+    "from Windows": {
+        name.upper(): text.replace(";", "; // x\r\n").encode("utf-16") for name, text in SHOP.items()
+    },
+    "features": {
+        "order.proto": """edition = "2023"; package shop;
+            import "google/protobuf/go_features.proto"; import "google/protobuf/java_features.proto";
+            option features.(pb.go).api_level = API_OPAQUE;
+            option features.(pb.java).legacy_closed_enum = true;
+            message Order { string item = 1; Note note = 2; } message Note { string text = 1; }"""
+    },
+}
+
+
+@pytest.mark.parametrize("name", FOLDERS)
+def test_folders_as_teams_have_them(tmp_path, name):
+    messages = LocalMessages([folder_of(tmp_path, FOLDERS[name])])
+    assert messages.find("shop.Order").decode(b"\n\3tea\x12\3\n\1a") == '{"item":"tea","note":{"text":"a"}}'
+    assert not [one for one in messages.names if one.startswith(("pb.", "google."))]
+
+
+def test_conflicts_and_errors_name_the_users_files(tmp_path):
+    folder_of(tmp_path, under("a", SHOP) | under("b", service("shop", "int32 n = 1;")))
+    with pytest.raises(ValueError, match=r"different definitions in a/order\.proto and b/order\.proto"):
+        LocalMessages([tmp_path]).find("Order")
+    (tmp_path / "b/common.proto").write_text('syntax = "proto3";\nmesage')
+    with pytest.raises(ValueError, match=r"^b/common\.proto:2:1") as caught:
+        LocalMessages([tmp_path])
+    assert "line 1" not in str(caught.value)
+
+
+def test_produce_encodes_and_an_edit_shows_zero_values(kafka, topic, protos, tmp_path, monkeypatch):
+    name, options = topic(), f"--proto {protos} --value-message Money"
+    assert run(kafka, f"produce {name} {options}", text='{}\n{"cents": 5}\n').exit_code == 0
+    assert "line 1: the value does not fit" in run(kafka, f"produce {name} {options}", text='{"x": 1}').stderr
+    assert run(kafka, f"produce {name} {options} --value-subject s").exit_code == 2
+    lines = run(kafka, f"consume {name} --offset 1 --exit-at-end -o json {options}").stdout
+    assert run(kafka, f"produce {name} --input json {options}", text=lines).exit_code == 0
+    assert (
+        run(
+            kafka, f"resend {name} 0 0 {options} --value-file -", text='{"cents": 6}\r\n'.encode("utf-16")
+        ).exit_code
+        == 0
+    )
+    shown = editor(monkeypatch, tmp_path, ('"cents": 0', '"cent": 7'), ('"cent":', '"cents":'))
+    assert run(kafka, f"resend {name} 0 0 {options} --edit").exit_code == 0
+    assert shown()[0] == '{\n  "cents": 0\n}\n'
+    assert 'no field named "cent"' in shown()[1].splitlines()[0]
+    assert [one.value for one in kafka.records(name)] == [b"", b"\x08\5", b"\x08\5", b"\x08\6", b"\x08\7"]
+
+
 def test_the_commands_and_the_console_decode_and_edit(protos):
     config = {
         "console.protobuf.paths": str(protos),
@@ -98,7 +183,7 @@ def test_the_commands_and_the_console_decode_and_edit(protos):
 
         run(kafka, f"resend t 0 0 --proto {protos} --value-message Order --value", '{"id": "b"}')
         form = form_of(get, "/resend?topic=t")
-        assert form["value"] == TEXT
+        assert form["value"] == json.dumps(json.loads(TEXT), indent=2).replace("\n", "\r\n")
         assert get("/resend?topic=t", form | {"value": '{"id": "c"}', "key": '{"cents": 2}'})[0] == 303
         edited = [(one.key, one.value) for one in kafka.records("t")[4:]]
         assert edited == [(b"\x08\1", b"\n\1b"), (b"\x08\2", b"\n\1c")]

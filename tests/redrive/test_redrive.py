@@ -15,7 +15,7 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
-from barnabas.client.redrive import LETTER_HEADER, Redrive
+from barnabas.client.redrive import LETTER_HEADER, RECORD_HEADER, Redrive
 from barnabas.client.redrive_progress import PartitionProgress, ProgressStore, Ranges, default_group
 from barnabas.protocol.compression import Codec
 from barnabas.testing import KafkaCluster
@@ -27,7 +27,7 @@ SHARE, RETRY = "__dlq.errors.", "kafka_original-"
 
 
 def numbered(origin, numbers):
-    return [(None, b"%d" % number, text_headers(origin)) for number in numbers]
+    return [(None, b"%d" % number, text_headers(origin, 0, 10**6 + number)) for number in numbers]
 
 
 def values(kafka, topic):
@@ -115,7 +115,10 @@ def test_letters_return_to_their_partitions_once(kafka, topic):
         (2, b"k", b"\0\xff", own),
         (2, b"k", b"no such partition", []),
     ]
-    assert found[0].headers == ((LETTER_HEADER, f"{dlq}:0:1".encode()),)
+    assert found[0].headers == (
+        (LETTER_HEADER, f"{dlq}:0:1".encode()),
+        (RECORD_HEADER, f"{origin}:1:0".encode()),
+    )
     assert redrive(kafka, dlq)["sent_before"] == len(kafka.records(origin)) == 3
 
 
@@ -168,10 +171,10 @@ def test_large_origins_are_read_in_smaller_chunks(kafka, topic, monkeypatch):
     monkeypatch.setattr(engine, "_CHUNK_BYTES", 2000)
     origin, dlq = topic(), topic()
     write(kafka, origin, [(None, b"%01500d" % n, []) for n in range(5)])
-    write(kafka, dlq, [(None, None, text_headers(origin, 0, n, SHARE)) for n in (4, 0, 2, 2, 1)])
+    write(kafka, dlq, [(None, None, text_headers(origin, 0, n, SHARE)) for n in (4, 0, 2, 3, 1)])
     with client(kafka) as cluster:
         sizes = [len(one) for one in Redrive(cluster, dlq, {0: range(5)}).run(is_preview=False)]
-    assert (sizes, values(kafka, origin)[5:]) == ([1] * 5, [4, 0, 2, 2, 1])
+    assert (sizes, values(kafka, origin)[5:]) == ([1] * 5, [4, 0, 2, 3, 1])
     assert redrive(kafka, dlq)["sent_before"] == 5
 
 
@@ -207,7 +210,7 @@ def test_a_refused_letter_does_not_hold_up_the_others_and_is_tried_again(kafka, 
 
 
 def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, monkeypatch):
-    monkeypatch.setattr(engine, "_CLOCK_SKEW_MS", 10**9)  # the origin is written last
+    monkeypatch.setattr("barnabas.client.origins.CLOCK_SKEW_MS", 10**9)  # the origin is written last
     origin, source, dlq = topic(), topic(), topic()
     letters = [(None, b"%d" % n if n % 2 else None, text_headers(source, 0, n)) for n in range(3000)]
     write(kafka, dlq, letters)
@@ -260,7 +263,7 @@ def test_a_topic_that_is_recreated_during_the_question_is_not_sent(kafka, topic,
 def test_the_progress_of_many_origins_fits_or_is_refused_before_sending(kafka, topic):
     other, dlq = topic(), topic()
     names = [f"shop.{random.Random(number).randbytes(4).hex()}.events.v1" for number in range(1000)]
-    write(kafka, dlq, [numbered(name, [0])[0] for name in names[:150] * 8 + names])
+    write(kafka, dlq, [numbered(name, [n])[0] for n, name in enumerate(names[:150] * 8 + names)])
     assert redrive(kafka, f"{dlq} --to {other} --before-offset 1200")["sent"] == {other: 1200}
     assert "raise offset.metadata.max.bytes" in run(kafka, f"redrive {dlq} --to {other} --yes").stderr
     report = redrive(kafka, f"{dlq} --to {other} --dry-run")
@@ -286,9 +289,16 @@ def test_letters_that_come_straight_back_wait_for_the_next_redrive(kafka, topic,
     with client(kafka) as cluster:
         for _ in Redrive(cluster, dlq, {0: range(4)}).run(is_preview=False):
             back = kafka.records(origin)[-2:]
-            write(kafka, dlq, [(None, one.value, [*one.headers, *text_headers(origin)]) for one in back])
+            write(
+                kafka,
+                dlq,
+                [(None, one.value, [*one.headers, *text_headers(origin, 0, one.offset)]) for one in back],
+            )
     assert redrive(kafka, dlq)["returned"] == 4
-    assert [len(one.headers) for one in kafka.records(origin)] == [1] * 8
+    assert [len(one.headers) for one in kafka.records(origin)] == [2] * 8
+    assert [one.headers[1] for one in kafka.records(origin)[4:]] == [
+        one.headers[1] for one in kafka.records(origin)[:4]
+    ]
 
 
 def test_a_second_redrive_stops_the_first(kafka, topic, monkeypatch):

@@ -4,13 +4,15 @@ import json
 import random
 import re
 import sys
+import time
 
 import pytest
+from confluent_kafka import Producer
 
 from barnabas.registry.editing import as_plain
 from barnabas.web.console.resend import headers_text, parse_headers
 from harness.console import Visitor
-from tests.redrive.letters import contents, form_of, run, write
+from tests.redrive.letters import contents, editor, form_of, run, write
 from tests.registry.memory import record
 
 ODD = [
@@ -72,7 +74,7 @@ def test_a_record_with_a_schema_id_is_edited_as_json_and_keeps_its_schema(kafka,
     assert run(kafka, f"resend {name} 0 0 {registry} --value", '{"id": "x"}').exit_code == 1
     assert run(kafka, f"resend {name} 0 0 {registry} --value", '{"id": 2}').exit_code == 0
     form = form_of(get, path := f"/resend?topic={name}")
-    assert (form["value"], form["value_format"]) == ('{"id":1}', "json")
+    assert (form["value"], form["value_format"]) == ('{\r\n  "id": 1\r\n}', "json")
     status, text = get(path, form | {"value": '{"id": "kept"}'})
     assert (status, "kept" in text.partition("</form>")[0]) == (400, True)
     assert get(path, form | {"value": '{"id": 3}'})[0] == 303
@@ -117,6 +119,71 @@ def test_a_mistake_sends_nothing(kafka, topic, get, options, form, message):
     assert len(kafka.records(name)) == 1
 
 
+def test_an_invalid_edit_is_opened_again_and_kept_if_the_user_gives_up(kafka, topic, tmp_path, monkeypatch):
+    kafka.produce(name := topic(), '{"price":1.10,"tags":["a b"]}')
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    shown = editor(monkeypatch, tmp_path, ("a b", 'c"'), ('c""', 'c d"'))
+    assert run(kafka, f"resend {name} 0 0 --edit").exit_code == 0
+    assert shown()[0] == '{\n  "price": 1.10,\n  "tags": [\n    "a b"\n  ]\n}\n'
+    editor(monkeypatch, tmp_path, ("1.10", "cheap"))
+    done = run(kafka, f"resend {name} 0 0 --edit")
+    [kept] = tmp_path.glob("barnabas-edit-*")
+    assert (done.exit_code, str(kept) in done.stderr, "cheap" in kept.read_text()) == (1, True, True)
+    assert [one.value for one in kafka.records(name)[1:]] == [b'{"price":1.10,"tags":["c d"]}']
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-32", "utf-8-sig"])
+def test_a_file_that_replaces_text_becomes_utf_8(kafka, topic, encoding):
+    kafka.produce(name := topic(), "old")
+    for option in ("", "--raw"):
+        run(kafka, f"resend {name} 0 0 --value-file - {option}", text="thé".encode(encoding))
+    assert [one.value for one in kafka.records(name)[1:]] == ["thé".encode(), "thé".encode(encoding)]
+
+
+def test_keys_can_be_partitioned_as_librdkafka_does(kafka, topic, get):
+    source, name, keys = topic(), topic(7), [f"k{number}" for number in range(12)]
+    producer = Producer(kafka.confluent_config)
+    for key in keys:
+        producer.produce(name, b"v", key)
+        kafka.produce(source, "v", key=key)
+    assert producer.flush(60) == 0
+    expected, option = {(one.key, one.partition) for one in kafka.records(name)}, "--partitioner librdkafka"
+    run(kafka, f"produce {name} -k : {option}", text="".join(f"{key}:v\n" for key in keys))
+    run(kafka, f"redrive {source} --to {name} --yes {option}")
+    for offset in range(3):
+        kafka.produce(name, "v", key=keys[offset], partitioner="librdkafka")
+        run(kafka, f"resend {source} 0 {offset} --to {name} {option}")
+        get(f"/resend?topic={source}&offset={offset}", {"to": name, "partitioner": "librdkafka"})
+        get(f"/produce?topic={name}", {"key": keys[offset], "partitioner": "librdkafka"})
+    found = [(one.key, one.partition) for one in kafka.records(name)]
+    assert (len(found), set(found)) == (48, expected)
+
+
+@pytest.mark.skipif(not hasattr(time, "tzset"), reason="needs tzset")
+def test_a_command_says_how_it_reads_a_time_without_a_zone(kafka, topic, monkeypatch):
+    kafka.produce(name := topic(), "v")
+    said = "2026-01-31T14:00 has no zone, so it is read as UTC, which is 2026-01-31T23:00:00+09:00 here"
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "JST-9")
+        time.tzset()
+        results = [
+            [run(kafka, f"{line} 2026-01-31T14:00{zone}").stderr for zone in ("", "+09:00")]
+            for line in (
+                f"topics purge {name} --dry-run --before-time",
+                f"redrive {name} --dry-run --from-time",
+                f"consume {name} --exit-at-end --from-time",
+                f"groups reset-offsets g --topic {name} --to-datetime",
+            )
+        ]
+    time.tzset()
+    assert [(said in bare, "no zone" in zoned) for bare, zoned in results] == [(True, False)] * 4
+    kafka.schemas.register(f"{name}-value", '{"type": "long", "logicalType": "timestamp-millis"}')
+    done = run(
+        kafka, f"produce {name} --schema-registry {kafka.schema_registry_url}", text='"2026-01-31T14:00"'
+    )
+    assert "read as UTC" in done.stderr
+
+
 def test_purge_deletes_up_to_an_offset_a_time_or_the_end(kafka, topic):
     name = topic(2)
     for number in range(8):
@@ -159,6 +226,8 @@ def test_internal_and_compacted_topics_are_refused(kafka, topic, get):
     kafka.produce(compacted := topic(cleanup_policy="compact"), "v", key="k")
     run(kafka, f"redrive {compacted} --dry-run")  # creates __consumer_offsets
     assert "cleanup.policy" in run(kafka, f"topics purge {compacted} --confirm {compacted}").stderr
+    assert "cleanup.policy" in run(kafka, f"topics purge {compacted} --dry-run").stderr
+    assert "cleanup.policy" in get(f"/purge?topic={compacted}")[1]
     for name in ("_schemas", "__consumer_offsets"):
         assert "internal topic" in run(kafka, f"topics purge {name} --confirm {name}").stderr
         for path in (f"/purge?topic={name}", f"/delete?topic={name}"):

@@ -180,7 +180,8 @@ def test_a_redrive_takes_values_and_headers_from_the_origin(either):
             assert run(kafka, f"topics purge {name} --before-offset 1 --confirm {name}").exit_code == 0
             report = redrive(kafka, f"dlq.{name}", code=int(not copies))
             shown = run(kafka, f"consume {name} --offset 3 --exit-at-end -f", "{key} {value} {headers}\n")
-            lines = [f"key {n} own=header,barnabas.redrive.letter=dlq.{name}:0:{n}" for n in range(3)]
+            stamps = "barnabas.redrive.letter=dlq.{0}:0:{1},barnabas.redrive.record={0}:0:{1}"
+            lines = [f"key {n} own=header,{stamps.format(name, n)}" for n in range(3)]
             if copies:
                 assert report["lost_headers"] == 1
                 assert shown.stdout.splitlines() == [lines[0].replace("own=header,", ""), *lines[1:]]

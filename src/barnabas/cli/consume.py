@@ -124,7 +124,10 @@ class Start:
     help="Where to start; -N is N records before the end.  [default: latest]",
 )
 @click.option(
-    "--from-time", type=Moment(), metavar="TIME", help="Start at the first record at or after TIME."
+    "--from-time",
+    type=Moment(),
+    metavar="TIME",
+    help="Start at the first record at or after TIME, by default in UTC.",
 )
 @click.option("--max-messages", "-n", type=click.IntRange(1), metavar="N", help="Stop after N records.")
 @click.option(

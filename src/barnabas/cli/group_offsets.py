@@ -91,7 +91,12 @@ _topic_option = click.option(
 @click.option("--to-current", is_flag=True, help="To the committed offset, or else the latest.")
 @click.option("--to-offset", type=click.IntRange(0), metavar="N", help="To this offset.")
 @click.option("--shift-by", type=int, metavar="N", help="Add N to the committed offset; may be negative.")
-@click.option("--to-datetime", type=Moment(), metavar="TIME", help="To the first record at or after TIME.")
+@click.option(
+    "--to-datetime",
+    type=Moment(),
+    metavar="TIME",
+    help="To the first record at or after TIME, by default in UTC.",
+)
 @click.option(
     "--by-duration", type=Duration(), metavar="DURATION", help="To this long before now, such as PT1H."
 )

@@ -7,10 +7,11 @@ import click
 
 from barnabas import __version__
 from barnabas.cli.command_config import client_options, command_config_option
-from barnabas.cli.output import warn_once
+from barnabas.cli.output import print_notice, warn_once
 from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError, ConnectionLostError
+from barnabas.client.partitioner import PARTITIONERS
 
 # ParamType is generic only in newer releases of click, and only for type checkers.
 if TYPE_CHECKING:
@@ -91,7 +92,7 @@ class Moment(ParamType):
         from barnabas.cli.record_text import parse_time
 
         try:
-            return parse_time(value)
+            return parse_time(value, (lambda _: None) if ctx and ctx.resilient_parsing else print_notice)
         except ValueError as error:
             self.fail(str(error), param, ctx)
 
@@ -142,6 +143,29 @@ partitions_option = click.option(
 )
 
 
+partitioner_option = click.option(
+    "--partitioner",
+    type=click.Choice(PARTITIONERS),
+    default="java",
+    show_default=True,
+    help="Choose a key's partition as these clients do: by murmur2 or by CRC-32.",
+)
+
+
+def letter_options(command: Command) -> Command:
+    """Add the options of the commands that send dead letters to their origins."""
+    command = click.option(
+        "--group",
+        "-g",
+        type=GroupName(),
+        default="",
+        help="The group that keeps which letters were sent.  [default: barnabas-redrive-TOPIC]",
+    )(partitioner_option(command))
+    return click.option(
+        "--superseded", is_flag=True, help="Send a letter even if a compacted origin has a newer value."
+    )(command)
+
+
 def selection_options(command: Command) -> Command:
     """Add the options for the fields `partitions`, `before_offset` and `before_time_ms` of a `Selection`."""
     command = click.option(
@@ -149,7 +173,7 @@ def selection_options(command: Command) -> Command:
         "before_time_ms",
         type=Moment(),
         metavar="TIME",
-        help="Stop before the first record at or after TIME.",
+        help="Stop before the first record at or after TIME, by default in UTC.",
     )(command)
     command = click.option(
         "--before-offset", type=click.IntRange(0), metavar="N", help="Stop before this offset."

@@ -21,6 +21,7 @@ from barnabas.cli.options import (
     bootstrap_option,
     connect,
     output_option,
+    partitioner_option,
 )
 from barnabas.cli.output import print_json, print_notice, warn_once
 from barnabas.cli.progress import Progress
@@ -98,7 +99,8 @@ class Delivered:
 )
 @click.option("--header", "-H", "headers", type=KeyValue(), multiple=True, help="A header for every record.")
 @click.option("--null", type=Escaped(), metavar="TEXT", help="A key or value that stands for null.")
-@click.option("--partition", "-p", type=click.IntRange(0), metavar="N", help="Default: by key, as Java does.")
+@click.option("--partition", "-p", type=click.IntRange(0), metavar="N", help="Default: by key.")
+@partitioner_option
 @click.option("--repartition", is_flag=True, help="Ignore the partitions in JSON input.")
 @click.option(
     "--acks",
@@ -163,6 +165,7 @@ def command(
     timeout: float,
     output: str,
     repartition: bool = False,
+    partitioner: str = "java",
     **schema_options: Any,
 ) -> None:
     """Write records to TOPIC, from FILE or standard input.
@@ -175,6 +178,7 @@ def command(
       barnabas consume a --from-beginning --exit-at-end -o json |
         barnabas produce b --input json --repartition
       barnabas produce orders orders.jsonl --schema-registry localhost:8081 --value-schema order.avsc
+      barnabas produce orders orders.jsonl --proto protos/ --value-message shop.Order
     """
     if idempotent and _ACKS[acks] != -1:
         raise click.UsageError("--idempotent needs --acks all")
@@ -193,6 +197,7 @@ def command(
             idempotent=idempotent,
             batch_bytes=batch_bytes,
             on_delivered=delivered.add,
+            partitioner=partitioner,
         )
         _check_partition(partition, producer.partitions)
         if input_format == "json":

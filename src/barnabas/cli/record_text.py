@@ -8,6 +8,7 @@ import base64
 import binascii
 import json
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -115,7 +116,7 @@ def timestamp_text(timestamp_ms: int) -> str:
     return moment.strftime("%Y-%m-%dT%H:%M:%S.") + f"{timestamp_ms % 1000:03d}Z"
 
 
-def parse_time(text: str) -> int:
+def parse_time(text: str, warn: Callable[[str], None] = lambda _: None) -> int:
     """Parse epoch milliseconds or an ISO 8601 time (UTC by default) into epoch milliseconds.
 
     Raises:
@@ -128,7 +129,11 @@ def parse_time(text: str) -> int:
     except ValueError:
         raise ValueError(f"{text!r} is neither milliseconds nor an ISO 8601 time") from None
     if moment.tzinfo is None:
-        moment = moment.replace(tzinfo=UTC)
+        moment, local = moment.replace(tzinfo=UTC), ""
+        with suppress(OverflowError, OSError, ValueError):
+            if (here := moment.astimezone()).utcoffset():
+                local = f", which is {here.isoformat()} here"
+        warn(f"{text} has no zone, so it is read as UTC{local}")
     return int(moment.timestamp() * 1000)
 
 

@@ -1,13 +1,24 @@
 """`barnabas resend`: write a record again, unchanged or edited."""
 
-from collections.abc import Callable
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
 import click
 
-from barnabas.cli.options import Bootstrap, KeyValue, TopicName, bootstrap_option, connect, output_option
-from barnabas.cli.output import print_json, print_line
+from barnabas.base.text import decode_text
+from barnabas.cli.options import (
+    Bootstrap,
+    KeyValue,
+    TopicName,
+    bootstrap_option,
+    connect,
+    letter_options,
+    output_option,
+)
+from barnabas.cli.output import print_json, print_line, print_warnings, warn_once
 from barnabas.cli.record_text import RECORD_BYTES_MAX, record_document
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.schema_options import (
@@ -17,6 +28,9 @@ from barnabas.cli.schema_options import (
     registry_client,
     registry_options,
 )
+from barnabas.client.cluster import Cluster
+from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.redrive import Item, mark_resent, prepare_letter
 from barnabas.client.resend import Copy, resend
 from barnabas.client.selection import read_record
 from barnabas.registry import editing, serde
@@ -27,6 +41,7 @@ if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
 
 _NUMBER = click.IntRange(0, 2**63 - 1)
+_ERROR_LINE = "# Correct this, or quit without saving (lines count from the next): "
 
 
 @click.command()
@@ -35,10 +50,19 @@ _NUMBER = click.IntRange(0, 2**63 - 1)
 @click.argument("offset", type=_NUMBER)
 @click.option("--to", type=TopicName(), help="The topic to write to.  [default: TOPIC]")
 @click.option(
+    "--to-origin", is_flag=True, help="Send a dead letter's record to its origin, as a redrive does."
+)
+@click.option(
+    "--prefer",
+    type=click.Choice(["origin", "letter"]),
+    help="With --to-origin: whose version to start from if they differ.  [default: origin]",
+)
+@letter_options
+@click.option(
     "--to-partition",
     type=_NUMBER,
     metavar="N",
-    help="Default: the same one, unless the topic or key changes.",
+    help="Default: the same one, or a letter's original one; by key if the key or topic is another.",
 )
 @click.option("--key", metavar="TEXT", help="A new key.")
 @click.option("--null-key", is_flag=True, help="Send it without a key.")
@@ -79,6 +103,11 @@ def command(
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
+    to_origin: bool = False,
+    prefer: str | None = None,
+    superseded: bool = False,
+    group: str = "",
+    partitioner: str = "java",
 ) -> None:
     """Write the record at OFFSET of a partition again, with its key and headers.
 
@@ -86,9 +115,9 @@ def command(
 
     \b
     Examples:
-      barnabas resend orders 0 17
       barnabas resend orders 0 17 --to orders-test --header source=replay
       barnabas resend orders 0 17 --edit --schema-registry http://localhost:8081
+      barnabas resend orders-dlt 0 3 --edit --to-origin
       barnabas resend orders 0 17 --value '{"id": 7}' --proto order.proto
     """
     if sum((value is not None, value_file is not None, edit, tombstone)) > 1:
@@ -97,37 +126,59 @@ def command(
         raise click.UsageError("give only one of --key and --null-key")
     if raw and (schema_registry or protos):
         raise click.UsageError("--raw excludes --schema-registry and --proto")
+    if to if to_origin else prefer or superseded:
+        raise click.UsageError("--prefer and --superseded need --to-origin, which excludes --to")
     messages = local_messages(protos, key_message, value_message)
     find = registry_client(schema_registry, timeout).by_id if schema_registry else None
     with connect(bootstrap_server, timeout) as cluster:
-        record = read_record(cluster, topic, partition, offset)
+        source: ConsumedRecord | Copy
+        source = record = read_record(cluster, topic, partition, offset)
+        if to_origin:
+            item = _letter(cluster, record, prefer=prefer or "origin", group=group, superseded=superseded)
+            source, to, record = item.stamped(), item.destination, record._replace(key=item.copy.key)
     given = {"key": _bytes(key), "value": _read(value_file) if value_file else _bytes(value)}
-    parts = {"key": None if null_key else record.key, "value": None if tombstone else record.value}
+    parts = {"key": None if null_key else source.key, "value": None if tombstone else source.value}
+    style = Style(map_entries=map_entries, warn=warn_once())
     for name, new in given.items():
-        if new is None and not (edit and name == "value"):
-            continue
-        try:
-            old = _editable(parts[name], messages.get(name), find, Style(map_entries=map_entries), raw=raw)
-            if new is None:
-                parts[name] = old.edited(_run_editor(old))
-            else:
-                parts[name] = old.edited(new.decode("utf-8-sig")) if old.form == "json" else new
-        except (DataError, UnicodeError) as error:
-            raise CommandFailed(f"cannot change the {name}: {error}") from None
+        if new is not None or (edit and name == "value"):
+            with _changing(name):
+                old = _editable(parts[name], messages.get(name), find, style, raw=raw)
+                parts[name] = _changed(old, new, raw=raw)
     dropped = {*removed, *(name for name, _ in headers)}
-    kept = [one for one in record.headers if one[0] not in dropped]
+    kept = [one for one in source.headers if one[0] not in dropped]
     copy = Copy(parts["key"], parts["value"], kept + [(name, _bytes(text)) for name, text in headers])
     if dry_run:
-        fields: dict[str, Any] = copy._asdict()
-        document = record_document(record._replace(**fields))
-        print_json({"topic": to or topic} | {name: document[name] for name in fields}, indent=None)
+        _print_copy(record, copy, to or topic)
         return
     with connect(bootstrap_server, timeout) as cluster:  # an editor may outlast an idle connection
-        partition, offset = resend(cluster, record, copy, to or topic, to_partition)
+        partition, offset = resend(cluster, record, copy, to or topic, to_partition, partitioner=partitioner)
+        print_warnings(filter(None, [mark_resent(cluster, record, copy, to or topic, group)]))
     if output == "json":
         print_json({"topic": to or topic, "partition": partition, "offset": offset})
     else:
         print_line(f"written to {to or topic}-{partition} at offset {offset}")
+
+
+def _letter(cluster: Cluster, record: ConsumedRecord, **options: Any) -> Item:
+    item, warnings = prepare_letter(cluster, record, **options)
+    if not item.is_sent:
+        raise CommandFailed("its compacted origin has since changed or deleted the key; see --superseded")
+    print_warnings(warnings)
+    return item
+
+
+@contextmanager
+def _changing(name: str) -> Iterator[None]:
+    try:
+        yield
+    except (DataError, UnicodeError) as error:
+        raise CommandFailed(f"cannot change the {name}: {error}") from None
+
+
+def _print_copy(record: ConsumedRecord, copy: Copy, topic: str) -> None:
+    fields: dict[str, Any] = copy._asdict()
+    document = record_document(record._replace(**fields))
+    print_json({"topic": topic} | {name: document[name] for name in fields}, indent=None)
 
 
 def _bytes(text: str | None) -> bytes | None:
@@ -138,6 +189,19 @@ def _read(file: IO[bytes]) -> bytes:
     if len(data := file.read(RECORD_BYTES_MAX + 1)) > RECORD_BYTES_MAX:
         raise CommandFailed(f"the new value is larger than {RECORD_BYTES_MAX >> 20} MiB")
     return data
+
+
+def _changed(old: editing.Editable, new: bytes | None, *, raw: bool) -> bytes | None:
+    """Return what replaces `old`: `new`, or for None what the user edits. Text replaces text as UTF-8."""
+    if new is None:
+        return _run_editor(old if raw else editing.for_editor(old))
+    if old.form == "json":
+        return old.edited(decode_text(new))
+    with suppress(UnicodeDecodeError):
+        if old.form == "text" and not raw and (text := decode_text(new).encode()) != new and 0 not in text:
+            print_warnings(["converting the text to UTF-8 without a byte order mark; --raw keeps every byte"])
+            return text
+    return new
 
 
 def _editable(
@@ -157,9 +221,21 @@ def _editable(
     return editing.as_plain(data)
 
 
-def _run_editor(old: editing.Editable) -> str:
-    """Return the edited text, without the line end that editors add."""
-    edited = click.edit(f"{old.text}\n", extension=".json" if old.form == "json" else ".txt")
-    if edited is None:
+def _run_editor(old: editing.Editable) -> bytes | None:
+    """Return the edited data. An invalid edit is opened again, and kept in a file if the user gives up."""
+    text, head, extension = old.text, "", ".json" if old.form == "json" else ".txt"
+    while (saved := click.edit(f"{head}{text}\n", extension=extension)) is not None:
+        before, text = text, saved.removesuffix("\n")  # editors add a line end
+        if head and text.startswith(_ERROR_LINE):
+            text = text.partition("\n")[2]
+        try:
+            return old.edited(text)
+        except DataError as error:
+            if head and text == before:
+                break
+            head = f"{_ERROR_LINE}{' '.join(str(error).split())}\n"
+    if not head:
         raise CommandFailed("the editor saved nothing, so nothing was sent")
-    return edited.removesuffix("\n")
+    with tempfile.NamedTemporaryFile(prefix="barnabas-edit-", suffix=extension, delete=False) as file:
+        file.write(text.encode())
+    raise DataError(f"{head.removeprefix(_ERROR_LINE).strip()}; your edit is in {file.name}")

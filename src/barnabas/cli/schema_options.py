@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import click
 
+from barnabas.base.text import decode_text
 from barnabas.cli.output import print_notice
 from barnabas.cli.record_text import InputError, InputRecord, record_document
 from barnabas.cli.root import CommandFailed
@@ -32,6 +33,15 @@ registry_option = click.option(
 )
 
 
+_proto_option = click.option(
+    "--proto",
+    "protos",
+    type=click.Path(exists=True, path_type=Path),
+    multiple=True,
+    help="Use Protobuf without a registry, by a .proto file, a folder of them or a descriptor set.",
+)
+
+
 def registry_options(command: Callable[..., None]) -> Callable[..., None]:
     map_entries_option = click.option(
         "--map-entries",
@@ -49,13 +59,7 @@ def proto_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="NAME",
             help=f"With --proto: the {part}'s message.  [default: {default}]",
         )(command)
-    return click.option(
-        "--proto",
-        "protos",
-        type=click.Path(exists=True, path_type=Path),
-        multiple=True,
-        help="Decode Protobuf without a registry, by a .proto file, a folder of them or a descriptor set.",
-    )(command)
+    return _proto_option(command)
 
 
 def local_messages(paths: Sequence[Path], key: str | None, value: str | None) -> dict[str, "LocalMessage"]:
@@ -161,7 +165,7 @@ def decoding_renderer(
 def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
     for part, default in (("key", "keys are not encoded"), ("value", "TOPIC-value")):
         command = click.option(
-            f"--{part}-message", metavar="NAME", help="The Protobuf message.  [default: the first]"
+            f"--{part}-message", metavar="NAME", help="The Protobuf message.  [default: a schema's first]"
         )(command)
         command = click.option(
             f"--{part}-schema",
@@ -173,17 +177,25 @@ def encoding_options(command: Callable[..., None]) -> Callable[..., None]:
             metavar="NAME",
             help=f"Encode {part}s with this subject's latest schema.  [default: {default}]",
         )(command)
-    return registry_options(command)
+    return registry_options(_proto_option(command))
 
 
 class Encoder:
-    """Serializes JSON input with registry schemas. `parts` lists the encoded fields ("key", "value")."""
+    """Serializes JSON input with schemas. `parts` lists the encoded fields ("key", "value")."""
 
     def __init__(self, topic: str, timeout_s: float, options: dict[str, Any]) -> None:
         self._encoders: dict[str, Callable[..., bytes]] = {}
-        given = [name for name, value in options.items() if value is not None]
+        given = [name for name, value in options.items() if value not in (None, ())]
+        if "protos" in given:
+            if others := [name for name in given if name not in ("protos", "key_message", "value_message")]:
+                raise click.UsageError(f"--proto excludes --{others[0].replace('_', '-')}")
+            found = local_messages(options["protos"], options["key_message"], options["value_message"])
+            self._encoders = {part: functools.partial(_encode_local, one) for part, one in found.items()}
+            self.parts = list(found)
+            return
         if given and "schema_registry" not in given:
-            raise click.UsageError(f"--{given[0].replace('_', '-')} needs --schema-registry")
+            other = " or --proto" * given[0].endswith("message")
+            raise click.UsageError(f"--{given[0].replace('_', '-')} needs --schema-registry{other}")
         self.parts = [part for part in ("key", "value") if any(name.startswith(part) for name in given)]
         if not given:
             return
@@ -210,11 +222,17 @@ class Encoder:
             if (data := getattr(record, part)) is not None:
                 try:
                     named = {"message": name} if (name := getattr(record, f"{part}_message")) else {}
-                    encoded: dict[str, Any] = {part: encode(data.decode("utf-8-sig"), **named)}
+                    encoded: dict[str, Any] = {part: encode(decode_text(data), **named)}
                 except ValueError as error:
                     raise InputError(f"the {part} does not fit its schema: {error}") from None
                 record = replace(record, **encoded)
         return record
+
+
+def _encode_local(chosen: "LocalMessage", text: str, message: str | None = None) -> bytes:
+    if message is not None and not f".{chosen.name}".endswith(f".{message}"):
+        raise ValueError(f"it is a {message}, not a {chosen.name}")
+    return chosen.encode(text, b"")
 
 
 def _warn(text: str) -> None:

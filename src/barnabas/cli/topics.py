@@ -210,6 +210,8 @@ def purge_topic(
     with connect(bootstrap_server, timeout) as cluster:
         topic_id = user_topic(cluster, topic).topic_id
         spans = {number: one for number, one in Selection(**bounds).spans(cluster, topic).items() if one}
+        if spans:
+            purge.check_policy(cluster, topic)
         if spans and output == "plain":
             headings = ("Partition", "First deleted", "Last deleted", "Offsets")
             rows = [(number, one[0], one[-1], len(one)) for number, one in spans.items()]

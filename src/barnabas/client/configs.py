@@ -207,6 +207,17 @@ def describe_if_possible(cluster: Cluster, resource: Resource) -> list[Config] |
         raise
 
 
+def topic_values(cluster: Cluster, topic: str) -> dict[str, str]:
+    """Return a topic's effective configs, or none if the user or the broker cannot describe them."""
+    try:
+        found = describe_if_possible(cluster, Resource(kind=ConfigResourceType.TOPIC, name=topic))
+    except BrokerError as error:
+        if error.code != ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        return {}
+    return {one.name: one.value or "" for one in found or ()}
+
+
 def alter(
     cluster: Cluster, resource: Resource, alterations: Sequence[Alteration], *, validate_only: bool = False
 ) -> None:

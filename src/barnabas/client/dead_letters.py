@@ -1,4 +1,4 @@
-"""Reads a dead letter's origin from the headers that share groups, Spring Kafka and Kafka Connect add.
+"""Reads what a dead letter reports about a record, from the headers that its writer added.
 
 A record that failed twice has two sets of headers. The newest set names the topic whose consumer wrote this
 letter, so that set is used and removed. An older set stays, and a second redrive can follow it.
@@ -12,36 +12,67 @@ from barnabas.client.consumer import ConsumedRecord
 Headers = tuple[tuple[str, bytes | None], ...]
 
 _TOPIC_NAME: Final = re.compile(rb"[A-Za-z0-9._-]{1,249}")
+_CAUSED_BY: Final = b"\nCaused by: "
+_SPRING_GROUP: Final = "kafka_dlt-original-consumer-group"
 
 
 class _Format(NamedTuple):
     """One product's headers.
 
     Attributes:
-        origin: the prefix of the headers `topic`, `partition` and `offset`.
+        origin: the prefix of the headers `topic`, `partition`, `offset` and `timestamp`.
         added: the prefixes of all headers that the product adds.
-        error: the header that describes the failure.
+        errors: the headers with an exception's class and message, the innermost exception first.
         is_binary: numbers are big-endian integers instead of decimal text.
         is_chain: repeated headers are the steps through retry topics, and the first names the main topic.
+        is_prepended: the product's headers come before the record's own.
     """
 
     origin: str
     added: tuple[str, ...]
-    error: str
+    errors: tuple[tuple[str, str], ...]
+    group: str = ""
     is_binary: bool = False
     is_chain: bool = False
+    is_prepended: bool = False
 
 
-_SHARE_GROUP: Final = _Format("__dlq.errors.", ("__dlq.errors.",), "__dlq.errors.message")
+def _spring_errors(*prefixes: str) -> tuple[tuple[str, str], ...]:
+    return tuple((f"{one}exception-fqcn", f"{one}exception-message") for one in prefixes)
+
+
+_SHARE_GROUP: Final = _Format(
+    "__dlq.errors.", ("__dlq.errors.",), (("__dlq.errors.message", ""),), "__dlq.errors.group"
+)
 _FORMATS: Final = {
     f"{one.origin}topic": one
     for one in (
         _SHARE_GROUP,
-        _Format("__connect.errors.", ("__connect.errors.",), "__connect.errors.exception.message"),
+        _Format(
+            "__connect.errors.",
+            ("__connect.errors.",),
+            (("__connect.errors.exception.class.name", "__connect.errors.exception.message"),),
+        ),
+        _Format(
+            "__streams.errors.",
+            ("__streams.errors.",),
+            (("__streams.errors.exception", "__streams.errors.message"),),
+        ),
+        _Format(
+            "dead-letter-",
+            ("dead-letter-", "deserialization-failure-"),
+            (
+                ("dead-letter-cause-class-name", "dead-letter-cause"),
+                ("dead-letter-exception-class-name", "dead-letter-reason"),
+            ),
+            is_prepended=True,
+        ),
+        _Format("x-original-", ("x-original-", "x-exception-"), _spring_errors("x-"), is_binary=True),
         _Format(
             "kafka_dlt-original-",
             ("kafka_dlt-", "springDeserializerException"),
-            "kafka_dlt-exception-message",
+            _spring_errors("kafka_dlt-", "kafka_dlt-key-"),
+            _SPRING_GROUP,
             is_binary=True,
         ),
         _Format(
@@ -50,16 +81,30 @@ _FORMATS: Final = {
                 "kafka_original-",
                 "kafka_exception-",
                 "kafka_key-exception-",
-                "kafka_dlt-original-consumer-group",
+                _SPRING_GROUP,
                 "retry_topic-",
                 "springDeserializerException",
             ),
-            "kafka_exception-message",
+            _spring_errors("kafka_", "kafka_key-"),
+            _SPRING_GROUP,
             is_binary=True,
             is_chain=True,
         ),
     )
 }
+BINARY_NUMBERS: Final = frozenset(
+    [
+        *(
+            one.origin + name
+            for one in _FORMATS.values()
+            if one.is_binary
+            for name in ("partition", "offset", "timestamp")
+        ),
+        *(f"retry_topic-{name}" for name in ("attempts", "original-timestamp", "backoff-timestamp")),
+        "kafka_deliveryAttempt",
+    ]
+)
+"""The headers that hold big-endian integers."""
 
 
 class Letter(NamedTuple):
@@ -68,7 +113,9 @@ class Letter(NamedTuple):
     Attributes:
         topic, partition, offset: the origin; "" or None where a header is absent or malformed.
         key, value, headers: the letter's, without what its writer added.
+        error: the root cause, as a class and a message.
         lacks_headers: the writer does not copy the record's own headers.
+        timestamp_ms: the record's timestamp, which only Spring reports.
     """
 
     topic: str
@@ -79,6 +126,18 @@ class Letter(NamedTuple):
     headers: Headers
     error: str = ""
     lacks_headers: bool = False
+    group: str = ""
+    timestamp_ms: int | None = None
+
+    @property
+    def exception(self) -> str:
+        """The class of the root cause, or a share group's reason."""
+        return self.error.partition(":")[0][:200]
+
+    @property
+    def exception_names(self) -> set[str]:
+        """The names that select the exception: with and without its package."""
+        return {self.exception, self.exception.rpartition(".")[2]} - {""}
 
 
 def parse_letter(record: ConsumedRecord) -> Letter:
@@ -88,22 +147,34 @@ def parse_letter(record: ConsumedRecord) -> Letter:
     if not found:
         return Letter("", None, None, key, value, headers)
     kind = found[-1]
-    values = dict(reversed(headers) if kind.is_chain else headers)
-    name = values[f"{kind.origin}topic"] or b""
+    added = [(at, *one) for at, one in enumerate(headers) if one[0].startswith(kind.added)]
+    added = added[::-1] if kind.is_prepended else added  # the newest last
+    newest = {name: data or b"" for _, name, data in added}
+    values = {name: data or b"" for _, name, data in reversed(added)} if kind.is_chain else newest
+    name = values[f"{kind.origin}topic"]
     topic = name.decode() if _TOPIC_NAME.fullmatch(name) else ""
-    partition = _number(values.get(f"{kind.origin}partition"), 4, kind)
-    offset = _number(values.get(f"{kind.origin}offset"), 8, kind)
-    if kind is _SHARE_GROUP:
-        group = values.get("__dlq.errors.group") or b""
-        if key == group + f":{topic}:{partition}:{offset}".encode():  # placeholders of a compacted queue
-            key, value = None, value or None
-    if kind.is_chain or found.count(kind) == 1:
-        own = tuple(one for one in headers if not one[0].startswith(kind.added))
-    else:
-        newest = {name: at for at, (name, _) in enumerate(headers) if name.startswith(kind.added)}
-        own = tuple(one for at, one in enumerate(headers) if newest.get(one[0]) != at)
-    error = (dict(headers).get(kind.error) or b"")[:200].decode(errors="replace")
-    return Letter(topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP)
+    partition, offset, timestamp_ms = (
+        _number(values.get(kind.origin + field), size_bytes, kind)
+        for field, size_bytes in (("partition", 4), ("offset", 8), ("timestamp", 8))
+    )
+    group = values.get(kind.group, b"")
+    if kind is _SHARE_GROUP and key == group + f":{topic}:{partition}:{offset}".encode():
+        key, value = None, value or None  # placeholders of a compacted queue
+    is_one_set = kind.is_chain or found.count(kind) == 1
+    removed = {at for at, _, _ in added} if is_one_set else {*{name: at for at, name, _ in added}.values()}
+    own = tuple(one for at, one in enumerate(headers) if at not in removed)
+    error, group_id = (one[:1000].decode(errors="replace") for one in (_root_cause(newest, kind), group))
+    return Letter(
+        topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP, group_id, timestamp_ms
+    )
+
+
+def _root_cause(values: dict[str, bytes], kind: _Format) -> bytes:
+    for name, trace in values.items():
+        if name.endswith("stacktrace") and _CAUSED_BY in trace:
+            return trace.rpartition(_CAUSED_BY)[2].partition(b"\n\t")[0].strip()
+    texts = (b": ".join(filter(None, map(values.get, names))) for names in kind.errors)
+    return next(filter(None, texts), b"")
 
 
 def _number(data: bytes | None, size_bytes: int, kind: _Format) -> int | None:

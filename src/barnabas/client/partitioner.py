@@ -1,9 +1,11 @@
-"""The Java producer's default partitioner, so that a key maps to the same partition in both clients.
+"""The default partitioners of Java and librdkafka, so that a key maps to the same partition as there.
 
-The partition is murmur2 of the key, made positive, modulo the partition count. Python's hash differs between
-processes, and librdkafka defaults to CRC-32.
+Java takes murmur2 of the key, made positive, and librdkafka takes CRC-32, each modulo the partition count.
 """
 
+import zlib
+
+PARTITIONERS = ("java", "librdkafka")
 _MASK = 0xFFFFFFFF
 _SEED = 0x9747B28C
 _MULTIPLIER = 0x5BD1E995
@@ -26,5 +28,5 @@ def murmur2(data: bytes) -> int:
     return value ^ (value >> 15)
 
 
-def partition_of(key: bytes, partitions: int) -> int:
-    return (murmur2(key) & 0x7FFFFFFF) % partitions
+def partition_of(key: bytes, partitions: int, partitioner: str = "java") -> int:
+    return (zlib.crc32(key) if partitioner == "librdkafka" else murmur2(key) & 0x7FFFFFFF) % partitions

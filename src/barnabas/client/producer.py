@@ -70,8 +70,9 @@ class Accumulator:
         codec: Codec = Codec.NONE,
         producer: tuple[int, int] = _NO_PRODUCER,
         batch_bytes: int = DEFAULT_BATCH_BYTES,
+        partitioner: str = "java",
     ) -> None:
-        self._codec = codec
+        self._codec, self._partitioner = codec, partitioner
         self._producer = producer
         self._batch_bytes = batch_bytes
         self._partitions = [_Partition() for _ in range(partitions)]
@@ -79,10 +80,10 @@ class Accumulator:
         self.ready_bytes = 0
 
     def choose_partition(self, key: bytes | None) -> int:
-        """Return the key's partition as Java hashes it or, without a key, the sticky partition (KIP-480)."""
+        """Return the key's partition or, without a key, the sticky partition (KIP-480)."""
         if key is None:
             return self._sticky
-        return partition_of(key, len(self._partitions))
+        return partition_of(key, len(self._partitions), self._partitioner)
 
     def add(
         self, partition: int, timestamp_ms: int, key: bytes | None, value: bytes | None, headers: Headers
@@ -165,6 +166,7 @@ class Producer:
         batch_bytes: int = DEFAULT_BATCH_BYTES,
         on_delivered: Callable[[int, int, int], None] | None = None,
         identity: tuple[int, int] | None = None,
+        partitioner: str = "java",
     ) -> None:
         self._cluster = cluster
         self._topic = topic.name
@@ -176,7 +178,7 @@ class Producer:
         self.partitions = len(topic.partitions)
         self.idempotent = producer != _NO_PRODUCER
         self.accumulator = Accumulator(
-            self.partitions, codec=codec, producer=producer, batch_bytes=batch_bytes
+            self.partitions, codec=codec, producer=producer, batch_bytes=batch_bytes, partitioner=partitioner
         )
         self._in_flight: dict[int, deque[list[PendingBatch]]] = {}
         self._failed: list[PendingBatch] = []

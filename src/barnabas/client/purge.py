@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from barnabas.base.errors import ErrorCode
-from barnabas.client import admin
+from barnabas.client import admin, configs
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import user_topic
@@ -26,6 +26,13 @@ def _check(cluster: Cluster, topic: str, topic_id: bytes, confirmation: str) -> 
         raise ClientError(f"{topic} was recreated since the preview; nothing was deleted")
     if confirmation.strip() != topic:
         raise ClientError(f"the confirmation is not the topic's name, {topic}; nothing was deleted")
+
+
+def check_policy(cluster: Cluster, topic: str) -> None:
+    """Raise the error that a purge would get for the topic's `cleanup.policy`, so a preview can show it."""
+    policy = configs.topic_values(cluster, topic).get("cleanup.policy", "")
+    if "compact" in policy and "delete" not in policy:
+        raise BrokerError(ErrorCode.POLICY_VIOLATION, topic, _REASONS[ErrorCode.POLICY_VIOLATION])
 
 
 def delete_topic(cluster: Cluster, topic: str, topic_id: bytes, confirmation: str) -> None:

@@ -5,41 +5,66 @@ any interruption the next preview knows which letters may arrive twice. A previe
 without writing. The ends of the range are fixed beforehand, so letters that fail again cause no loop.
 """
 
+import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter, parse_letter
-from barnabas.client.errors import BrokerError, error_name
-from barnabas.client.redrive_progress import PartitionProgress, ProgressStore, default_group
+from barnabas.client.errors import BrokerError, ClientError, error_name
+from barnabas.client.origins import CLOCK_SKEW_MS, NOT_AVAILABLE, PAUSE_RECORDS, Origins, SentRecords
+from barnabas.client.redrive_progress import (
+    PartitionProgress,
+    ProgressStore,
+    default_group,
+    route_of,
+    route_parts,
+)
 from barnabas.client.resend import Copy, Sender
 from barnabas.client.selection import Selection, is_internal, read_offsets, user_topic
 from barnabas.security.resources import Operation
 
 LETTER_HEADER: Final = "barnabas.redrive.letter"
-"""Names the letter that a record was sent from, as TOPIC:PARTITION:OFFSET, so consumers can deduplicate."""
+"""Names the letter that a record was sent from, as TOPIC:PARTITION:OFFSET."""
 
+RECORD_HEADER: Final = "barnabas.redrive.record"
+"""Names the record that first failed in the same way, so a consumer that has handled it can drop the copy."""
+
+NO_ORIGIN: Final = "?"
+SENT_BEFORE: Final = "Its record was sent before."
 CHUNK_LETTERS: Final = 1000
 _CHUNK_BYTES: Final = 16 << 20
 _NAMES_MAX: Final = 1000
-"""Limits the distinct destinations, which the letters choose."""
+"""Limits the distinct destinations and exceptions, which the letters choose."""
 
-_CLOCK_SKEW_MS: Final = 1000
-_NOT_AVAILABLE: Final = (
-    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
-    ErrorCode.INVALID_TOPIC_EXCEPTION,
-)
+FACTS: Final = {
+    "same_record": "Left out because another letter sends the same record",
+    "superseded": "Left out because the compacted origin has since changed or deleted the key",
+    "overwrites": "Replacing a newer value or reviving a deleted key in the compacted origin",
+    "unchecked": "Not checked for a newer value, which needs Read and DescribeConfigs on the origin",
+    "differs": "Different from the record in the origin; the letter's version is used",
+    "restored": "Different from the record in the origin; the origin's version is used",
+    "unrestored": "Used in the letter's version, because the origin cannot supply the record",
+    "newer_origin": "Read from a newer record; its producer's clock was ahead, or its topic was recreated",
+    "sent_elsewhere": "Already sent to another topic",
+    "untracked": "Possibly a repeated record, because there are too many letters to compare",
+}
+"""What may surprise the user about a letter, by its key in JSON output."""
 
 
 @dataclass(slots=True)
 class Item:
-    """A selected letter that was not sent before. It either has a `problem`, or its `copy` is sent."""
+    """A selected letter that was not sent before, and the `copy` to send unless it has a `problem`.
+
+    Attributes:
+        original: the record that failed, if its origin still has it.
+        facts: keys of FACTS.
+    """
 
     record: ConsumedRecord
     letter: Letter
@@ -49,6 +74,28 @@ class Item:
     problem: str = ""
     is_from_origin: bool = False
     lost_headers: bool = False
+    original: ConsumedRecord | None = None
+    facts: list[str] = field(default_factory=list)
+
+    @property
+    def is_sent(self) -> bool:
+        return self.is_done and "same_record" not in self.facts
+
+    @property
+    def is_done(self) -> bool:
+        """Whether this or another letter sends the record."""
+        return not self.problem and "superseded" not in self.facts
+
+    def stamped(self) -> Copy:
+        """Return the copy, with the headers that name the letter and the record."""
+        (key, value, headers), stamps = self.copy, {}
+        for name, place in ((LETTER_HEADER, self.record[:3]), (RECORD_HEADER, self.letter[:3])):
+            if place[0] and None not in place:
+                stamps[name] = ":".join(map(str, place)).encode()
+        first = dict(headers).get(RECORD_HEADER) or b""
+        if first.startswith(f"{self.letter.topic}:".encode()):  # applications forward headers to other topics
+            stamps[RECORD_HEADER] = first
+        return Copy(key, value, [*(one for one in headers if one[0] not in stamps), *stamps.items()])
 
 
 @dataclass(slots=True)
@@ -59,6 +106,7 @@ class Tally:
         offsets: how many of the selected offsets were passed.
         sent: destination -> letters.
         failed: problem -> letters.
+        facts, exceptions: a key of FACTS, or a root cause's class -> letters.
         unrecorded: letters that were sent, but are recorded as unsure for lack of room.
         twice: partition -> the span of the sent letters that an interrupted redrive may have sent too.
     """
@@ -72,6 +120,11 @@ class Tally:
     returned: int = 0
     unrecorded: int = 0
     twice: dict[int, range] = field(default_factory=dict)
+    facts: Counter[str] = field(default_factory=Counter)
+    exceptions: Counter[str] = field(default_factory=Counter)
+
+    def warnings(self) -> list[str]:
+        return [f"{text}: {self.facts[name]:,}." for name, text in FACTS.items() if self.facts[name]]
 
     def notes(self) -> list[str]:
         """Return sentences about whatever is unusual."""
@@ -99,8 +152,11 @@ class Redrive:
     Args:
         spans: partition -> offsets, below the last stable offset.
         to: a topic for all letters, instead of their origins.
-        origin: take only the letters from this topic.
+        origin: take only the letters from this topic, or with NO_ORIGIN those that name none.
         again: also take the letters that were sent before.
+        exception: take only the letters with this root cause.
+        prefer: whose version of a record is sent if they differ, the "letter" or the "origin".
+        superseded: also send the letters whose key has changed in a compacted origin.
 
     Attributes:
         in_flight: the partition and offsets that are recorded as unsure right now.
@@ -116,7 +172,16 @@ class Redrive:
         origin: str = "",
         again: bool = False,
         group: str = "",
+        exception: str = "",
+        prefer: str = "letter",
+        superseded: bool = False,
+        partitioner: str = "java",
     ) -> None:
+        if again and exception:  # the progress could not say which letters are left
+            raise ClientError("letters that were sent before cannot be selected by exception")
+        self._exception, self._prefer = exception, prefer
+        self._superseded, self._partitioner = superseded, partitioner
+        self._origins, self._sent = Origins(cluster), SentRecords()
         self._cluster, self._topic, self._spans = cluster, topic, spans
         self._to, self._origin, self._again = to, origin, again
         if to:
@@ -129,7 +194,11 @@ class Redrive:
         self.in_flight: tuple[int, range] | None = None
 
     def run(self, *, is_preview: bool) -> Iterator[list[Item]]:
-        """Yield each chunk's items once it is done. Stopping at a yield leaves nothing unsure."""
+        """Yield each chunk's items once it is done, and none during a long scan.
+
+        Stopping at a yield leaves nothing unsure.
+        """
+        recall = iter(()) if self._again else self._recall_sent()
         if self._again and not is_preview:
             self._forget_sent()
         for partition, span in self._spans.items():
@@ -142,8 +211,17 @@ class Redrive:
                     if not self._complete(items):
                         pending += items[len(items) // 2 :], items[: len(items) // 2]
                         continue
-                    unsure = [one for one in items if progress.unsure.has(one.route, one.record.offset)]
-                    if not is_preview:
+                    if items:
+                        yield from recall  # runs once
+                        yield from self._hold_superseded(items)
+                    unsure = [
+                        one
+                        for one in items
+                        if one.destination in progress.unsure.destinations(one.letter, one.record.offset)
+                    ]
+                    if is_preview:
+                        self._deliver(items, is_preview=True)
+                    else:
                         self._send(items, progress, marked, span.start)
                     self._count(items, unsure)
                     self.tally.offsets = passed + records[-1].offset + 1 - span.start
@@ -165,10 +243,27 @@ class Redrive:
             progress = self._store.load(partition)
             if span and progress.sent.routes:
                 for route in list(progress.sent.routes):
-                    origin, _, to = route.partition(">")
-                    if to == self._to and self._origin in ("", origin):
+                    origin, to, _ = route_parts(route)
+                    if to == (self._to or origin) and self._origin in ("", origin or NO_ORIGIN):
                         progress.sent.remove(route, span.start, span.stop)
                 self._store.save(partition, span.start, progress)
+
+    def _recall_sent(self) -> Iterator[list[Item]]:
+        """Learn which records earlier redrives sent, from the letters that the topic still has."""
+        for partition in range(len(self._cluster.topic(self._topic).partitions)):
+            sent = self._store.load(partition).sent
+            if not (pairs := [pair for one in sent.routes.values() for pair in one]):
+                continue
+            held = Selection(partitions=[partition]).spans(self._cluster, self._topic, read_committed=True)
+            start, stop = min(pairs)[0], max(high for _, high in pairs)
+            span = range(max(start, held[partition].start), min(stop, held[partition].stop))
+            records = read_offsets(self._cluster, self._topic, partition, span, read_committed=True)
+            for count, record in enumerate(records, 1):
+                letter = parse_letter(record)
+                if (self._to or letter.topic) in sent.destinations(letter, record.offset):
+                    self._sent.add(letter, record.timestamp_ms)
+                if count % PAUSE_RECORDS == 0:
+                    yield []
 
     def _chunks(self, partition: int, span: range) -> Iterator[list[ConsumedRecord]]:
         chunk, size_bytes = [], 0
@@ -185,20 +280,23 @@ class Redrive:
         items = []
         for record in records:
             letter = parse_letter(record)
-            route = f"{letter.topic}>{self._to}" if self._to else letter.topic
-            if self._origin and letter.topic != self._origin:
+            if self._origin not in ("", letter.topic or NO_ORIGIN):
                 continue
-            if not self._again and progress.sent.has(route, record.offset):
+            if self._exception and self._exception not in letter.exception_names:
+                continue
+            destination, sent_to = self._to or letter.topic, progress.sent.destinations(letter, record.offset)
+            if destination in sent_to and not self._again:
                 self.tally.sent_before += 1
                 continue
-            destination, copy = self._to or letter.topic, Copy(letter.key, letter.value, letter.headers)
-            items.append(Item(record, letter, route, destination, copy, self._obstacle(destination)))
+            route, copy = route_of(letter.topic, self._to, self._exception), Copy(*letter[3:6])
+            items.append(item := Item(record, letter, route, destination, copy, self._obstacle(destination)))
+            item.facts += ["sent_elsewhere"] * bool(sent_to - {destination})
         return items
 
     def _obstacle(self, topic: str) -> str:
         """Return why no letter can be sent to a topic, or ""."""
         if not topic:
-            return "no header names its origin; choose a topic to send it to"
+            return f"no header names its origin; choose a topic to send it to, and {NO_ORIGIN} as the origin"
         if topic not in self._obstacles:
             if len(self._obstacles) == _NAMES_MAX:
                 return f"the letters name more than {_NAMES_MAX:,} origins; choose one"
@@ -214,44 +312,77 @@ class Redrive:
             if admin.permitted_topics(self._cluster, [topic], Operation.WRITE):
                 return ""
         except BrokerError as error:
-            if error.code not in _NOT_AVAILABLE:
+            if error.code not in NOT_AVAILABLE:
                 raise
             if error.code != ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                 return f"topic {topic} does not exist"
         return f"not authorized to write to {topic}"
 
     def _complete(self, items: Sequence[Item]) -> bool:
-        """Take what the letters lack from their origins. Return False, unchanged, if that is too much."""
-        needy = [
-            one for one in items if not one.problem and (one.letter.value is None or one.letter.lacks_headers)
-        ]
-        wanted: dict[tuple[str, int], set[int]] = {}
-        for letter in (one.letter for one in needy):
-            if letter.topic and letter.partition is not None and letter.offset is not None:
-                wanted.setdefault((letter.topic, letter.partition), set()).add(letter.offset)
+        """Compare the letters with their origins. Return False, unchanged, if that is too much to hold."""
+        ready, size_bytes = [one for one in items if not one.problem], 0
         found: dict[tuple[str, int | None, int | None], ConsumedRecord] = {}
-        denied, size_bytes = set(), 0
-        for (topic, partition), offsets in wanted.items():
-            try:
-                for record in self._read_origin(topic, partition, offsets):
-                    found[topic, partition, record.offset] = record
-                    size_bytes += Copy(record.key, record.value, record.headers).size_bytes
-                    if size_bytes > _CHUNK_BYTES and len(items) > 1:
-                        return False
-            except BrokerError as error:
-                if error.code not in _NOT_AVAILABLE:
-                    raise
-                if error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                    denied.add(topic)
-        for one in needy:
-            _merge(one, found.get(one.letter[:3]), is_denied=one.letter.topic in denied)
+        for record in self._origins.records(one.letter for one in ready):
+            found[record[:3]] = record
+            size_bytes += Copy(record.key, record.value, record.headers).size_bytes
+            if size_bytes > _CHUNK_BYTES and len(items) > 1:
+                return False
+        for one in ready:
+            self._merge(one, found.get(one.letter[:3]))
         return True
 
-    def _read_origin(self, topic: str, partition: int, offsets: set[int]) -> Iterator[ConsumedRecord]:
-        if partition < len(self._cluster.topic(topic).partitions):
-            held = Selection(partitions=[partition]).spans(self._cluster, topic, read_committed=True)
-            present = sorted(one for one in offsets if one in held[partition])
-            yield from read_offsets(self._cluster, topic, partition, present, read_committed=True)
+    def _merge(self, item: Item, original: ConsumedRecord | None) -> None:
+        """Complete an item from the record at its origin, unless that is another record.
+
+        A null value is sent only if the origin has a tombstone, because it deletes a compacted key.
+        """
+        letter, written_ms = item.letter, item.record.timestamp_ms
+        if (reason := self._origins.mismatch(letter, written_ms, original)) or original is None:
+            if letter.value is None:
+                item.problem = (
+                    f"it has no value, and {reason if letter.topic else 'no header names its origin'}"
+                )
+            item.lost_headers = letter.lacks_headers
+            item.facts += ["unrestored"] * (self._prefer == "origin")
+            return
+        item.original, item.is_from_origin = original, letter.value is None
+        item.copy = Copy(
+            original.key if item.is_from_origin or letter.lacks_headers else letter.key,
+            original.value if item.is_from_origin else letter.value,
+            original.headers if letter.lacks_headers else letter.headers,
+        )
+        if (
+            item.is_from_origin
+            and letter.lacks_headers
+            and original.timestamp_ms > written_ms + CLOCK_SKEW_MS
+        ):
+            item.facts.append("newer_origin")
+        record = Copy(original.key, original.value, original.headers)
+        if item.copy[:2] != record[:2] or set(item.copy.headers) != set(record.headers):
+            item.copy = record if self._prefer == "origin" else item.copy
+            item.facts.append("restored" if self._prefer == "origin" else "differs")
+
+    def _hold_superseded(self, items: Sequence[Item]) -> Iterator[list[Item]]:
+        compacted = []
+        for one in items:
+            topic = one.letter.topic
+            if not one.problem and one.destination == topic and one.copy.key is not None:
+                policy = self._origins.config(topic).get("cleanup.policy")
+                if policy is None or ("compact" in policy and topic in self._origins.denied):
+                    one.facts.append("unchecked")
+                elif "compact" in policy and not self._is_repeat(one):
+                    compacted.append(one)
+        letters = [
+            one.letter._replace(key=(one.original or one.copy).key, value=one.copy.value) for one in compacted
+        ]
+        found: set[int] = set()
+        for _ in self._origins.find_superseded(letters, found):
+            yield []
+        for at in found:
+            compacted[at].facts.append("overwrites" if self._superseded else "superseded")
+
+    def _is_repeat(self, item: Item, among: SentRecords | None = None) -> bool:
+        return (among or self._sent).has(item.letter, item.record.timestamp_ms, item.original)
 
     def _send(
         self, items: Sequence[Item], progress: PartitionProgress, marked: dict[str, int], start: int
@@ -260,7 +391,7 @@ class Redrive:
         if not items:
             return
         partition, span = items[0].record.partition, _span(items)
-        if ready := [one for one in items if not one.problem]:
+        if ready := [one for one in items if one.is_done]:
             routes = {one.route for one in ready}
             self._store.check_alone()
             for route in routes:
@@ -269,9 +400,9 @@ class Redrive:
             self.in_flight = partition, _span(ready)
             self._deliver(ready)
             for route in routes:
-                progress.unsure.remove(route, span.start, span.stop)
+                progress.unsure.clear(route, span)
                 own = [one for one in items if one.route == route]
-                failed = [one.record.offset for one in own if one.problem]
+                failed = [one.record.offset for one in own if not one.is_done]
                 done = range(marked.get(route, start), span.stop)
                 if len(failed) < len(own) and not progress.mark_sent(route, done, failed):
                     self.tally.unrecorded += len(own) - len(failed)
@@ -281,16 +412,38 @@ class Redrive:
         known = (one for one in items if one.destination in self._obstacles)  # which bounds `marked`
         marked.update((one.route, span.stop) for one in known)
 
-    def _deliver(self, items: Sequence[Item]) -> None:
+    def _deliver(self, items: Sequence[Item], *, is_preview: bool = False) -> None:
+        """Send each record once. A further letter about it waits for the first, which may be refused."""
+        waiting = [one for one in items if one.is_done]
+        while waiting:
+            first, later, among = [], [], SentRecords()
+            for one in waiting:
+                if self._is_repeat(one):
+                    one.facts = ["same_record"]
+                    self._sent.add(one.letter, one.record.timestamp_ms)
+                elif self._is_repeat(one, among):
+                    later.append(one)
+                else:
+                    first.append(one)
+                    among.add(one.letter, one.record.timestamp_ms)
+                    one.facts += ["untracked"] * self._sent.is_full
+            if not is_preview:
+                self._write(first)
+            for one in first:
+                if not one.problem:
+                    self._sent.add(one.letter, one.record.timestamp_ms)
+            waiting = later
+
+    def _write(self, items: Sequence[Item]) -> None:
         batches: dict[tuple[str, int], list[Item]] = {}
         for one in items:
             if (topic := one.destination) not in self._senders:
-                self._senders[topic] = Sender(self._cluster, topic)
+                self._senders[topic] = Sender(self._cluster, topic, self._partitioner)
             preferred = one.letter.partition if topic == one.letter.topic else None
             partition = self._senders[topic].partition_for(one.copy.key, preferred, one.record.partition)
             batches.setdefault((topic, partition), []).append(one)
         for (topic, partition), batch in batches.items():
-            results = self._senders[topic].send(partition, [_stamped(one) for one in batch])
+            results = self._senders[topic].send(partition, [one.stamped() for one in batch])
             for one, result in zip(batch, results, strict=True):
                 if isinstance(result, BrokerError):
                     one.problem = f"{topic} refuses it: {error_name(result.code)}"
@@ -301,11 +454,18 @@ class Redrive:
             if one.problem:
                 tally.failed[one.problem] += 1
                 continue
+            tally.facts.update(one.facts if one.is_done else ["superseded"])
+            if (name := one.letter.exception) and (
+                name in tally.exceptions or len(tally.exceptions) < _NAMES_MAX
+            ):
+                tally.exceptions[name] += 1
+            if not one.is_sent:
+                continue
             tally.sent[one.destination] += 1
             tally.from_origin += one.is_from_origin
             tally.lost_headers += one.lost_headers
             tally.returned += any(name == LETTER_HEADER for name, _ in one.copy.headers)
-        if unsure := [one for one in unsure if not one.problem]:
+        if unsure := [one for one in unsure if one.is_sent]:
             partition, span = unsure[0].record.partition, _span(unsure)
             tally.twice[partition] = range(tally.twice.get(partition, span).start, span.stop)
 
@@ -314,33 +474,33 @@ def _span(items: Sequence[Item]) -> range:
     return range(items[0].record.offset, items[-1].record.offset + 1)
 
 
-def _stamped(item: Item) -> Copy:
-    (key, value, headers), record = item.copy, item.record
-    stamp = LETTER_HEADER, f"{record.topic}:{record.partition}:{record.offset}".encode()
-    return Copy(key, value, [*(one for one in headers if one[0] != LETTER_HEADER), stamp])
+def prepare_letter(
+    cluster: Cluster, record: ConsumedRecord, timeout_s: float = float("inf"), **options: Any
+) -> tuple[Item, list[str]]:
+    """Return one letter as a redrive with `options` would send it, and warnings. Raises ClientError."""
+    spans = {record.partition: range(record.offset, record.offset + 1)}
+    deadline_s = time.monotonic() + timeout_s
+    if not parse_letter(record).topic:
+        raise ClientError("no header names the record's origin")
+    for again in (False, True):
+        redrive = Redrive(cluster, record.topic, spans, again=again, **options)
+        for items in redrive.run(is_preview=True):
+            if time.monotonic() > deadline_s:
+                raise ClientError("checking the letter takes too long; use the command line")
+            if not items or "same_record" in items[0].facts:
+                continue
+            if items[0].problem:
+                raise ClientError(items[0].problem)
+            return items[0], [SENT_BEFORE] * again + [f"{FACTS[name]}." for name in items[0].facts]
+    raise ClientError("the letter is not committed")
 
 
-def _merge(item: Item, original: ConsumedRecord | None, *, is_denied: bool) -> None:
-    """Complete an item from the record at its origin, unless that is another record.
-
-    A null value is sent only if the origin has a tombstone, because it deletes a key from a compacted topic.
-    """
-    letter = item.letter
-    if original is None:
-        reason = "reading its origin is not authorized" if is_denied else "its origin has no committed record"
-    elif letter.key not in (None, original.key):
-        reason = "the record at its origin has another key"
-    elif original.timestamp_ms > item.record.timestamp_ms + _CLOCK_SKEW_MS:  # the topic was recreated
-        reason = "the record at its origin is newer than the letter"
-    else:
-        item.is_from_origin = letter.value is None
-        item.copy = Copy(
-            original.key,
-            original.value if item.is_from_origin else letter.value,
-            original.headers if letter.lacks_headers else letter.headers,
-        )
-        return
-    if letter.value is None:
-        item.problem = f"it has no value, and {reason if letter.topic else 'no header names its origin'}"
-    else:
-        item.lost_headers = True
+def mark_resent(cluster: Cluster, record: ConsumedRecord, copy: Copy, to: str, group: str = "") -> str:
+    """If `to` is the origin of a letter that was resent, mark that as sent. Return a warning, or ""."""
+    is_bare = copy.value is None and LETTER_HEADER not in dict(copy.headers)  # a report without its record
+    if not is_bare and record.topic != to == parse_letter(record).topic:
+        try:
+            ProgressStore(cluster, record.topic, group or default_group(record.topic)).mark_sent(record, to)
+        except ClientError as error:
+            return f"The letter is not marked as sent, so a redrive sends it again: {error}"
+    return ""

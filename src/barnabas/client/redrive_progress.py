@@ -1,8 +1,8 @@
 """Which dead letters were sent, stored in the metadata of a consumer group's committed offsets.
 
 The cluster holds it, so the console can continue what the command line began. Ranges of offsets are kept for
-each route, which is an origin topic with an optional other destination. They therefore stay few when the
-letters of a missing topic alternate with others.
+each route, `ORIGIN[>DESTINATION][#EXCEPTION]`, and cover only the letters that the route selects. They
+therefore stay few when the letters of a missing topic or of another exception alternate with others.
 """
 
 import base64
@@ -19,11 +19,24 @@ from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
+from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.dead_letters import Letter
 from barnabas.client.errors import BrokerError, ClientError
 
 _HOLES_MAX: Final = 1000
 _PLAIN_CHARS_MAX: Final = 1000
 """Longer JSON is compressed, because `offset.metadata.max.bytes` is 4,096 by default."""
+
+
+def route_of(origin: str, to: str = "", exception: str = "") -> str:
+    return origin + f">{to}" * (to not in ("", origin)) + f"#{exception}" * bool(exception)
+
+
+def route_parts(route: str) -> tuple[str, str, str]:
+    """Return a route's origin, destination and exception."""
+    topics, _, exception = route.partition("#")
+    origin, _, to = topics.partition(">")
+    return origin, to or origin, exception
 
 
 @dataclass(slots=True)
@@ -41,6 +54,15 @@ class Ranges:
         after = bisect_left(pairs, (offset + 1,))
         return after > 0 and offset < pairs[after - 1][1]
 
+    def destinations(self, letter: Letter, offset: int) -> set[str]:
+        """Return the destinations of the routes that cover the letter at `offset`."""
+        routes = (one for one in self.routes if one.startswith(letter.topic) and self.has(one, offset))
+        return {
+            to
+            for origin, to, exception in map(route_parts, routes)
+            if origin == letter.topic and (not exception or exception in letter.exception_names)
+        }
+
     def add(self, route: str, start: int, stop: int) -> None:
         apart = []
         for low, high in self.routes.get(route, ()):
@@ -55,6 +77,13 @@ class Ranges:
         parts = (part for low, high in pairs for part in ((low, min(high, start)), (max(low, stop), high)))
         if left := [(low, high) for low, high in parts if low < high]:
             self.routes[route] = left
+
+    def clear(self, route: str, span: range) -> None:
+        """Remove a span from a route, and from those that select some of its letters."""
+        origin, to, exception = route_parts(route)
+        for one in list(self.routes):
+            if (parts := route_parts(one))[:2] == (origin, to) and exception in ("", parts[2]):
+                self.remove(one, span.start, span.stop)
 
     def steps(self) -> dict[str, list[int]]:
         """Return each route's bounds as distances from the previous one, which compress well."""
@@ -142,6 +171,14 @@ class ProgressStore:
             raise ClientError(
                 f"group {self._group} has offsets that no redrive committed; choose another group"
             ) from None
+
+    def mark_sent(self, record: ConsumedRecord, origin: str) -> None:
+        """Record that one letter was sent to its origin."""
+        progress, span = self.load(record.partition), range(record.offset, record.offset + 1)
+        is_recorded = progress.mark_sent(origin, span, ())
+        self.save(record.partition, span.stop, progress)
+        if not is_recorded:
+            raise ClientError(f"the progress has more than {_HOLES_MAX:,} gaps")
 
     def check_alone(self) -> None:
         """Raise if another redrive has saved since this one last did."""

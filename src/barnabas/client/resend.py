@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import BrokerError
 from barnabas.client.partitioner import partition_of
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Headers, Producer
@@ -38,8 +39,8 @@ class Copy(NamedTuple):
 class Sender:
     """Writes to one topic. Raises ClientError if that is unknown or internal."""
 
-    def __init__(self, cluster: Cluster, topic: str) -> None:
-        self._cluster = cluster
+    def __init__(self, cluster: Cluster, topic: str, partitioner: str = "java") -> None:
+        self._cluster, self._partitioner = cluster, partitioner
         self._topic = user_topic(cluster, topic)
         self._producers: dict[Codec, Producer] = {}
         self._base_offset = -1
@@ -49,7 +50,7 @@ class Sender:
         count = len(self._topic.partitions)
         if preferred is not None and preferred < count:
             return preferred
-        return spread % count if key is None else partition_of(key, count)
+        return spread % count if key is None else partition_of(key, count, self._partitioner)
 
     def send(self, partition: int, copies: Sequence[Copy]) -> Iterator[int | BrokerError]:
         """Yield each copy's offset, or the reason why the topic refuses it. Other failures are raised."""
@@ -88,17 +89,25 @@ class Sender:
 
 
 def resend(
-    cluster: Cluster, record: ConsumedRecord, copy: Copy, topic: str, partition: int | None = None
+    cluster: Cluster,
+    record: ConsumedRecord,
+    copy: Copy,
+    topic: str,
+    partition: int | None = None,
+    *,
+    partitioner: str = "java",
 ) -> tuple[int, int]:
     """Write `copy` of `record` to `topic`; return its partition and offset.
 
-    By default it stays in the record's partition if topic and key are the same, because another
-    partitioner than ours may have chosen that.
+    By default an unchanged key keeps its partition in the record's topic and in a dead letter's origin,
+    because another partitioner may have chosen that.
     """
-    sender = Sender(cluster, topic)
+    sender = Sender(cluster, topic, partitioner)
     if partition is None:
-        is_same = (topic, copy.key) == (record.topic, record.key)
-        partition = sender.partition_for(copy.key, record.partition if is_same else None, record.partition)
+        letter = parse_letter(record)
+        known = {letter.topic: letter.partition, record.topic: record.partition}
+        preferred = known.get(topic) if copy.key == record.key else None
+        partition = sender.partition_for(copy.key, preferred, record.partition)
     cluster.leader_of(topic, partition)
     [result] = sender.send(partition, [copy])
     if isinstance(result, BrokerError):

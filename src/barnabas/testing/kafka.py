@@ -486,17 +486,18 @@ class _Kafka:
         headers: Headers | None = None,
         partition: int | None = None,
         timestamp_ms: int | None = None,
+        partitioner: str = "java",
     ) -> None:
         """Write one record per value with acks=all. Text is encoded as UTF-8.
 
         Args:
             headers: a dict, or pairs of name and value as in `ConsumedRecord.headers`.
-            partition: by default chosen from the key as Java clients do, and 0 without a key.
+            partition: by default chosen from the key, and 0 without a key.
             timestamp_ms: by default the broker's time.
+            partitioner: "java" or "librdkafka", whose way to choose by key is used.
         """
-        shared = Record.of(
-            {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
-        )
+        fields = {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
+        shared = Record.of(fields | {"partitioner": partitioner})
         records = [replace(shared, value=arguments.data("each of values", value)) for value in values]
         self._write(self._use_topic("topic", topic), records)
 

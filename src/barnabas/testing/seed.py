@@ -11,7 +11,7 @@ from ipaddress import ip_network
 from typing import Any, Final
 
 from barnabas.client.errors import InvalidArgumentError
-from barnabas.client.partitioner import partition_of
+from barnabas.client.partitioner import PARTITIONERS, partition_of
 from barnabas.config.sources import SettingsError, read_file, read_text_file
 from barnabas.security.acls import WILDCARD, Acl, Pattern, Permission
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
@@ -34,6 +34,7 @@ class Record:
     headers: list[tuple[str, bytes | None]]
     partition: int | None
     timestamp_ms: int | None
+    partitioner: str = "java"
 
     @classmethod
     def of(cls, given: object, where: str = "") -> Record:
@@ -41,6 +42,8 @@ class Record:
         given = given if isinstance(given, Mapping) else {"value": given}
         get = arguments.fields(where.rstrip("."), given, cls.__slots__).get
         partition, time_ms = get("partition"), get("timestamp_ms")
+        if (partitioner := get("partitioner") or "java") not in PARTITIONERS:
+            raise InvalidArgumentError(f"{where}partitioner must be {' or '.join(PARTITIONERS)}")
         return cls(
             key=arguments.data(f"{where}key", get("key")),
             value=arguments.data(f"{where}value", get("value")),
@@ -52,12 +55,13 @@ class Record:
             timestamp_ms=None
             if time_ms is None
             else arguments.integer(f"{where}timestamp_ms", time_ms, -1, 2**63 - 1),
+            partitioner=partitioner,
         )
 
     def partition_in(self, topic: str, count: int) -> int:
-        """Return the explicit partition, else the one that Java's client picks for the key, else 0."""
+        """Return the explicit partition, else the key's, else 0."""
         if self.partition is None:
-            return 0 if self.key is None else partition_of(self.key, count)
+            return 0 if self.key is None else partition_of(self.key, count, self.partitioner)
         if self.partition >= count:
             raise InvalidArgumentError(
                 f"topic {topic} has {count} partition(s), there is no {self.partition}"

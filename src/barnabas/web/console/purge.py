@@ -11,6 +11,8 @@ def preview_purge(visit: Visit) -> Row:
     if visit.text("from"):
         raise InputError("A purge always begins with the oldest record.")
     spans = {key: one for key, one in selection(visit).spans(visit.cluster, info.name).items() if one}
+    if spans:
+        purge.check_policy(visit.cluster, info.name)
     rows = [
         {"partition": key, "first": one[0], "last": one[-1], "count": len(one)} for key, one in spans.items()
     ]

@@ -4,12 +4,16 @@ import heapq
 import time
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 
 from starlette.responses import Response
 
 from barnabas.client.consumer import ConsumedRecord, Consumer
-from barnabas.client.errors import ConnectionLostError
+from barnabas.client.dead_letters import BINARY_NUMBERS, parse_letter
+from barnabas.client.errors import ClientError, ConnectionLostError
+from barnabas.client.redrive import SENT_BEFORE, prepare_letter
+from barnabas.client.redrive_progress import ProgressStore, default_group
 from barnabas.client.selection import read_record
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import seek
@@ -22,6 +26,8 @@ SCAN_BYTES_MAX = 32 << 20
 PREVIEW_BYTES = 1024
 DETAIL_BYTES = 256 << 10
 _HEADERS_MAX = 100
+_TRACE_BYTES = 64 << 10
+_STATUS_S = 2.0
 _PREVIEW_DECODE_BYTES = 64 << 10
 _DECODING_COST = 16
 
@@ -36,7 +42,13 @@ def _shortened(record: ConsumedRecord, bytes_max: int, decoder: RecordDecoder) -
         "value": part(record.value, encoded_max if decoder.takes("value", record.value) else bytes_max),
         "header_count": len(record.headers),
         "headers": [
-            (part(name.encode(errors="replace"), PREVIEW_BYTES), part(value, PREVIEW_BYTES))
+            (
+                part(name.encode(errors="replace"), PREVIEW_BYTES),
+                part(value, _TRACE_BYTES if name.endswith("stacktrace") else PREVIEW_BYTES),
+                int.from_bytes(value, signed=True)
+                if name in BINARY_NUMBERS and value and len(value) <= 8
+                else None,
+            )
             for name, value in record.headers[: _HEADERS_MAX if bytes_max == DETAIL_BYTES else 0]
         ],
     }
@@ -186,4 +198,22 @@ def record(visit: Visit) -> Row | Response:
     return {
         "record": decoder.record(_shortened(found, DETAIL_BYTES, decoder), DETAIL_BYTES),
         "format": visit.choice("format", "text", "json", "hex"),
+        "letter": (letter := parse_letter(found)),
+        "status": _status(visit, found) if letter.topic else "",
     }
+
+
+def _status(visit: Visit, record: ConsumedRecord) -> str:
+    """Return whether a dead letter was sent."""
+    with suppress(ClientError):
+        store = ProgressStore(visit.cluster, record.topic, visit.text("group", default_group(record.topic)))
+        progress, letter = store.load(record.partition), parse_letter(record)
+        for text, ranges in (("Sent", progress.sent), ("Possibly sent", progress.unsure)):
+            if topics := ranges.destinations(letter, record.offset):
+                return f"{text} to {', '.join(sorted(topics))}"
+        with suppress(ClientError):
+            _, warnings = prepare_letter(visit.cluster, record, _STATUS_S, group=visit.text("group"))
+            if SENT_BEFORE in warnings:
+                return f"Sent to {letter.topic}, by another letter about the same record"
+        return "Not sent"
+    return "Unknown, because the progress group cannot be read"

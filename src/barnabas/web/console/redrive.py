@@ -18,9 +18,10 @@ _RETRY_S = 30.0
 
 
 def _redrive(visit: Visit, cluster: Cluster, spans: Mapping[int, range]) -> Redrive:
-    to, origin, group = (visit.text(name).strip() for name in ("to", "origin", "group"))
-    again = bool(visit.text("again"))
-    return Redrive(cluster, visit.text("topic"), spans, to=to, origin=origin, again=again, group=group)
+    options: Row = {name: visit.text(name).strip() for name in ("to", "origin", "group", "exception")}
+    options |= {name: bool(visit.text(name)) for name in ("again", "superseded")}
+    options |= {"prefer": visit.choice("prefer", "origin", "letter"), "partitioner": visit.partitioner}
+    return Redrive(cluster, visit.text("topic"), spans, **options)
 
 
 def preview(visit: Visit) -> Row:
@@ -30,9 +31,11 @@ def preview(visit: Visit) -> Row:
     redrive = _redrive(visit, cluster, spans)
     letters: list[Row] = []
     failures: list[Row] = []
+    left_out: list[Row] = []
     for items in redrive.run(is_preview=True):
         for one in items:
-            if len(rows := failures if one.problem else letters) < LETTERS_SHOWN:
+            rows = failures if one.problem else letters if one.is_sent else left_out
+            if len(rows) < LETTERS_SHOWN:
                 rows.append(letter_row(one))
         if time.monotonic() > deadline_s:
             break
@@ -44,6 +47,7 @@ def preview(visit: Visit) -> Row:
         ),
         "letters": letters,
         "failures": failures,
+        "left_out": left_out,
         "offsets": redrive.offsets,
         "plan": plan_text(info, spans),
         "job": visit.console.redrives.find(info.name, _owner(visit)),

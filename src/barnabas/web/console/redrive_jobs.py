@@ -27,7 +27,8 @@ def letter_row(item: Item) -> dict[str, object]:
         "partition": record.partition,
         "offset": record.offset,
         "origin": letter[:3],
-        "error": letter.error,
+        "error": letter.error[:200],
+        "facts": item.facts,
         "problem": item.problem,
     }
 

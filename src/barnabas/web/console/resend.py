@@ -3,10 +3,13 @@
 import json
 from urllib.parse import quote, unquote_to_bytes
 
+from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.producer import Headers
+from barnabas.client.redrive import mark_resent, prepare_letter
 from barnabas.client.resend import Copy, resend
 from barnabas.registry import editing
 from barnabas.registry.errors import DataError
+from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.records import DETAIL_BYTES, chosen_record
 from barnabas.web.console.schemas import RecordDecoder
 from barnabas.web.console.visit import InputError, Row, Visit
@@ -23,7 +26,7 @@ def _editable(decoder: RecordDecoder, name: str, data: bytes | None) -> tuple[ed
     except DataError as error:
         return editing.as_plain(data), f"The {name} is not decoded: {str(error).rstrip('.')}."
     return (
-        found,
+        editing.for_editor(found),
         f"The {name} is shown as JSON, and is encoded with its schema when it is sent."
         if found.form == "json"
         else "",
@@ -55,15 +58,27 @@ def parse_headers(text: str) -> Headers:
     ]
 
 
+def _source(visit: Visit) -> tuple[ConsumedRecord, Copy, str, list[str]]:
+    """Return the chosen record, what the form starts from, its destination, and warnings."""
+    record = chosen_record(visit)
+    if not visit.text("home"):
+        return record, Copy(record.key, record.value, record.headers), record.topic, []
+    prefer = visit.choice("home", "origin", "letter")
+    item, warnings = prepare_letter(
+        visit.cluster, record, TIMEOUT_S, prefer=prefer, group=visit.text("group"), superseded=True
+    )
+    return record._replace(key=item.copy.key), item.stamped(), item.destination, warnings
+
+
 def form(visit: Visit) -> Row:
-    record, decoder, notes = chosen_record(visit), RecordDecoder(visit), list[str]()
-    fields = {"to": record.topic, "headers": headers_text(record.headers)}
+    (_, source, to, warnings), decoder, notes = _source(visit), RecordDecoder(visit), list[str]()
+    fields = {"to": to, "headers": headers_text(source.headers)}
     for name in _PARTS:
-        old, note = _editable(decoder, name, getattr(record, name))
+        old, note = _editable(decoder, name, getattr(source, name))
         fields |= {name: old.text if old else "", f"{name}_format": old.form if old else "unchanged"}
         notes += filter(None, [note])
     visit.form = fields
-    return {"notes": notes}
+    return {"notes": notes, "warnings": warnings}
 
 
 def _edited(visit: Visit, decoder: RecordDecoder, name: str, data: bytes | None) -> bytes | None:
@@ -86,15 +101,13 @@ def _edited(visit: Visit, decoder: RecordDecoder, name: str, data: bytes | None)
 
 
 def send(visit: Visit) -> str:
-    record, decoder, to = (
-        chosen_record(visit),
-        RecordDecoder(visit),
-        visit.text("to", visit.text("topic")).strip(),
-    )
-    key, value = (_edited(visit, decoder, name, getattr(record, name)) for name in _PARTS)
-    unchanged = headers_text(record.headers)
+    (record, source, to, _), decoder = _source(visit), RecordDecoder(visit)
+    to = visit.text("to", to).strip()
+    key, value = (_edited(visit, decoder, name, getattr(source, name)) for name in _PARTS)
+    unchanged = headers_text(source.headers)
     text = visit.form.get("headers", unchanged)
-    copy = Copy(key, value, record.headers if text == unchanged else parse_headers(text))
+    copy = Copy(key, value, source.headers if text == unchanged else parse_headers(text))
     wanted = visit.number("to_partition") if visit.text("to_partition") else None
-    partition, offset = resend(visit.cluster, record, copy, to, wanted)
-    return visit.link(at_topic=to, at_partition=partition, at_offset=offset)
+    partition, offset = resend(visit.cluster, record, copy, to, wanted, partitioner=visit.partitioner)
+    is_unmarked = bool(mark_resent(visit.cluster, record, copy, to, visit.text("group")))
+    return visit.link(at_topic=to, at_partition=partition, at_offset=offset, unmarked="1" * is_unmarked)

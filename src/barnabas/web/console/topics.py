@@ -116,9 +116,10 @@ def produce(visit: Visit) -> str:
     )
 
     def delivered(partition: int, offset: int, _count: int) -> None:
-        links.append(url("/produce", topic=info.name, format=form, to_partition=partition, at_offset=offset))
+        kept = {"topic": info.name, "format": form, "partitioner": visit.text("partitioner")}
+        links.append(url("/produce", **kept, to_partition=partition, at_offset=offset))
 
-    producer = Producer(visit.cluster, info, on_delivered=delivered)
+    producer = Producer(visit.cluster, info, on_delivered=delivered, partitioner=visit.partitioner)
     producer.send(
         key or None,
         None if visit.text("tombstone") else value,

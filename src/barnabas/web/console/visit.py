@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin
 from barnabas.client.errors import BrokerError
+from barnabas.client.partitioner import PARTITIONERS
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -102,6 +103,10 @@ class Visit:
         if (found := self.text(name, choices[0])) not in choices:
             raise InputError(f"{name.replace('_', ' ').capitalize()} must be one of {', '.join(choices)}.")
         return found
+
+    @property
+    def partitioner(self) -> str:
+        return self.choice("partitioner", *PARTITIONERS)
 
     def link(self, **changes: object) -> str:
         return url(self.path, **{**self.query, **changes})

@@ -48,6 +48,11 @@ async function follow() {
   setTimeout(follow, Math.min(TIMEOUT_MS, Math.max(INTERVAL_MS, 10 * (performance.now() - began))));
 }
 
+// After Back, a browser restores what was typed, which is not what the page has previewed.
+addEventListener("pageshow", ({ persisted }) => {
+  if (persisted && byId("preview")) location.reload();
+});
+
 addEventListener("DOMContentLoaded", () => {
   byId("theme").addEventListener("click", () => {
     const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
