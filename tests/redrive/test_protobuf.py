@@ -94,10 +94,13 @@ def folder_of(path, texts):
 
 
 SHOP, GOOGLE = service("shop"), files("grpc_tools") / "_proto/google/protobuf"
+NOTE = "message Note { string text = 1; }"
 FOLDERS = {
     "two services": under("billing", service("billing", "int32 n = 1;")) | under("shop", SHOP),
     "a shared copy": under("a", SHOP) | under("b", SHOP),
     "a stale build": under("x/main/proto", SHOP) | under("target/classes", service("shop", "int32 n = 1;")),
+    "no copy in out": under("out", {"all.proto": SHOP["order.proto"].replace('import "common.proto";', NOTE)})
+    | {"in/notes.proto": SHOP["common.proto"]},
     "another module": {
         "a/proto/order.proto": SHOP["order.proto"],
         "b/proto/common.proto": SHOP["common.proto"],

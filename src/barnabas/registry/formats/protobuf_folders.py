@@ -108,17 +108,18 @@ class Sources:
 
     def _groups(self) -> list[_Group]:
         imports = {path: self._imported(path) for path in self._given}
-        groups, covered, declared = list[_Group](), set[Path](), set[str]()
+        groups, covered, declared = list[_Group](), set[Path](), set[tuple[str, str]]()
         # Importers come first, so that a file gets the name by which it is imported.
         for path in sorted(imports, key=lambda one: (self._is_built(one), -len(imports[one]))):
             file, files = self._file(path), imports[path]
             is_vendored = any(one.startswith("google.protobuf.") for one in file.declared)
-            if path in covered or is_vendored or (self._is_built(path) and file.declared & declared):
+            is_copy = self._is_built(path) and any((path.name, one) in declared for one in file.declared)
+            if path in covered or is_vendored or is_copy:
                 continue
             name = self._shown(path).as_posix()
             files[path.as_posix() if name in files else name] = file
             covered.update(one.path for one in files.values())
-            declared.update(*(one.declared for one in files.values()))
+            declared.update((one.path.name, x) for one in files.values() for x in one.declared)
             if not any(one.take(files) for one in groups):
                 groups.append(_Group(files, {x: name for name, one in files.items() for x in one.declared}))
         return groups
