@@ -26,6 +26,7 @@ class _Format(NamedTuple):
         is_binary: numbers are big-endian integers instead of decimal text.
         is_chain: repeated headers are the steps through retry topics, and the first names the main topic.
         is_prepended: the product's headers come before the record's own.
+        is_new: release 0.6.0 did not recognise them.
     """
 
     origin: str
@@ -35,6 +36,7 @@ class _Format(NamedTuple):
     is_binary: bool = False
     is_chain: bool = False
     is_prepended: bool = False
+    is_new: bool = False
 
 
 def _spring_errors(*prefixes: str) -> tuple[tuple[str, str], ...]:
@@ -57,6 +59,7 @@ _FORMATS: Final = {
             "__streams.errors.",
             ("__streams.errors.",),
             (("__streams.errors.exception", "__streams.errors.message"),),
+            is_new=True,
         ),
         _Format(
             "dead-letter-",
@@ -66,8 +69,18 @@ _FORMATS: Final = {
                 ("dead-letter-exception-class-name", "dead-letter-reason"),
             ),
             is_prepended=True,
+            is_new=True,
         ),
-        _Format("x-original-", ("x-original-", "x-exception-"), _spring_errors("x-"), is_binary=True),
+        _Format(
+            "x-original-",
+            (  # applications have such prefixes too, as in x-original-url
+                *(f"x-original-{name}" for name in ("topic", "partition", "offset", "timestamp")),
+                *(f"x-exception-{name}" for name in ("fqcn", "message", "stacktrace")),
+            ),
+            _spring_errors("x-"),
+            is_binary=True,
+            is_new=True,
+        ),
         _Format(
             "kafka_dlt-original-",
             ("kafka_dlt-", "springDeserializerException"),
@@ -116,6 +129,7 @@ class Letter(NamedTuple):
         error: the root cause, as a class and a message.
         lacks_headers: the writer does not copy the record's own headers.
         timestamp_ms: the record's timestamp, which only Spring reports.
+        older_topic: the origin as release 0.6.0 read it, which its progress refers to.
     """
 
     topic: str
@@ -128,6 +142,7 @@ class Letter(NamedTuple):
     lacks_headers: bool = False
     group: str = ""
     timestamp_ms: int | None = None
+    older_topic: str = ""
 
     @property
     def exception(self) -> str:
@@ -164,8 +179,12 @@ def parse_letter(record: ConsumedRecord) -> Letter:
     removed = {at for at, _, _ in added} if is_one_set else {*{name: at for at, name, _ in added}.values()}
     own = tuple(one for at, one in enumerate(headers) if at not in removed)
     error, group_id = (one[:1000].decode(errors="replace") for one in (_root_cause(newest, kind), group))
+    older = topic
+    if kind.is_new:
+        others = tuple(one for one in headers if one[0] != f"{kind.origin}topic")
+        older = parse_letter(record._replace(headers=others)).older_topic
     return Letter(
-        topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP, group_id, timestamp_ms
+        topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP, group_id, timestamp_ms, older
     )
 
 

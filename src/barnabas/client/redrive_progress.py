@@ -3,6 +3,9 @@
 The cluster holds it, so the console can continue what the command line began. Ranges of offsets are kept for
 each route, `ORIGIN[>DESTINATION][#EXCEPTION]`, and cover only the letters that the route selects. They
 therefore stay few when the letters of a missing topic or of another exception alternate with others.
+
+Release 0.6.0 recognised fewer writers, so its routes select other letters. They get the prefix `~` when they
+are loaded, and keep their meaning.
 """
 
 import base64
@@ -34,7 +37,7 @@ def route_of(origin: str, to: str = "", exception: str = "") -> str:
 
 def route_parts(route: str) -> tuple[str, str, str]:
     """Return a route's origin, destination and exception."""
-    topics, _, exception = route.partition("#")
+    topics, _, exception = route.removeprefix("~").partition("#")
     origin, _, to = topics.partition(">")
     return origin, to or origin, exception
 
@@ -56,12 +59,15 @@ class Ranges:
 
     def destinations(self, letter: Letter, offset: int) -> set[str]:
         """Return the destinations of the routes that cover the letter at `offset`."""
-        routes = (one for one in self.routes if one.startswith(letter.topic) and self.has(one, offset))
-        return {
-            to
-            for origin, to, exception in map(route_parts, routes)
-            if origin == letter.topic and (not exception or exception in letter.exception_names)
-        }
+        prefixes = letter.topic, f"~{letter.older_topic}"
+        found = set()
+        for route in self.routes:
+            if route.startswith(prefixes) and self.has(route, offset):
+                origin, to, exception = route_parts(route)
+                is_selected = not exception or exception in letter.exception_names
+                if is_selected and origin == (letter.older_topic if route[:1] == "~" else letter.topic):
+                    found.add(to)
+        return found
 
     def add(self, route: str, start: int, stop: int) -> None:
         apart = []
@@ -93,8 +99,8 @@ class Ranges:
         }
 
     @classmethod
-    def from_steps(cls, steps: Mapping[str, Iterable[int]]) -> "Ranges":
-        bounds = {route: list(accumulate(map(int, one))) for route, one in steps.items()}
+    def from_steps(cls, steps: Mapping[str, Iterable[int]], prefix: str = "") -> "Ranges":
+        bounds = {prefix + route: list(accumulate(map(int, one))) for route, one in steps.items()}
         return cls({route: list(zip(one[::2], one[1::2], strict=True)) for route, one in bounds.items()})
 
 
@@ -158,7 +164,8 @@ class ProgressStore:
             document = json.loads(text if text.startswith("{") else zlib.decompress(base64.b85decode(text)))
             if document["topic_id"] != self._topic_id:  # a commit can arrive after its topic was recreated
                 return PartitionProgress()
-            return PartitionProgress(*(Ranges.from_steps(document[name]) for name in ("sent", "unsure")))
+            old = "~" * ("version" not in document)
+            return PartitionProgress(*(Ranges.from_steps(document[name], old) for name in ("sent", "unsure")))
         except (
             ValueError,
             LookupError,
@@ -187,6 +194,7 @@ class ProgressStore:
 
     def save(self, partition: int, position: int, progress: PartitionProgress) -> None:
         document = {
+            "version": 2,
             "writer": self._writer,
             "topic_id": self._topic_id,
             "sent": progress.sent.steps(),
