@@ -1,4 +1,4 @@
-"""Redrives of the letters that Spring Kafka and Kafka Connect really write."""
+"""Redrives of the letters that Spring Kafka, Kafka Connect and Kafka Streams really write."""
 
 import json
 import os
@@ -139,3 +139,24 @@ def test_a_connect_workers_letters_return_as_they_were(tmp_path):
             assert contents(kafka.records("events")[3:]) == SENT
             kafka.wait_for_records("events-dlq", 6, timeout=200)
         assert redrive(kafka, "events-dlq --dry-run")["returned"] == 3
+
+
+def test_kafka_streams_letters_return_as_they_were(tmp_path):
+    classes = toolchain.compiled_java(FOLDER / "streams", toolchain.streams_classpath)
+    classpath = f"{classes}:{toolchain.streams_classpath()}"
+    command = [toolchain.java_command(), "-cp", classpath, "FailingStream", str(tmp_path)]
+    with (
+        KafkaBroker(topics={"orders": 2, "orders-dlq": 1}) as kafka,
+        running(command, kafka, tmp_path / "log"),
+    ):
+        write(kafka, "orders", RECORDS, 1)
+        kafka.wait_for_records("orders-dlq", 3, timeout=200)
+        report = redrive(kafka, "orders-dlq")
+        assert (report["sent"], report["differs"]) == ({"orders": 3}, 0)
+        assert report["exceptions"] == {
+            "java.io.IOException": 2,
+            "org.apache.kafka.common.errors.SerializationException": 1,
+        }
+        assert sorted(contents(kafka.records("orders")[3:]), key=repr) == sorted(SENT, key=repr)
+        kafka.wait_for_records("orders-dlq", 6, timeout=200)
+        assert redrive(kafka, "orders-dlq --dry-run")["returned"] == 3

@@ -13,6 +13,7 @@ from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
 from barnabas.client.selection import read_record
+from barnabas.testing import KafkaCluster
 from harness.console import Visitor
 from harness.waiting import wait_until
 from tests.redrive.letters import (
@@ -51,6 +52,7 @@ def quarkus(topic, partition, offset):
 
 
 STREAMS = [("__streams.errors.exception", b"a.Root"), ("__streams.errors.message", b"why")]
+URL = [("x-original-url", b"/cart")]
 CLOUD = [
     ("x-exception-fqcn", b"a.Outer"),
     ("x-exception-stacktrace", b"a.Outer\nCaused by: a.Root: why\r\n\tat x"),
@@ -62,6 +64,7 @@ CLOUD = [
     [
         (OWN + STREAMS + text_headers("a", 1, 2, "__streams.errors."), OWN),
         (OWN + spring_headers("a", 1, 2, "x-original-") + CLOUD, OWN),
+        (URL + spring_headers("a", 1, 2, "x-original-") + CLOUD, URL),
         (quarkus("a", 1, 2) + OWN + [("deserialization-failure-data", b"v")], OWN),
         (quarkus("a", 1, 2) + quarkus("older", 0, 0) + OWN, quarkus("older", 0, 0) + OWN),
         (OWN + spring_report("a", 1, 2, 5, "g", "a.Root: why"), OWN),
@@ -228,3 +231,72 @@ def test_the_progress_of_release_0_6_0_counts(kafka):
     report = redrive(kafka, "dlt")
     assert json.dumps(report["maybe_twice"]) == '[{"partition": 0, "first_offset": 6, "last_offset": 6}]'
     assert (values(kafka, "orders"), values(kafka, "payments")) == ([b"6"], [b"3", b"5", b"7"])
+
+
+def test_the_progress_of_release_0_6_0_covers_the_letters_that_it_took_for_each_origin(kafka, topic):
+    origin, other, dlq = topic(), topic(), topic()
+    headers = [
+        text_headers(origin, 0, 100 + n, f"__{name}.errors.")
+        for n, name in enumerate(["streams", "connect"] * 2)
+    ]
+    write(kafka, dlq, [(None, b"%d" % n, one) for n, one in enumerate(headers)])
+    with client(kafka) as cluster:  # it refused letter 0, and sent letter 2 only with --to
+        sent = {origin: [0, 4], f">{origin}": [2, 1]}
+        progress = {"topic_id": uuid_text(cluster.topic(dlq).topic_id), "sent": sent, "unsure": {}}
+        commit_offsets(cluster, f"barnabas-redrive-{dlq}", {(dlq, 0): 4}, metadata=json.dumps(progress))
+    assert redrive(kafka, f"{dlq} --to {other} --origin ?")["sent"] == {}
+    assert [redrive(kafka, dlq)["sent_before"] for _ in range(2)] == [3, 4]
+    assert values(kafka, origin) == [b"0"]
+
+
+def test_the_reason_for_a_letter_without_an_origin_keeps_its_key_in_json(kafka, topic):
+    kafka.produce(dlq := topic(), "v")
+    assert redrive(kafka, dlq, code=1)["failed"] == {
+        "no header names its origin; choose a topic to send it to": 1
+    }
+    assert "? as the origin" in run(kafka, f"redrive {dlq} --dry-run").stdout
+
+
+def test_an_unreadable_origin_stops_only_a_redrive_that_needs_it(kafka, topic, monkeypatch):
+    monkeypatch.setattr(engine, "CHUNK_LETTERS", 1)
+    origin, other, dlq = topic(), topic(), topic()
+    kafka.produce(origin, "a", "b")
+    write(
+        kafka, dlq, [(None, one, text_headers(origin, 0, n % 2)) for n, one in enumerate([b"a", b"b", None])]
+    )
+    with kafka.faults.error("Fetch", "UNKNOWN_SERVER_ERROR", topic=origin) as rule:
+        done = run(kafka, f"redrive {dlq} --to {other} --before-offset 2 --yes")
+        assert (done.exit_code, rule.hits, "origin is unavailable: 2" in done.stderr) == (0, 1, True)
+        for options in (f"--to {other}", "--prefer origin"):
+            assert "UNKNOWN_SERVER_ERROR" in run(kafka, f"redrive {dlq} {options} --yes").stderr
+    assert values(kafka, other) == values(kafka, origin) == [b"a", b"b"]
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_letters_go_to_another_topic_without_waiting_for_their_origins_leader():
+    with KafkaCluster(topics={"dlq": 1, "other": 1}) as kafka:
+        assert run(kafka, "topics create origin --replication-factor 1").exit_code == 0
+        write(kafka, "dlq", [(None, b"v", text_headers("origin"))])
+        assert redrive(kafka, "dlq --to other --dry-run")["uncompared"] == 0
+        kafka.leader("origin").stop()
+        assert redrive(kafka, "dlq --to other --timeout 9999")["uncompared"] == 1
+        assert values(kafka, "other") == [b"v"]
+
+
+@pytest.mark.parametrize("keys_max", [2, 100])
+def test_a_compacted_origin_is_scanned_once_if_its_keys_fit(kafka, topic, monkeypatch, keys_max):
+    monkeypatch.setattr(engine, "CHUNK_LETTERS", 1)
+    monkeypatch.setattr(origins, "PAUSE_RECORDS", 1)
+    monkeypatch.setattr(origins, "_KEYS_MAX", keys_max)
+    origin, dlq = topic(cleanup_policy="compact"), topic()
+    write(kafka, origin, [*((b"%d" % n, b"old", []) for n in range(6)), (b"0", None, []), (b"4", b"new", [])])
+    write(kafka, dlq, [(b"%d" % n, b"old", text_headers(origin, 0, n)) for n in (3, 4, 0, 1, 5)])
+    chunks = []
+    with client(kafka) as cluster:
+        for items in engine.Redrive(cluster, dlq, {0: range(5)}).run(is_preview=True):
+            chunks.append(items)
+            if items and items[0].letter.offset == 1:
+                kafka.produce(origin, "meanwhile", key="5")
+    assert [one.letter.offset for items in chunks for one in items if not one.is_sent] == [4, 0, 5]
+    assert (chunks.count([]) == 9) == (keys_max == 100)  # a pause for each record that is read

@@ -174,7 +174,7 @@ def _report(tally: Tally, output: str, *, is_preview: bool) -> None:
     for heading, counter in (
         ("To be sent to" if is_preview else "Sent to", tally.sent),
         ("Cannot be sent because", tally.failed),
-        ("Failed with", tally.exceptions),
+        ("Root cause", tally.exceptions),
     ):
         if counter:
             print_table([number, Column(heading=heading)], [(n, text) for text, n in counter.most_common()])

@@ -6,6 +6,7 @@ a duplicate does less harm than a loss.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import Final
 
 from barnabas.base.errors import ErrorCode
@@ -13,7 +14,7 @@ from barnabas.client import configs
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter
-from barnabas.client.errors import BrokerError
+from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import Selection, read_offsets
 
 CLOCK_SKEW_MS: Final = 1000
@@ -31,18 +32,26 @@ _AHEAD_MS_MAX: Final = 86_400_000
 _DIGESTS_MAX: Final = 1_500_000
 """About 100 bytes each, and up to three for a letter."""
 
+_KEYS_MAX: Final = 500_000
+"""About 200 bytes each. Compacted origins with more keys are scanned again for each chunk."""
+
 
 class Origins:
     """Reads origin topics. What is missing or not authorized reads as empty.
 
     Attributes:
-        denied: the topics that the last call of `records` was not authorized to read.
+        denied: the topics that the user is not authorized to read.
+        unavailable: the partitions that failed, and that no letter has needed since.
     """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._configs: dict[str, Mapping[str, str]] = {}
+        self._removed: set[tuple[str, int | None, int | None]] = set()
+        self._newest: dict[int, tuple[int, int]] = {}  # a key's digest -> its offset and its value's digest
+        self._scanned: dict[tuple[str, int], range] = {}
         self.denied: set[str] = set()
+        self.unavailable: set[tuple[str, int]] = set()
 
     def config(self, topic: str) -> Mapping[str, str]:
         if topic not in self._configs:
@@ -54,28 +63,43 @@ class Origins:
             return range(0)
         return Selection(partitions=[partition]).spans(self._cluster, topic, read_committed=True)[partition]
 
-    def _read(
-        self, topic: str, partition: int, offsets: Iterable[int], *, to_end: bool = False
-    ) -> Iterator[ConsumedRecord]:
+    @contextmanager
+    def _if_allowed(self, topic: str) -> Iterator[None]:
         try:
-            held = self._held(topic, partition)
-            wanted = (
-                range(max(min(offsets), held.start), held.stop)
-                if to_end
-                else sorted({one for one in offsets if one in held})
-            )
-            yield from read_offsets(self._cluster, topic, partition, wanted, read_committed=True)
+            yield
         except BrokerError as error:
             if error.code not in NOT_AVAILABLE:
                 raise
             if error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                 self.denied.add(topic)
 
-    def records(self, letters: Iterable[Letter]) -> Iterator[ConsumedRecord]:
-        """Yield the committed records at the letters' offsets."""
-        self.denied.clear()
-        for (topic, partition), offsets in _by_partition(letters).items():
-            yield from self._read(topic, partition, offsets)
+    def records(self, letters: Iterable[Letter], needy: Iterable[Letter]) -> Iterator[ConsumedRecord]:
+        """Yield the committed records at the letters' offsets. Only failures for the `needy` are raised."""
+        needed = _by_partition(needy)
+        self._removed.clear()
+        self.unavailable.difference_update(needed)
+        for place, offsets in _by_partition(letters).items():
+            try:
+                if place not in self.unavailable:
+                    yield from self._read(*place, offsets, is_needed=place in needed)
+            except ClientError:
+                if place in needed:
+                    raise
+                self.unavailable.add(place)
+
+    def _read(
+        self, topic: str, partition: int, offsets: list[int], *, is_needed: bool
+    ) -> Iterator[ConsumedRecord]:
+        with self._if_allowed(topic):
+            found = self._cluster.topic(topic).partitions[partition : partition + 1]
+            if found and found[0].leader < 0 and not is_needed:  # do not wait for an election
+                raise BrokerError(ErrorCode.LEADER_NOT_AVAILABLE, topic)
+            held = self._held(topic, partition)
+            left = {one for one in offsets if one in held}
+            for record in read_offsets(self._cluster, topic, partition, sorted(left), read_committed=True):
+                left.remove(record.offset)
+                yield record
+            self._removed.update((topic, partition, one) for one in left)
 
     def mismatch(self, letter: Letter, written_ms: int, original: ConsumedRecord | None) -> str:
         """Return why `original`, which is at a letter's offset, is not the record that failed, or ""."""
@@ -100,28 +124,32 @@ class Origins:
                 return ""
         return "the record at its origin is newer than the letter"
 
-    def find_superseded(self, letters: list[Letter], found: set[int]) -> Iterator[None]:
-        """Add the indexes of the letters whose key has changed or was deleted since, to `found`."""
-        keys = {(one.topic, one.partition, one.key) for one in letters}
-        latest: dict[tuple[str, int | None, bytes | None], tuple[int, int]] = {}
-        gone: dict[tuple[str, int | None], set[int]] = {}
-        for (topic, partition), offsets in _by_partition(letters).items():
-            held = self._held(topic, partition)
-            gone[topic, partition] = missing = {one for one in offsets if one in held}
-            for count, record in enumerate(self._read(topic, partition, offsets, to_end=True), 1):
-                missing.discard(record.offset)
-                if (topic, partition, record.key) in keys:
-                    latest[topic, partition, record.key] = record.offset, hash(record.value)
-                if count % PAUSE_RECORDS == 0:
-                    yield
-        for at, letter in enumerate(letters):
-            if letter.offset is None:
-                continue
-            if newest := latest.get((letter.topic, letter.partition, letter.key)):
-                if newest[0] > letter.offset and newest[1] != hash(letter.value):
-                    found.add(at)
-            elif letter.value is not None and letter.offset in gone.get(letter[:2], ()):
-                found.add(at)  # compaction has removed both the record and its tombstone
+    def scan(self, letters: list[Letter]) -> Iterator[None]:
+        """Learn the newest value of each key from the letters' offsets on. Only unread offsets are read."""
+        if len(self._newest) >= _KEYS_MAX:
+            self._newest, self._scanned = {}, {}
+        newest, wanted = self._newest, {hash((*one[:2], one.key)) for one in letters}
+        for place, offsets in _by_partition(letters).items():
+            with self._if_allowed(place[0]):
+                held = self._held(*place)
+                start = max(min(*offsets, held.stop), held.start)
+                done = self._scanned.get(place, range(start, start))
+                for span in (range(start, done.start), range(max(done.stop, held.start), held.stop)):
+                    records = read_offsets(self._cluster, *place, span, read_committed=True)
+                    for count, record in enumerate(records, 1):
+                        if (key := hash((*place, record.key))) in wanted or len(newest) < _KEYS_MAX:
+                            newest[key] = max(newest.get(key, (-1, 0)), (record.offset, hash(record.value)))
+                        if count % PAUSE_RECORDS == 0:
+                            yield
+                self._scanned[place] = range(min(start, done.start), held.stop)
+
+    def is_superseded(self, letter: Letter) -> bool:
+        """Whether a letter's key has changed or was deleted since. Call `records` and `scan` first."""
+        offset, digest = self._newest.get(hash((*letter[:2], letter.key)), (-1, 0))
+        if letter.offset is not None and offset > letter.offset:
+            return digest != hash(letter.value)
+        # Compaction may have removed both the record and its tombstone.
+        return letter.value is not None and letter[:3] in self._removed
 
 
 def _by_partition(letters: Iterable[Letter]) -> dict[tuple[str, int], list[int]]:

@@ -36,6 +36,7 @@ RECORD_HEADER: Final = "barnabas.redrive.record"
 """Names the record that first failed in the same way, so a consumer that has handled it can drop the copy."""
 
 NO_ORIGIN: Final = "?"
+_NAMES_NO_ORIGIN: Final = "no header names its origin; choose a topic to send it to"
 SENT_BEFORE: Final = "Its record was sent before."
 CHUNK_LETTERS: Final = 1000
 _CHUNK_BYTES: Final = 16 << 20
@@ -50,6 +51,7 @@ FACTS: Final = {
     "differs": "Different from the record in the origin; the letter's version is used",
     "restored": "Different from the record in the origin; the origin's version is used",
     "unrestored": "Used in the letter's version, because the origin cannot supply the record",
+    "uncompared": "Not compared with the record, because the origin is unavailable",
     "newer_origin": "Read from a newer record; its producer's clock was ahead, or its topic was recreated",
     "sent_elsewhere": "Already sent to another topic",
     "untracked": "Possibly a repeated record, because there are too many letters to compare",
@@ -134,6 +136,7 @@ class Tally:
             "Without a value, and read from their origin": self.from_origin,
             "Without the record's own headers, because the origin cannot supply them": self.lost_headers,
             "Came back after an earlier redrive": self.returned,
+            f"Without an origin; {NO_ORIGIN} as the origin selects only these": self.failed[_NAMES_NO_ORIGIN],
         }
         return [f"{text}: {count:,}." for text, count in counts.items() if count]
 
@@ -296,7 +299,7 @@ class Redrive:
     def _obstacle(self, topic: str) -> str:
         """Return why no letter can be sent to a topic, or ""."""
         if not topic:
-            return f"no header names its origin; choose a topic to send it to, and {NO_ORIGIN} as the origin"
+            return _NAMES_NO_ORIGIN
         if topic not in self._obstacles:
             if len(self._obstacles) == _NAMES_MAX:
                 return f"the letters name more than {_NAMES_MAX:,} origins; choose one"
@@ -321,8 +324,9 @@ class Redrive:
     def _complete(self, items: Sequence[Item]) -> bool:
         """Compare the letters with their origins. Return False, unchanged, if that is too much to hold."""
         ready, size_bytes = [one for one in items if not one.problem], 0
+        needy = [one.letter for one in ready if self._needs_origin(one)]
         found: dict[tuple[str, int | None, int | None], ConsumedRecord] = {}
-        for record in self._origins.records(one.letter for one in ready):
+        for record in self._origins.records((one.letter for one in ready), needy):
             found[record[:3]] = record
             size_bytes += Copy(record.key, record.value, record.headers).size_bytes
             if size_bytes > _CHUNK_BYTES and len(items) > 1:
@@ -330,6 +334,18 @@ class Redrive:
         for one in ready:
             self._merge(one, found.get(one.letter[:3]))
         return True
+
+    def _needs_origin(self, item: Item) -> bool:
+        """Whether the origin decides what is sent, instead of only what is warned about."""
+        letter = item.letter
+        is_restored = self._prefer == "origin" and item.destination == letter.topic
+        return letter.value is None or letter.lacks_headers or is_restored or "compact" in self._policy(item)
+
+    def _policy(self, item: Item) -> str:
+        """Return the `cleanup.policy` under which an item may replace a newer value, or "unknown"."""
+        if item.problem or item.destination != item.letter.topic:
+            return ""
+        return self._origins.config(item.destination).get("cleanup.policy", "unknown")
 
     def _merge(self, item: Item, original: ConsumedRecord | None) -> None:
         """Complete an item from the record at its origin, unless that is another record.
@@ -344,6 +360,7 @@ class Redrive:
                 )
             item.lost_headers = letter.lacks_headers
             item.facts += ["unrestored"] * (self._prefer == "origin")
+            item.facts += ["uncompared"] * (letter[:2] in self._origins.unavailable)
             return
         item.original, item.is_from_origin = original, letter.value is None
         item.copy = Copy(
@@ -363,23 +380,20 @@ class Redrive:
             item.facts.append("restored" if self._prefer == "origin" else "differs")
 
     def _hold_superseded(self, items: Sequence[Item]) -> Iterator[list[Item]]:
-        compacted = []
-        for one in items:
-            topic = one.letter.topic
-            if not one.problem and one.destination == topic and one.copy.key is not None:
-                policy = self._origins.config(topic).get("cleanup.policy")
-                if policy is None or ("compact" in policy and topic in self._origins.denied):
-                    one.facts.append("unchecked")
-                elif "compact" in policy and not self._is_repeat(one):
-                    compacted.append(one)
+        keyed = [one for one in items if one.copy.key is not None]
+        compacted = [one for one in keyed if "compact" in self._policy(one) and not self._is_repeat(one)]
         letters = [
             one.letter._replace(key=(one.original or one.copy).key, value=one.copy.value) for one in compacted
         ]
-        found: set[int] = set()
-        for _ in self._origins.find_superseded(letters, found):
+        for _ in self._origins.scan(letters):
             yield []
-        for at in found:
-            compacted[at].facts.append("overwrites" if self._superseded else "superseded")
+        for one, letter in zip(compacted, letters, strict=True):
+            if letter.topic in self._origins.denied:
+                one.facts.append("unchecked")
+            elif self._origins.is_superseded(letter):
+                one.facts.append("overwrites" if self._superseded else "superseded")
+        for one in keyed:
+            one.facts += ["unchecked"] * (self._policy(one) == "unknown")
 
     def _is_repeat(self, item: Item, among: SentRecords | None = None) -> bool:
         return (among or self._sent).has(item.letter, item.record.timestamp_ms, item.original)

@@ -10,7 +10,7 @@ from itertools import islice
 from starlette.responses import Response
 
 from barnabas.client.consumer import ConsumedRecord, Consumer
-from barnabas.client.dead_letters import BINARY_NUMBERS, parse_letter
+from barnabas.client.dead_letters import BINARY_NUMBERS, Letter, parse_letter
 from barnabas.client.errors import ClientError, ConnectionLostError
 from barnabas.client.redrive import SENT_BEFORE, prepare_letter
 from barnabas.client.redrive_progress import ProgressStore, default_group
@@ -199,15 +199,15 @@ def record(visit: Visit) -> Row | Response:
         "record": decoder.record(_shortened(found, DETAIL_BYTES, decoder), DETAIL_BYTES),
         "format": visit.choice("format", "text", "json", "hex"),
         "letter": (letter := parse_letter(found)),
-        "status": _status(visit, found) if letter.topic else "",
+        "status": _status(visit, found, letter) if letter.topic else "",
     }
 
 
-def _status(visit: Visit, record: ConsumedRecord) -> str:
+def _status(visit: Visit, record: ConsumedRecord, letter: Letter) -> str:
     """Return whether a dead letter was sent."""
     with suppress(ClientError):
         store = ProgressStore(visit.cluster, record.topic, visit.text("group", default_group(record.topic)))
-        progress, letter = store.load(record.partition), parse_letter(record)
+        progress = store.load(record.partition)
         for text, ranges in (("Sent", progress.sent), ("Possibly sent", progress.unsure)):
             if topics := ranges.destinations(letter, record.offset):
                 return f"{text} to {', '.join(sorted(topics))}"
