@@ -15,6 +15,7 @@ from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, SESSION_MS
 from tests.cluster.stage import TOPIC, Stage, values_of
+from tests.damage.operator import advice, follow
 
 ACCEPT = {"unsafe_accept_data_loss": "true"}
 PARTITION = f"/data/{TOPIC}-0"
@@ -194,7 +195,7 @@ def test_r22_the_last_leader_refuses_swapped_topic_directories_and_another_broke
     assert_nothing_is_lost(stage)
 
 
-def test_r22_a_follower_whose_partition_directories_were_swapped_replicates_both_again():
+def test_r22_a_follower_whose_partition_directories_were_swapped_replicates_both_again(caplog):
     with Stage() as stage:
         stage.create([(1, 2, 3)] * 2)
         for number, value in ((0, b"a"), (0, b"b"), (1, b"x"), (1, b"y"), (1, b"z")):
@@ -202,6 +203,9 @@ def test_r22_a_follower_whose_partition_directories_were_swapped_replicates_both
         stage.stop(2)
         swap(stage.disks[2], PARTITION, f"/data/{TOPIC}-1")
         stage.start(2)
+        stage.run_for(1000)
+        assert stage.partition(2, TOPIC, 1) is None
+        follow(stage, 2, advice(caplog.text, f"{TOPIC}-1"))
         stage.run_until(stage.is_in_sync)
         assert [values_of(stage.log_bytes(2, TOPIC, n)) for n in (0, 1)] == [[b"a", b"b"], [b"x", b"y", b"z"]]
 
