@@ -137,8 +137,9 @@ def test_r26_one_batch_of_a_gigabyte_costs_one_batch_and_no_write(tmp_path, vict
 @pytest.mark.parametrize("seed", [0, 1])
 def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, seed):
     chance, data, written = Random(seed), tmp_path / "data", {"expiring": [], "table": []}
-    others = [KAFKA, "feb5ee0e", KAFKA, "aee2a7b4", "b98008d3"]
+    others = [KAFKA, "feb5ee0e", KAFKA, "aee2a7b4"]
     chance.shuffle(others)
+    others.append("b98008d3")
     settings = SCRUB | {"log.segment.delete.delay.ms": "0"}
     for number, program in enumerate([None, *(one for other in others for one in (other, None))]):
         folder = tmp_path / str(number)
