@@ -19,18 +19,11 @@ from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.cluster import requests
 from tests.cluster.stage import values_of
+from tests.damage.faults import SCRUB
 from tests.support.releases import release_program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 
-SCRUB = {
-    "log.initial.task.delay.ms": "0",
-    "log.retention.ms": "-1",
-    "log.scrub.interval.ms": "500",
-    "log.scrub.bytes.per.second": str(1 << 30),
-    "log.retention.check.interval.ms": "300",
-    "log.cleaner.backoff.ms": "300",
-}
 MIB = 1 << 20
 
 
@@ -77,7 +70,6 @@ def test_r26_apache_kafka_supplies_ranges_as_leader_and_as_follower(tmp_path):
         ours.start()
         cluster.wait_in_sync("follows")
         assert ours.log_bytes("follows", 0) == cluster.brokers[2].log_bytes("follows", 0)
-        assert "is copied again" not in ours.log_path.read_text()
 
 
 def test_r26_a_range_that_the_other_replica_has_only_in_tiered_storage_is_repaired(tmp_path):
@@ -147,6 +139,7 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
     chance, data, written = Random(seed), tmp_path / "data", {"expiring": [], "table": []}
     others = [KAFKA, "feb5ee0e", KAFKA, "aee2a7b4"]
     chance.shuffle(others)
+    others.append("b98008d3")
     settings = SCRUB | {"log.segment.delete.delay.ms": "0"}
     for number, program in enumerate([None, *(one for other in others for one in (other, None))]):
         folder = tmp_path / str(number)

@@ -6,12 +6,13 @@ from functools import cache
 from random import Random
 
 import pytest
-from click.testing import CliRunner
 
-from barnabas.cli.root import root
+from barnabas.protocol import messages as m
 from barnabas.server.broker import StartError
 from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
-from tests.damage.world import ROOT, Standalone, UnavailableError, disk_with, files_of, resumed
+from tests.damage.operator import doctor
+from tests.damage.replicas import locate
+from tests.damage.world import ROOT, Standalone, UnavailableError, files_of, resumed
 
 SAMPLE = 36
 UNSYNCED = ("table", "__consumer_offsets", "__transaction_state")
@@ -34,21 +35,6 @@ def history(stop):
         seen = world.observe()
         world.stop(1) if stop == "clean" else world.kill(1)
         return earlier, files_of(world.disks[1]), seen, world.saved()
-
-
-def doctor(world, tmp_path, mode):
-    """Run the command on a real copy of the stopped broker's files; return its exit code and output."""
-    folder = tmp_path / f"{mode}-{len(list(tmp_path.iterdir()))}"
-    for path, content in files_of(world.disks[1]).items():
-        (folder / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-        (folder / path[1:]).write_bytes(content)
-    result = CliRunner().invoke(root, ["doctor", f"{folder}{ROOT}", "-j", "1", "--repair", mode])
-    assert result.exit_code in (0, 1), result.output
-    assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-    inside = (path for path in (folder / ROOT[1:]).rglob("*") if path.is_file())
-    repaired = {f"/{path.relative_to(folder).as_posix()}": path.read_bytes() for path in inside}
-    world.disks[1] = disk_with(repaired, world.clock)
-    return result.exit_code, result.output
 
 
 def attempt(world, caplog):
@@ -93,6 +79,7 @@ def run_case(case, tmp_path, caplog):
         if seen != expected:
             outcome = check_loss(case, seen, expected, outcome, warned)
         if "orders" in seen:
+            world.check_served()
             world.check_producers(is_complete=seen == expected)
     return outcome
 
@@ -130,3 +117,46 @@ def check_loss(case, seen, expected, outcome, warned):
 @pytest.mark.parametrize("case", campaign(FILES, SAMPLE), ids=name_of)
 def test_no_fault_in_one_file_of_a_standalone_broker_goes_wrong(case, tmp_path, caplog, record_property):
     record_property("outcome", run_case(case, tmp_path, caplog))
+
+
+@pytest.mark.parametrize("lost", ["the marker", "its segment"])
+def test_dropping_an_abort_marker_shows_no_aborted_record(lost, tmp_path):
+    with Standalone() as world:
+        world.create()
+        for text, count in (("aborted", 10), ("committed", 10)):
+            producer = world.new_producer("txn")
+            for sequence in range(count):
+                batch = world.batch(text, base_sequence=sequence, is_transactional=True, **producer)
+                world.produce("orders", batch, transactional_id="txn")
+            end = m.EndTxnRequest(transactional_id="txn", committed=text == "committed", **producer)
+            world.call("__transaction_state", end)
+            world.run_for(100)
+        segment = world.partition(1, "orders").log.segments.floor(10)
+        path, (position, _) = segment.path(".log"), segment.find(10)
+        world.stop(1)
+        if lost == "the marker":
+            world.disks[1].open(path).write_at(position, [bytes(40)])
+        else:
+            world.disks[1].unlink(path)
+        assert doctor(world, tmp_path, "drop-batches")[0] == 0
+        world.start(1)
+        assert {value.split()[0] for _, _, value in world.records("orders")} == {b"committed"}
+        world.check_served()
+
+
+def test_dropping_a_commit_marker_and_a_whole_aborted_transaction_hides_no_committed_record(tmp_path):
+    with Standalone() as world:
+        world.create()
+        for text in ("committed", "aborted", "committed"):
+            producer = world.new_producer("txn")
+            batch = world.batch(text, base_sequence=0, is_transactional=True, **producer)
+            world.produce("orders", batch, transactional_id="txn")
+            end = m.EndTxnRequest(transactional_id="txn", committed=text == "committed", **producer)
+            world.call("__transaction_state", end)
+            world.run_for(100)
+        world.stop(1)
+        (file, start, _), (_, end, _) = locate(world, 1, 1), locate(world, 1, 4)
+        file.write_at(start, [bytes(end - start)])
+        doctor(world, tmp_path, "drop-batches")
+        world.start(1)
+        assert [offset for offset, _, _ in world.records("orders")] == [0, 4]

@@ -21,6 +21,7 @@ from barnabas.protocol.record_batch import (
     HEADER_BYTES,
     LOG_OVERHEAD_BYTES,
     TRANSACTIONAL_BIT,
+    BatchHeader,
     HeaderFields,
 )
 from barnabas.storage.batch_scan import BatchHead
@@ -43,7 +44,7 @@ _AHEAD_BYTES = 8 * 1024 * 1024
 
 _OLD_HEAD = Struct(">8xiIb")  # length, CRC-32 and magic
 _OLD_CRC_FROM = 16
-_OLD_SIZE_MIN = 26
+_OLD_SIZE_MIN, _OLD_SIZE_MAX = 26, 64 * 1024 * 1024
 
 _KIND = TRANSACTIONAL_BIT | CONTROL_BIT
 _KEPT_BATCH = Struct(f">q{HEADER_BYTES}sbi")
@@ -164,7 +165,7 @@ def _scan(request: ScanRequest, file: DiskFile | None, progress: Callable[[int],
                 key = producer_id, epoch_of_id, attributes & _KIND
                 kept.add(key, position, header, sequence, delta, max_time)
     if file is not None and verifier.flaw is not None:
-        _refuse_old_format(file, request.size, verifier.position)
+        refuse_old_format(file, request.size, verifier.position)
     progress(verifier.position)
     if next_offset > base_offset:
         time_index.maybe_append(max_timestamp, max_timestamp_offset)
@@ -196,12 +197,13 @@ class _Run:
         """Return (position, header) of a synthetic batch spanning those between the first and last five."""
         if not self.last:
             return None
-        position, header = self.last[0]
-        sequence = header[11]
-        if not (count := sequence - self.second_sequence):
+        position, header = self.last[0][0], BatchHeader._make(self.last[0][1])
+        if not (count := header.base_sequence - self.second_sequence):
             return None
-        producer = header[9], header[10], self.second_sequence
-        return position, (*header[:6], count - 1, header[7], self.max_timestamp, *producer, count)
+        return position, header._replace(
+            last_offset_delta=count - 1, max_timestamp=self.max_timestamp, base_sequence=self.second_sequence,
+            records_count=count,
+        )  # fmt: skip
 
 
 class _ProducerBatches:
@@ -330,7 +332,7 @@ def _reader(file: DiskFile | None, size: int, progress: Callable[[int], None]) -
     return read
 
 
-def _refuse_old_format(file: DiskFile, size: int, position: int) -> None:
+def refuse_old_format(file: DiskFile, size: int, position: int) -> None:
     """Raise UnsupportedLogError if the bytes that are no valid batch are a valid message of format 0 or 1."""
     head = file.read_at(position, _OLD_HEAD.size)
     if len(head) == _OLD_HEAD.size:
@@ -338,10 +340,11 @@ def _refuse_old_format(file: DiskFile, size: int, position: int) -> None:
         whole = length + LOG_OVERHEAD_BYTES
         if (
             magic in (0, 1)
-            and _OLD_SIZE_MIN <= whole <= size - position
+            and _OLD_SIZE_MIN <= whole <= min(size - position, _OLD_SIZE_MAX)
             and zlib.crc32(file.read_at(position + _OLD_CRC_FROM, whole - _OLD_CRC_FROM)) == stored
         ):
             raise UnsupportedLogError(
-                f"{file.path} holds message format {magic} at byte {position}; "
-                "only format 2 (Kafka 0.11 and later) is supported"
+                f"{file.path} holds message format {magic} at byte {position}; this broker reads format 2 "
+                "(Kafka 0.11 and later): copy the topic into a new one with Apache Kafka, or let retention "
+                "delete the old records first"
             )

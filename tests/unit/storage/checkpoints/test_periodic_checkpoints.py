@@ -102,7 +102,7 @@ def test_a_log_stays_in_the_checkpoint_while_a_repair_closes_and_opens_it(name, 
     logs = Logs()
     logs.write(name)
     registry, key, log = logs.manager.registry, TopicPartition("t", 0), logs.logs[0]
-    registry.damaged_unopened[key] = registry.close_as_damaged(key, "damaged")
+    registry.close_as_damaged(key, "damaged")
     logs.checkpoints.unopened_marks[key] = 7
     logs.write(name)
     assert logs.stored(name).get(0) == offset
