@@ -149,9 +149,8 @@ class MetadataObserver:
             raise MetadataError(f"{where} is a broker listener, not a controller listener")
         if response.error_code and self.cluster_id is None:
             why = f"{error_name(response.error_code)} instead of its cluster id (CLUSTER_ID can supply it)"
-            if (
-                response.error_code == ErrorCode.UNSUPPORTED_VERSION
-            ):  # a controller that is still loading returns it too
+            # A controller that is still loading its metadata returns this error too.
+            if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
                 why = TOO_OLD
             self._try_another(why, partial(self.start, None))
             return

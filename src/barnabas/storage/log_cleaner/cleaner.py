@@ -289,6 +289,7 @@ class LogCleaner:
                 known.finish_flush(work, error)
                 if known.recovery_point < run.found.first_uncleanable_offset:
                     return
+            yield from self._registry.checkpoints.write_epochs()  # or `_compact` would sync them all at once
             producers = yield from active_producers(known)
             if (
                 not run.is_ended

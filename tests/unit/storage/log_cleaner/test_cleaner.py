@@ -10,6 +10,7 @@ from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE, wr
 from barnabas.storage.log_cleaner import selection
 from barnabas.storage.producer_state.entry import ProducerState
 from barnabas.storage.topic_partition import TopicPartition
+from harness.batches import build_batch
 from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness
 from tests.support.slices import slow_runner
 
@@ -346,3 +347,20 @@ def test_compacted_segments_are_discarded_if_a_shortage_kept_the_recovery_point_
     machine.sleep(BACKOFF_MS)
     machine.work()
     assert log.segments.size < before[1]
+
+
+def test_the_checkpoint_before_a_compaction_syncs_changed_leader_epochs_in_steps() -> None:
+    machine = CleanerHarness()
+    others = [machine.log(f"other{n}", 1, cleanup_policy=frozenset({"delete"})) for n in range(5)]
+    machine.log("t", 40)
+    for other in others:
+        other.append([build_batch([b"v"])], leader_epoch=1)
+        other.durability.recovery_point = other.log_end_offset
+    machine.cleaner._steps = slow_runner(machine._soon.append)
+    machine.cleaner.start()
+    unsynced = [len(others)]
+    while machine._soon:
+        machine._soon.pop(0)()
+        unsynced.append(sum(other.leader_epochs.dirty for other in others))
+    assert sorted(set(unsynced)) == [0, 1, 2, 3, 4, 5]
+    assert machine.cleaned_topics == ["t"]
