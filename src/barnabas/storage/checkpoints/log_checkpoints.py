@@ -242,6 +242,8 @@ class LogCheckpoints:
             self.cleaned_to(key, log.directory, offset)
 
     def logs_of(self, directory: LogDirectory) -> dict[TopicPartition, Log]:
+        if len(self._directories) == 1 and self._directories[0] is directory:
+            return dict(self._logs)  # much faster, because a copy does not hash the keys again
         return {key: known for key, known in self._logs.items() if known.directory is directory}
 
     def _each_directory(self, of: Callable[[LogDirectory], dict[TopicPartition, int]], name: str) -> None:
