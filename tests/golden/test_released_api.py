@@ -18,8 +18,10 @@ from barnabas.protocol import messages as m
 from barnabas.sim.disk import MemoryDisk
 from barnabas.system.poller import EPOLLIN
 from barnabas.system.region import FileSlice
+from harness.streams import subtopology, topology
 from tests.golden.released_api import RECORDS
 from tests.support import replica_setup
+from tests.support.cleaner_setup import CleanerHarness
 from tests.support.consumer_members import Members
 from tests.support.storage_setup import batch
 from tests.unit.net.doubles import Bench, framed, leased
@@ -184,3 +186,18 @@ def test_the_released_ways_to_divide_work_still_do_the_work():
     assert seen == [0, 1]
     calls.pop()()
     assert (seen, calls) == ([0, 1, 2], [])
+
+
+def test_the_released_size_of_a_topology_counts_its_entries():
+    from barnabas.coordinator.streams.topology import topology_size
+
+    assert topology_size(topology(subtopology("0", ["a", "b"]))) == 9
+
+
+def test_the_released_checkpoint_writes_in_steps_still_write():
+    machine = CleanerHarness()
+    machine.log("t", 10)
+    checkpoints = machine.manager.registry.checkpoints
+    checkpoints.reopened += 1
+    list(checkpoints.write_high_watermarks_in_steps(lambda logs: dict.fromkeys(logs, 7), is_needed=True))
+    assert machine.text("/a/replication-offset-checkpoint") == "0\n1\nt 0 7\n"

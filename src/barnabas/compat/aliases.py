@@ -424,7 +424,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "storage.checkpoints.log_checkpoints": {
         "LogCheckpoints": {
             ".compat.storage": "rewrite_in_steps write_high_watermarks_in_steps write_log_starts_in_steps "
-            "write_recovery_points_in_steps write_some_epochs"
+            "write_recovery_points_in_steps write_some_epochs",
+            _LONG: "reopened",
         }
     },
     "storage.loading.directory_loading": {
@@ -485,7 +486,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "coordinator.consumer.groups": {"ConsumerGroups": {_LONG: "describe=describe_groups"}},
     "coordinator.consumer.regex": {"RegexResolution": {_LONG: "step"}},
     "coordinator.consumer.subscriptions": {
-        "Counts": {_LONG: "add_all has_any"},
+        "Counts": {_LONG: "has_any"},
         "Subscriptions": {_LONG: "topic_count"},
     },
     "coordinator.consumer.topics": {"GroupTopics": {_LONG: "changes forget"}},

@@ -17,6 +17,7 @@ from barnabas.coordinator.consumer.description import describe_in_steps
 from barnabas.coordinator.offsets.fetches import fetch_offsets
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.share.group import ShareMember
+from barnabas.coordinator.streams.topology import _entries
 from barnabas.protocol import messages
 from barnabas.storage.producer_state.entry import pack_producers
 from barnabas.timing.steps import StepRunner, Steps
@@ -48,10 +49,9 @@ def _done(result: Any) -> Steps[Any]:
     return result
 
 
-may_lag = topology_size = delays = finish = forget = reserve = is_slow_roll_due = _nothing
-changes = rechecks = stale_entries = has_large_snapshot = checkpoint_failures = property(
-    _nothing, lambda *_: None
-)
+may_lag = delays = finish = forget = reserve = is_slow_roll_due = _nothing
+changes = rechecks = reopened = stale_entries = checkpoint_failures = property(_nothing, lambda *_: None)
+has_large_snapshot = property(_nothing)
 inline_entries_max = property(lambda _: INLINE_ENTRIES_MAX)
 topic_count = property(lambda self: len(self.by_name) + len(self.by_regex))
 subscribed = property(lambda self: topics_after(self, "", frozenset()))
@@ -59,6 +59,10 @@ subscribed = property(lambda self: topics_after(self, "", frozenset()))
 
 def no_steps(*_: Any, **__: Any) -> Steps[None]:
     return _done(None)
+
+
+def topology_size(message: Any) -> int:
+    return ENTRY_SIZE * sum(map(_entries, message.subtopologies))
 
 
 def sorted_in_parts(items: Iterable[Any], key: Any = None) -> list[Any]:
@@ -144,11 +148,6 @@ def recheck(self: Any) -> Any:
     else:
         self.checked_at_epoch = None
     return self.metadata_hash
-
-
-def add_all(self: Any, names: Iterable[str], step: int) -> None:
-    for name in names:
-        self.add(name, step)
 
 
 def has_any(self: Any, names: Iterable[str]) -> bool:

@@ -28,6 +28,10 @@ class Counts:
         else:
             self._counts.pop(name, None)
 
+    def add_all(self, names: Iterable[str], step: int) -> None:
+        for name in names:
+            self.add(name, step)
+
     def get(self, name: str) -> int:
         return self._counts.get(name, 0)
 
@@ -92,8 +96,8 @@ class Subscriptions:
         old_names = frozenset() if before is None else before.subscribed_topic_names
         new_names = frozenset() if after is None else after.subscribed_topic_names
         if old_names != new_names:
-            _step(self.by_name, old_names, -1)
-            _step(self.by_name, new_names, 1)
+            self.by_name.add_all(old_names, -1)
+            self.by_name.add_all(new_names, 1)
         if before is not None:
             if before.subscribed_topic_regex:
                 self.regexes.add(before.subscribed_topic_regex, -1)
@@ -106,8 +110,8 @@ class Subscriptions:
                 self.assignors.add(after.server_assignor, 1)
 
     def count_regex_topics(self, before: Iterable[str], after: Iterable[str]) -> None:
-        _step(self.by_regex, before, -1)
-        _step(self.by_regex, after, 1)
+        self.by_regex.add_all(before, -1)
+        self.by_regex.add_all(after, 1)
 
     def are_homogeneous(self, member_count: int) -> bool:
         """Whether all members name the same topics, or all use the same regex and name none."""
@@ -135,8 +139,3 @@ class _Names(Collection[str]):
 
     def __len__(self) -> int:
         return len(self._counts[0]) if len(self._counts) == 1 else sum(1 for _ in self)
-
-
-def _step(counts: Counts, names: Iterable[str], step: int) -> None:
-    for name in names:
-        counts.add(name, step)

@@ -21,9 +21,8 @@ def configs(operation: Operation, returned: str, for_loggers: Operation | None =
     def verdict(context: RequestContext, entry: Any) -> ApiError | None:
         owner = _CONFIG_OWNERS.get(entry.resource_type, Resource.CLUSTER)
         is_logger = entry.resource_type == ConfigResourceType.BROKER_LOGGER
-        return Need(for_loggers if is_logger and for_loggers else operation, owner, "resource_name").verdict(
-            context, entry
-        )
+        needed = for_loggers if is_logger and for_loggers else operation
+        return Need(needed, owner, "resource_name").verdict(context, entry)
 
     return each("resources", returned, verdict)
 

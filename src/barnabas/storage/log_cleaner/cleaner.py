@@ -291,11 +291,9 @@ class LogCleaner:
                     return
             yield from self._registry.checkpoints.write_epochs()  # or `_compact` would sync them all at once
             producers = yield from active_producers(known)
-            if (
-                not run.is_ended
-                and self._prepare(run, producers)
-                and (result := (yield from self._compact(run)))
-            ):
+            if run.is_ended or not self._prepare(run, producers):
+                return
+            if result := (yield from self._compact(run)):
                 yield from self._swap(run, result)
         except ApiError as failure:
             log.error("%s", failure)
