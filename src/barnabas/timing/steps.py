@@ -78,13 +78,13 @@ def in_thread(work: Callable[[], T]) -> Steps[T]:
     return results.pop()
 
 
-def map_in_steps(function: Callable[[Item], T], items: Sequence[Item]) -> Steps[list[T]]:
-    """Map `function` over `items`, yielding between them."""
+def map_in_steps(function: Callable[[Item], T], items: Sequence[Item], run: int = 1) -> Steps[list[T]]:
+    """Map `function` over `items`, yielding after each `run`. A yield costs about a microsecond."""
     results: list[T] = []
-    for item in items:
-        if results:
+    for start in range(0, len(items), run):
+        if start:
             yield None
-        results.append(function(item))
+        results += map(function, items[start : start + run])
     return results
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from barnabas.base.limits import STEP_US
 from barnabas.controller.topic_changes import TopicCreation
-from barnabas.timing.steps import StepRunner, in_thread, wait_for
+from barnabas.timing.steps import StepRunner, in_thread, map_in_steps, wait_for
 from tests.support.broker_node import Node
 from tests.support.consumer_members import Members
 
@@ -93,3 +93,10 @@ def test_an_assignment_from_a_worker_is_discarded_if_the_members_changed_meanwhi
     assert members.assigned("a") == {}
     worker.finish()
     assert members.settle("a", "b") == {"a": {"t": [0, 1, 2]}, "b": {"t": [3, 4, 5]}}
+
+
+def test_a_map_yields_between_runs_of_items():
+    seen = []
+    steps = map_in_steps(seen.append, range(5), 2)
+    assert [len(seen) for _ in steps] == [2, 4]
+    assert seen == [0, 1, 2, 3, 4]

@@ -48,6 +48,7 @@ _FIRST_WITH_STOPPED_REPLICAS = 1
 _FIRST_WITH_LISTENER_NOT_FOUND = 6
 _FIRST_WITH_LOOKUP_BY_ID = 12
 _CREATIONS_PER_COMMIT = 32
+_RUN = 64  # entries between yields, because a yield costs more than one entry
 _OPENING_MS_MAX = 5000  # the request has no timeout of its own
 _DENIED = ErrorCode.TOPIC_AUTHORIZATION_FAILED
 
@@ -68,29 +69,30 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
     requested_topics = request.topics
     ids: dict[bytes, None] = {}
     distinct: dict[str, None] = {}
-    for requested in requested_topics or ():
+    for number, requested in enumerate(requested_topics or (), 1):
         _check(context, requested)
         if requested.topic_id != NULL_UUID:
             ids[requested.topic_id] = None
         elif requested.name is not None:
             distinct[requested.name] = None
-        yield None
+        if not number % _RUN:
+            yield None
     found: list[TopicImage | bytes]
     if requested_topics is None or (not requested_topics and context.api_version < _FIRST_WITH_NULL_FOR_ALL):
         known = list(services.image.topics.values())
         if services.authorizer is not None:
             visible = yield from map_in_steps(
-                lambda topic: _may_describe(context, topic.name, quiet=True), known
+                lambda topic: _may_describe(context, topic.name, quiet=True), known, _RUN
             )
             known = list(compress(known, visible))
         found = [*known]
     elif ids:
         # If any topic is given by id, names are ignored, as in Apache Kafka.
-        found = yield from map_in_steps(partial(_by_id, context), list(ids))
+        found = yield from map_in_steps(partial(_by_id, context), list(ids), _RUN)
     else:
         names = list(distinct)
         errors = yield from _create_missing(context, request, names)
-        found = yield from map_in_steps(partial(_by_name, context, request, errors), names)
+        found = yield from map_in_steps(partial(_by_name, context, request, errors), names, _RUN)
     brokers = list(known_brokers(context))
     running = [broker for broker in brokers if not broker.is_fenced]
     reachable = _Reachable(*(frozenset([one.node_id for one in some]) for some in (brokers, running)))
@@ -250,7 +252,7 @@ def _encode(
     reachable: _Reachable,
 ) -> Steps[bytes]:
     partitions = yield from map_in_steps(
-        partial(_describe_partition, context, leaderless, reachable), list(topic.partitions.values())
+        partial(_describe_partition, context, leaderless, reachable), list(topic.partitions.values()), _RUN
     )
     described = messages.MetadataResponseMetadataResponseTopic(
         name=topic.name,
