@@ -9,8 +9,9 @@ from confluent_kafka import Consumer, KafkaException, Producer
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.testing import KafkaBroker, KafkaCluster
+from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import Event, History
+from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.recording import Recorder
 from barnabas.testing.rules import FaultRule

@@ -14,8 +14,8 @@ from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.testing.faults import Faults, widen_existing
 from barnabas.testing.inspection import describe_rule
+from barnabas.testing.kinds import ACTIONS, REQUIRED, AddPartitions, FaultKind
 
-_API = click.Argument(["api"])
 _SECONDS = click.Argument(["seconds"], type=float)
 _MATCH = (
     click.Option(["--topic"], help="Only requests for this topic."),
@@ -26,35 +26,16 @@ _MATCH = (
     click.Option(["--probability"], type=float, help="Hit this share of the requests, from 0 to 1."),
     click.Option(["--seed"], type=int, help="Seed for --probability.  [default: 0]"),
 )
-_TOPIC = click.Argument(["topic"])
 
 
-def _without(*names: str) -> tuple[click.Parameter, ...]:
-    return tuple(one for one in _MATCH if one.name not in names)
-
-
-_RULES: dict[str, tuple[click.Parameter, ...]] = {
-    "delay": (_API, _SECONDS, *_MATCH),
-    "drop_request": (_API, *_MATCH),
-    "drop_response": (_API, *_MATCH),
-    "error": (_API, click.Argument(["error"]), *_MATCH),
-    "restart": (_API, *_MATCH),
-    "throttle": (_API, _SECONDS, *_MATCH),
-    "disk_full": _MATCH,
-    "rebalance": (click.Argument(["group"]), click.Option(["--times"], default=1, help="How many.")),
-    "hold_output": (click.Argument(["seconds"], type=float, required=False), *_without("group")),
-    "refuse_output": _without("group"),
-    "take_partitions": _MATCH,
-    "rebalance_mid_batch": (
-        _TOPIC,
-        click.Option(["--records", "count"], type=int, help="How many to deliver first.  [default: 1]"),
-        click.Option(["--group"], help="The group to rebalance.  [default: any]"),
-    ),
-    **{
-        action: (_TOPIC, *_without("topic", "group"))
-        for action in ("add_gaps", "add_aborted", "add_tombstones", "add_poison")
-    },
-}
+def _parameters(kind: type[FaultKind]) -> list[click.Parameter]:
+    own: list[click.Parameter] = [
+        click.Option([f"--{one.name}", one.field], default=one.default, show_default=True, help=one.option)
+        if one.option
+        else click.Argument([one.field], type=one.type, required=one.default is REQUIRED)
+        for one in kind.arguments
+    ]
+    return own + [one for one in _MATCH if one.name in set(kind.filters) - {each.name for each in own}]
 
 
 @click.group("faults")
@@ -112,23 +93,24 @@ def _discover(**connection: Any) -> list[str]:
     raise CommandFailed("the broker's admin socket was not found; it must run on this machine as your user")
 
 
-def _add_rule_command(action: str, parameters: tuple[click.Parameter, ...]) -> None:
-    @command.command(action.replace("_", "-"), params=list(parameters), help=getattr(Faults, action).__doc__)
+def _add_rule_command(kind: type[FaultKind]) -> None:
+    parameters = _parameters(kind)
+
+    @command.command(kind.action.replace("_", "-"), params=list(parameters), help=kind.__doc__)
     @_target
     def add(**given: Any) -> None:
         fields = {one.name: value for one in parameters if (value := given.pop(str(one.name))) is not None}
-        print_line(str(_send({"add": {"action": action} | fields}, **given)[-1]["id"]))
+        print_line(str(_send({"add": {"action": kind.action} | fields}, **given)[-1]["id"]))
 
 
-for _entry in _RULES.items():
-    _add_rule_command(*_entry)
+for _kind in ACTIONS.values():
+    if _kind is not AddPartitions:
+        _add_rule_command(_kind)
 
 
-@command.command("add-partitions", params=[_TOPIC])
-@click.option("--count", type=int, help="How many more.  [default: 2]")
+@command.command("add-partitions", params=_parameters(AddPartitions), help=AddPartitions.__doc__)
 @bootstrap_option
 def add_partitions(topic: str, count: int | None, **connection: Any) -> None:
-    """Give a topic more partitions, now or when it is created."""
     # The rule comes first, and goes to the same address: a broker that is not for tests refuses it.
     fields = {"action": "add_partitions", "topic": topic, "count": count}
     rule = _send({"add": fields}, data_dirs=(), **connection)[-1]

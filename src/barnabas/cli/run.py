@@ -2,10 +2,11 @@
 
 import os
 import shlex
+import threading
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -15,18 +16,20 @@ from barnabas.cli.exit_codes import EXIT_FAILURE
 from barnabas.cli.options import KeyValue
 from barnabas.cli.output import print_notice, warn_once
 from barnabas.cli.root import CommandFailed
-from barnabas.cli.run_command import run_in_foreground, run_unattended
+from barnabas.cli.run_command import exiting_at_stop_signals, run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
 from barnabas.testing.exploration import shared_trial
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import Outcome, check_acceptance, explain
+from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain
 from barnabas.testing.exploration.findings import options as fault_options
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose, parse_kinds
 from barnabas.testing.exploration.request_plan import by_api, unplanned
-from barnabas.testing.exploration.search import search, verdicts_of
+from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of
 from barnabas.testing.exploration.trial import Seen
+from barnabas.testing.exploration.watching import watcher
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
+from barnabas.testing.kinds import REQUESTS
 from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS
 from barnabas.testing.processes import StartupError, now_s
 from barnabas.testing.seed import command_topics
@@ -40,6 +43,7 @@ _OF_EXPLORATION = (
     "explore_kinds",
     "explore_topic",
     "explore_client",
+    "explore_jobs",
 )
 _NOT_REPLAYED = ("arguments", "explore", *_OF_EXPLORATION)
 _OF_ANY_BROKER = (*_NOT_REPLAYED, "fault", "report")
@@ -143,7 +147,8 @@ _CACHE_HINT = (
     "--explore-kinds",
     default="default",
     metavar="KINDS",
-    help=f"Separated by commas: all, default, {', '.join(KINDS)}.  [default: those up to requests]",
+    help=f"Separated by commas: all, default, {', '.join(KINDS)}. A leading ! leaves one out.  "
+    "[default: those up to requests]",
 )
 @click.option(
     "--explore-topic",
@@ -156,6 +161,14 @@ _CACHE_HINT = (
     multiple=True,
     metavar="PATTERN",
     help="Place faults only at this client id, or with a leading ! not there. May be repeated.",
+)
+@click.option(
+    "--explore-jobs",
+    type=click.IntRange(1, 64),
+    default=1,
+    show_default=True,
+    metavar="N",
+    help="Reruns at a time, for a command that shares no file, port or database with itself.",
 )
 @click.option("--fault", metavar="FAULT", help="Inject one fault, as --explore prints it.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
@@ -174,6 +187,7 @@ def command(
     explore_kinds: str = "default",
     explore_topic: tuple[str, ...] = (),
     explore_client: tuple[str, ...] = (),
+    explore_jobs: int = 1,
     fault: str | None = None,
     arguments: tuple[str, ...],
     **given: Any,
@@ -199,6 +213,8 @@ def command(
         raise click.UsageError("--fault cannot be combined with --explore")
     if not explore and any(map(_is_given, _OF_EXPLORATION)):
         raise click.UsageError("the --explore-* options need --explore")
+    if explore_jobs > 1 and (given.get("port") or ":" in (given.get("container_listener") or "")):
+        raise click.UsageError("--explore-jobs cannot be combined with a fixed port")
     try:
         declared = command_topics(parse_topics(topics), os.environ, brokers, _warn)
         options = {key: value for key, value in given.items() if value is not None}
@@ -214,7 +230,7 @@ def command(
             raise ValueError("--explore-timeout must be a number")
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    is_judged = injected is not None and injected.kind != "requests"
+    is_judged = injected is not None and injected.kind != REQUESTS
     runs = _Runs(make=make, options=options, wants_reports=report, wants_histories=explore or is_judged)
     if injected and is_judged:
         code = _replay(runs, arguments, injected)
@@ -222,7 +238,13 @@ def command(
         code, seconds = runs.in_foreground(arguments, injected)
         if explore and not code:
             code = _explore(
-                runs, arguments, explore_budget, explore_timeout + 2 * seconds, accepted, scope=scope
+                runs,
+                arguments,
+                explore_budget,
+                explore_timeout + 2 * seconds,
+                accepted,
+                scope=scope,
+                jobs=explore_jobs,
             )
     click.get_current_context().exit(code)
 
@@ -263,7 +285,7 @@ class _Runs:
     """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
 
     Attributes:
-        trial: of the latest run.
+        trial: of the latest run. Runs on other threads use a copy of this object.
         is_hit: the fault affected a request.
         seen: the brokers' request counts by API.
     """
@@ -277,6 +299,7 @@ class _Runs:
     seen: Seen = field(default_factory=dict)
     histories: list[History] = field(default_factory=list)
     warn: Callable[[str], None] = field(default_factory=warn_once)
+    starting: threading.Lock = field(default_factory=threading.Lock)
 
     @contextmanager
     def one(self, fault: Fault | None) -> Iterator[tuple[Kafka, dict[str, str]]]:
@@ -291,7 +314,7 @@ class _Runs:
             )
             return self.trial.including(started)
 
-        with warnings.catch_warnings(record=True) as warned:
+        with self.starting, warnings.catch_warnings(record=True) as warned:
             try:
                 kafka = self.make()
                 kafka._trials.append(begin_trial)
@@ -316,7 +339,7 @@ class _Runs:
             if code and self.wants_reports:
                 click.echo(self.report(kafka), err=True)
         _check_options_applied(self.trial, has_passed=not code)
-        if fault and not self.is_hit and not self.trial.lost:
+        if fault and fault.is_injected and not self.is_hit and not self.trial.lost:
             _warn(f"no request met the fault {fault.option}")
         return code, seconds
 
@@ -372,8 +395,41 @@ def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault) -> int:
     for verdict in verdicts:
         click.echo(explain(verdict, outcome), err=True)
     if code and not verdicts and fault.may_stop_application:
-        print_notice("the history shows no loss, so exploration does not report this failure")
+        print_notice(
+            f"exploration does not report this failure; it is {clearance_of(fault, outcome, baselines)}"
+        )
     return code or (EXIT_FAILURE if verdicts else 0)
+
+
+class _Reruns:
+    """Runs the command unattended, on any thread. Closing it ends the runs that are under way."""
+
+    def __init__(self, runs: _Runs, arguments: Sequence[str], timeout_s: float) -> None:
+        self._runs, self._arguments, self._timeout_s = runs, arguments, timeout_s
+        self._is_closed = False
+
+    def close(self) -> None:
+        self._is_closed = True
+
+    def run(self, fault: Fault | None, is_certain: IsCertain | None = None) -> Outcome:
+        if self._is_closed:
+            raise SystemExit(EXIT_FAILURE)
+        runs = replace(self._runs)
+        with runs.one(fault) as (kafka, variables):
+            is_over = is_certain and watcher(
+                lambda: [(one, "") for one in runs.trial.history_files], is_certain
+            )
+
+            def why_end() -> str | None:
+                return ENDED_EARLY if self._is_closed or (is_over and is_over()) else None
+
+            failure, output = run_unattended(self._arguments, variables, self._timeout_s, why_end)
+            runs.collect(kafka)
+            report = runs.report(kafka) if failure and runs.wants_reports else ""
+        # A Python test that the time limit kills cannot say that the fault hit.
+        is_hit = runs.is_hit or bool(failure and runs.trial.lost)
+        details = "\n".join(filter(None, [output.rstrip(), f"({failure})"]))
+        return Outcome(is_hit, failure, details, runs.histories, report)
 
 
 def _explore(
@@ -384,22 +440,13 @@ def _explore(
     accepted: Sequence[str],
     *,
     scope: Scope,
+    jobs: int,
 ) -> int:
-    """Rerun the command with up to `budget` faults, one at a time, and return an exit code.
+    """Rerun the command with up to `budget` faults, and return an exit code.
 
     It is 1 if no fault hit a request, a fault gave a finding that is not accepted, or the command failed
     without any.
     """
-
-    def run(fault: Fault | None) -> Outcome:
-        with runs.one(fault) as (kafka, variables):
-            failure, output = run_unattended(arguments, variables, timeout_s)
-            runs.collect(kafka)
-            report = runs.report(kafka) if failure and runs.wants_reports else ""
-        # A Python test that the time limit kills cannot say that the fault hit.
-        is_hit = runs.is_hit or bool(failure and runs.trial.lost)
-        details = "\n".join(filter(None, [output.rstrip(), f"({failure})"]))
-        return Outcome(is_hit, failure, details, runs.histories, report)
 
     def replay(fault: Fault) -> str:
         return shlex.join(["barnabas", "run", *_given_options(), "--fault", fault.option, "--", *arguments])
@@ -409,42 +456,43 @@ def _explore(
 
     seen, lost = runs.seen, runs.trial.lost
     plan = choose(seen, runs.histories, scope)
-    findings = search(
-        plan.faults,
-        budget,
-        run=run,
-        name=lambda one: one.option,
-        replay=replay,
-        show=show,
-        accepted=accepted,
-        baselines=runs.histories,
-        scope=scope,
-    )
+    with closing(_Reruns(runs, arguments, timeout_s)) as reruns, exiting_at_stop_signals():
+        findings = search(
+            plan.faults,
+            budget,
+            run=reruns.run,
+            run_until=reruns.run,
+            name=lambda one: one.option,
+            replay=replay,
+            show=show,
+            accepted=accepted,
+            baselines=runs.histories,
+            scope=scope,
+            jobs=jobs,
+        )
     causes = findings.by_cause()
     show(
         f"{findings.tried} fault(s) injected; {len(findings.broken)} broke the command, "
-        f"for {len(causes)} cause(s), in {findings.runs} rerun(s)"
+        f"for {len(causes)} cause(s); {len(findings.safe)} safe, {len(findings.unjudged)} not judged, "
+        f"in {findings.runs} rerun(s)"
     )
     for fault, *others in causes:
         click.echo(f"  {findings.headline(fault)}\n    {replay(fault)}", err=True)
         if others:
             click.echo(f"    The same cause shows with: {fault_options(others)}", err=True)
-    if findings.safe:
-        show(f"{len(findings.safe)} fault(s) failed it without loss, which is safe")
-    if findings.unconfirmed:
-        show(f"{len(findings.unconfirmed)} failure(s) did not repeat, so the command also fails by chance")
     if findings.known:
         show(f"{len(findings.known)} accepted fault(s) also broke it")
     for text in findings.unneeded(accepted):
         show(f"--explore-accept {text} matched no finding")
-    gaps = findings.gaps("--explore-budget") if findings.is_repeatable else ["the remaining faults"]
-    gaps += [f"{lost} broker(s) that ended without giving their request counts"] if lost else []
-    gaps += [f"requests that get no faults: {', '.join(apis)}"] if (apis := unplanned(seen)) else []
-    for text in (*gaps, *plan.notes):
-        show(f"not explored: {text}")
+    for text in findings.summary(plan, "--explore-budget"):
+        show(text)
+    if lost:
+        show(f"not explored: {lost} broker(s) that ended without giving their request counts")
+    if REQUESTS in scope.kinds and (apis := unplanned(seen)):
+        show(f"not explored: requests that get no faults: {', '.join(apis)}")
     if scope.left_out:
         show(f"kinds left out (--explore-kinds): {', '.join(scope.left_out)}")
-    if findings.is_repeatable and not findings.tried:
+    if findings.is_repeatable and not (findings.tried or findings.broken):
         hint = "choose other kinds or filters" if by_api(seen) and not plan.faults else _CACHE_HINT
         show(f"the command sent no request that a fault could hit; {hint}")
     return 0 if findings.is_repeatable and findings.tried and not findings.broken else EXIT_FAILURE

@@ -312,6 +312,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
     "testing.exploration": {".testing.exploration.pytest_hooks": "Explorer Injector"},
+    "testing.exploration.history": {".testing.name_patterns": "matches"},
     "testing.fault_plan": {
         ".testing.exploration.fault": "Fault",
         ".testing.exploration.findings": "check_acceptance",

@@ -18,6 +18,7 @@ from barnabas.testing.rules import FaultRule
 
 if TYPE_CHECKING:
     from barnabas.net.contracts import Part
+    from barnabas.testing.group_faults import Withholding
     from barnabas.testing.injection import FaultDispatcher
 
 _COPIED_BYTES_MAX: Final = 16 * 1024
@@ -54,6 +55,9 @@ class FaultContext(RequestContext):
     Args:
         failed: the response for the topic that an error rule took out of the request.
         completion: records the response in the history.
+
+    Attributes:
+        delay_ms: how late the response is sent.
     """
 
     def __init__(
@@ -66,13 +70,12 @@ class FaultContext(RequestContext):
     ) -> None:
         super().__init__(*arguments)
         self._owner, self._failed, self._completion = owner, failed, completion
-        self._cut = owner.cuts.get(id(rule)) if self.spec.key == ApiKey.FETCH else None
-        self._action = rule.action if rule else None
-        self._duration_ms = round((rule.seconds or 0) * 1000) if rule else 0
+        self._kind = rule.kind if rule else None
+        self.delay_ms = 0
 
     def respond_parts(self, parts: Sequence[Part]) -> None:
         size, response = sum(map(len, parts)), None
-        if self._action or size <= _COPIED_BYTES_MAX:
+        if self._kind or size <= _COPIED_BYTES_MAX:
             if (traffic := self.connection.traffic) is not None:
                 traffic.output.staged_bytes += sum(len(one) for one in parts if isinstance(one, FileSlice))
             try:
@@ -121,27 +124,37 @@ class FaultContext(RequestContext):
         body, response = self._decode(frame)
         if name := topic_list(self._failed):
             getattr(response, name).extend(getattr(self._failed, name))
-        if self._action == "throttle":
-            response.throttle_time_ms = self._duration_ms
-        elif self._cut and self._cut.cut(response, self.services.image, self.services.clock.monotonic_ms()):
-            self._action, self._duration_ms = "delay", _WITHHELD_DELAY_MS
-        elif not name:
+        if not ((self._kind and self._kind.alter(self, response)) or name):
             return frame, response
         return frame[:body] + bytes(response.encode(self.api_version)), response
 
     def _finish(self, send: Callable[[], None]) -> None:
-        connection = self.connection
-        if self._action == "drop_response":
-            self.hang_up(DROPPED)
-        elif self._action == "restart" and self._owner.restart is not None:
-            self.hang_up(DROPPED)
-            self._owner.restart()
-        elif self._action == "delay":
-            self._owner.reactor.call_later(self._duration_ms, lambda: send() if connection.is_open else None)
+        if self._kind:
+            self._kind.finish(self, send)
         else:
-            if self._action == "throttle" and connection.is_open:
-                self._owner.muted_until[connection] = self.services.clock.monotonic_ms() + self._duration_ms
             send()
+
+    def withhold(self, withholding: Withholding, response: messages.Message) -> bool:
+        """Remove the withheld records from a Fetch response, and return whether there were any."""
+        if is_cut := withholding.cut(response, self.services.image, self.services.clock.monotonic_ms()):
+            self.delay_ms = _WITHHELD_DELAY_MS
+        return is_cut
+
+    def send_later(self, delay_ms: int, send: Callable[[], None]) -> None:
+        if delay_ms:
+            self._owner.reactor.call_later(delay_ms, lambda: send() if self.connection.is_open else None)
+        else:
+            send()
+
+    def mute(self, duration_ms: int) -> None:
+        """Hold the connection's next request."""
+        if self.connection.is_open:
+            self._owner.muted_until[self.connection] = self.services.clock.monotonic_ms() + duration_ms
+
+    def drop(self, *, restarts: bool = False) -> None:
+        self.hang_up(DROPPED)
+        if restarts and self._owner.restart:
+            self._owner.restart()
 
 
 class MeteredFaultContext(MeteredContext, FaultContext):

@@ -1,15 +1,17 @@
-"""The public API of fault injection."""
+"""The public API of fault injection. `Faults` gets a method for each class in `kinds`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from inspect import Parameter, Signature
 from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.testing import arguments
-from barnabas.testing.exploration.history import matches
+from barnabas.testing.kinds import ACTIONS, REQUIRED, FaultKind
+from barnabas.testing.name_patterns import matches
 from barnabas.testing.node_settings import HOST
 from barnabas.testing.processes import wait_while
 
@@ -105,69 +107,27 @@ class Faults:
             raise RuntimeError("no broker is running")
         return Rule([(node, node._add_rule({"action": action, **fields})) for node in running])
 
-    def delay(self, api: str, seconds: float, **match: Unpack[Match]) -> Rule:
-        """Handle the request, but respond late."""
-        return self._add("delay", api=api, seconds=seconds, **match)
-
-    def drop_request(self, api: str, **match: Unpack[Match]) -> Rule:
-        """Close the connection without handling the request."""
-        return self._add("drop_request", api=api, **match)
-
-    def drop_response(self, api: str, **match: Unpack[Match]) -> Rule:
-        """Handle the request, then close the connection instead of responding."""
-        return self._add("drop_response", api=api, **match)
-
-    def restart(self, api: str, **match: Unpack[Match]) -> Rule:
-        """Handle the request, then restart the broker instead of responding. In a cluster, leaders move."""
-        return self._add("restart", api=api, **match)
-
-    def error(self, api: str, error: str | int, **match: Unpack[Match]) -> Rule:
-        """Return an error, such as NOT_ENOUGH_REPLICAS, without handling the request."""
-        return self._add("error", api=api, error=error, **match)
-
-    def throttle(self, api: str, seconds: float, **match: Unpack[Match]) -> Rule:
-        """Respond with a throttle time, and hold the connection's next request that long."""
-        return self._add("throttle", api=api, seconds=seconds, **match)
-
-    def disk_full(self, **match: Unpack[Match]) -> Rule:
-        """Fail produce requests and offset commits with the errors of a failed write."""
-        return self._add("disk_full", **match)
-
-    def rebalance(self, group: str | None = None, *, times: int = 1) -> Rule:
-        """Rebalance a group at its next heartbeat. A KIP-848 member loses its partitions and rejoins."""
-        return self._add("rebalance", group=group, times=times)
-
-    def hold_output(self, seconds: float = 2, **match: Unpack[Match]) -> Rule:
-        """From the first produce request on, store none for this long. A commit meanwhile comes too early."""
-        return self._add("hold_output", seconds=seconds, **match)
-
-    def refuse_output(self, **match: Unpack[Match]) -> Rule:
-        """Fail produce requests with INVALID_RECORD, which no client retries."""
-        return self._add("refuse_output", **match)
-
-    def take_partitions(self, **match: Unpack[Match]) -> Rule:
-        """Treat a member that commits as replaced until it rejoins, so that it reads records again. Once."""
-        return self._add("take_partitions", **match)
-
-    def rebalance_mid_batch(self, topic: str, records: int = 1, *, group: str | None = None) -> Rule:
-        """Deliver some records of a topic, and withhold the rest until a group has rebalanced."""
-        return self._add("rebalance_mid_batch", topic=topic, count=records, group=group)
-
-    def add_gaps(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
-        """Leave offsets unused before and within each batch that is written to a topic."""
-        return self._add("add_gaps", topic=topic, **match)
-
-    def add_aborted(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
-        """Put an aborted copy of a record before and within each batch that is written to a topic."""
-        return self._add("add_aborted", topic=topic, **match)
-
-    def add_tombstones(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
-        """Put a record with a null value before and within each batch that is written to a topic."""
-        return self._add("add_tombstones", topic=topic, **match)
-
-    def add_poison(self, topic: str, **match: Unpack[InputMatch]) -> Rule:
-        """Put an undecodable value, or an unknown schema id, before and within each batch of a topic."""
-        return self._add("add_poison", topic=topic, **match)
+    if TYPE_CHECKING:
+        # fmt: off
+        def delay(self, api: str, seconds: float, **match: Unpack[Match]) -> Rule: ...
+        def drop_request(self, api: str, **match: Unpack[Match]) -> Rule: ...
+        def drop_response(self, api: str, **match: Unpack[Match]) -> Rule: ...
+        def restart(self, api: str, **match: Unpack[Match]) -> Rule: ...
+        def error(self, api: str, error: str | int, **match: Unpack[Match]) -> Rule: ...
+        def throttle(self, api: str, seconds: float, **match: Unpack[Match]) -> Rule: ...
+        def disk_full(self, **match: Unpack[Match]) -> Rule: ...
+        def rebalance(self, group: str | None = None, times: int = 1) -> Rule: ...
+        def hold_output(self, seconds: float = 2, **match: Unpack[Match]) -> Rule: ...
+        def refuse_output(self, **match: Unpack[Match]) -> Rule: ...
+        def refuse_alone(self, topic: str, input: str, records: int = 1) -> Rule: ...
+        def late_response(self, seconds: float = 6, **match: Unpack[Match]) -> Rule: ...
+        def take_partitions(self, **match: Unpack[Match]) -> Rule: ...
+        def rebalance_mid_batch(self, topic: str, records: int = 1, *, group: str | None = None) -> Rule: ...
+        def add_gaps(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
+        def add_aborted(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
+        def add_tombstones(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
+        def add_poison(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
+        # fmt: on
 
     def add_partitions(self, topic: str, count: int = 2) -> Rule:
         """Give a topic more partitions, now or when it is created. `produce` spreads keyless records."""
@@ -189,3 +149,28 @@ class Faults:
         """Remove all rules, except the fault of an exploration."""
         installed = [(node, state) for node in self._nodes() for state in list(node._rules.values())]
         Rule([(node, state) for node, state in installed if "is_kept" not in state]).remove()
+
+
+def _method(kind: type[FaultKind]) -> Callable[..., Rule]:
+    """Return the method that installs a kind of fault, with a signature for `help` and the test server."""
+    parameters = [Parameter("self", Parameter.POSITIONAL_OR_KEYWORD)]
+    for one in kind.arguments:
+        default = Parameter.empty if one.default is REQUIRED else one.default
+        parameters.append(Parameter(one.name, Parameter.POSITIONAL_OR_KEYWORD, default=default))
+    signature = Signature(
+        [*parameters, *([Parameter("match", Parameter.VAR_KEYWORD)] if kind.filters else [])]
+    )
+
+    def method(self: Faults, /, *positional: Any, **named: Any) -> Rule:
+        bound = signature.bind(self, *positional, **named)
+        bound.apply_defaults()
+        own = {one.field: bound.arguments[one.name] for one in kind.arguments}
+        return self._add(kind.action, **own, **bound.arguments.get("match", {}))
+
+    method.__name__, method.__qualname__, method.__doc__ = kind.action, f"Faults.{kind.action}", kind.__doc__
+    vars(method)["__signature__"] = signature
+    return method
+
+
+for _action in ACTIONS.keys() - vars(Faults).keys():
+    setattr(Faults, _action, _method(ACTIONS[_action]))

@@ -1,4 +1,4 @@
-"""The faults that last for several requests of a group: a replaced member, and a rebalance within a batch."""
+"""The faults that last for several requests of a group: a replaced member, and withheld records."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches, parse_records
-from barnabas.testing.odd_input import part_of
-from barnabas.testing.rules import FaultRule
+from barnabas.testing.odd_batches import part_of
 from barnabas.testing.traffic import keep, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.metadata.image import MetadataImage
+    from barnabas.testing.rules import FaultRule
 
 _MEMBERS_MAX: Final = 10_000
 _WITHHELD_MS_MAX: Final = 10_000
@@ -59,55 +59,30 @@ class Replacements:
         return ErrorCode.ILLEGAL_GENERATION
 
 
-class BatchCut:
-    """Delivers some records of a topic, and withholds the rest until a group has rebalanced.
+class Withholding:
+    """Delivers a rule's `count` of records of a topic, and withholds the rest until it `is_over`.
 
-    The test cannot end meanwhile, so the group lives until its next heartbeat.
+    Attributes:
+        limit_ms: after the last allowed record, it is over by itself.
+        last_key: of the last record that it allowed.
     """
 
-    def __init__(self, rule: FaultRule) -> None:
-        self._rule = rule
+    def __init__(self, rule: FaultRule, topic: str | None, limit_ms: int) -> None:
+        self._rule, self._topic, self.limit_ms = rule, topic, limit_ms
         self._left = rule.count or 0
         self._cut_ms: int | None = None
-        self._is_coordinator = False
-        self._readers: dict[str, None] = {}
-        self._rebalanced: str | None = None
-        self._is_over = rule.hits > 0
+        self.is_over = rule.hits > 0
+        self.last_key: bytes | None = None
 
-    def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
-        """Follow a request; return whether it is a fetch to cut, or the heartbeat to rebalance at."""
-        if self._is_over or key == ApiKey.FETCH:
-            return not self._is_over
-        if key == ApiKey.OFFSET_FETCH:  # the only request in which every kind of group names its topics
-            for group in request.groups or [request]:
-                if any(map(self._rule.covers, topics_in(group, image))):
-                    keep(self._readers, group.group_id, None)
-            return False
-        if not self._rule.covers_group(request.group_id) or (
-            self._readers and request.group_id not in self._readers
-        ):
-            return False
-        self._is_coordinator = True
-        if is_joining_or_leaving(key, request):
-            self._is_over = request.group_id == self._rebalanced
-            return False
-        topics = [topic for name, topic in image.topics.items() if self._rule.covers(name)]
-        is_read_elsewhere = bool(topics) and not any(
-            one.leader == node_id for topic in topics for one in topic.partitions.values()
-        )
-        if self._rebalanced is not None or (self._cut_ms is None and not is_read_elsewhere):
-            return False
-        self._rebalanced = request.group_id
-        self._rule.hits += 1
-        return True
+    def covers(self, topic: str) -> bool:
+        return self._rule.passes(self._topic, topic)
 
     def cut(self, response: Any, image: MetadataImage, now_ms: int) -> bool:
         """Remove the withheld records from a Fetch response, and return whether there were any."""
-        limit_ms = _WITHHELD_MS_MAX if self._is_coordinator else _ELSEWHERE_WITHHELD_MS
-        self._is_over |= self._cut_ms is not None and now_ms - self._cut_ms > limit_ms
+        self.is_over |= self._cut_ms is not None and now_ms - self._cut_ms > self.limit_ms
         is_cut = False
-        for topic in () if self._is_over else response.responses:
-            if not self._rule.covers(topic_of(topic, image)):
+        for topic in () if self.is_over else response.responses:
+            if not self.covers(topic_of(topic, image)):
                 continue
             for one in (one for one in topic.partitions if one.records):
                 with suppress(DecodeError):
@@ -120,9 +95,49 @@ class BatchCut:
     def _allowed(self, records: bytes) -> bytes:
         for position, header in iter_batches(records, allow_partial_tail=True):
             count = 0 if header.is_control else header.records_count
+            if first := parse_records(records, position, header)[: self._left] if count else []:
+                self.last_key = bytes(first[-1].key or b"")
             if count > self._left or not self._left:
-                first = parse_records(records, position, header)[: self._left]
                 self._left = 0
                 return bytes(records[:position]) + (part_of(header, first, is_stored=True) if first else b"")
             self._left -= count
         return records
+
+
+class BatchCut(Withholding):
+    """Delivers some records of a topic, and withholds the rest until a group has rebalanced.
+
+    The test cannot end meanwhile, so the group lives until its next heartbeat.
+    """
+
+    def __init__(self, rule: FaultRule) -> None:
+        super().__init__(rule, rule.topic, _ELSEWHERE_WITHHELD_MS)
+        self._readers: dict[str, None] = {}
+        self._rebalanced: str | None = None
+
+    def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
+        """Follow a request; return whether it is a fetch to cut, or the heartbeat to rebalance at."""
+        if self.is_over or key == ApiKey.FETCH:
+            return not self.is_over
+        if key == ApiKey.OFFSET_FETCH:  # the only request in which every kind of group names its topics
+            for group in request.groups or [request]:
+                if any(map(self._rule.covers, topics_in(group, image))):
+                    keep(self._readers, group.group_id, None)
+            return False
+        if not self._rule.covers_group(request.group_id) or (
+            self._readers and request.group_id not in self._readers
+        ):
+            return False
+        self.limit_ms = _WITHHELD_MS_MAX
+        if is_joining_or_leaving(key, request):
+            self.is_over = request.group_id == self._rebalanced
+            return False
+        topics = [topic for name, topic in image.topics.items() if self._rule.covers(name)]
+        is_read_elsewhere = bool(topics) and not any(
+            one.leader == node_id for topic in topics for one in topic.partitions.values()
+        )
+        if self._rebalanced is not None or (self._cut_ms is None and not is_read_elsewhere):
+            return False
+        self._rebalanced = request.group_id
+        self._rule.hits += 1
+        return True

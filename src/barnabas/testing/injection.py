@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from copy import copy
-from dataclasses import asdict, replace
-from functools import partial
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.base.clock import SystemClock
@@ -23,7 +23,7 @@ from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.server.broker import Broker
 from barnabas.testing import odd_input
-from barnabas.testing.exploration.history import Event, Kind
+from barnabas.testing.events import Event, Kind
 from barnabas.testing.fault_context import (
     DROPPED,
     INSPECTED_BYTES_MAX,
@@ -32,15 +32,17 @@ from barnabas.testing.fault_context import (
     MeteredFaultContext,
     topic_list,
 )
-from barnabas.testing.group_faults import BatchCut, Replacements, is_joining_or_leaving
+from barnabas.testing.group_faults import Replacements
+from barnabas.testing.kinds import AddPartitions, Restart
 from barnabas.testing.log_cleanup import pending_cleanup
 from barnabas.testing.node_settings import INTERNAL_LISTENER
 from barnabas.testing.recording import Completion, Recorder
-from barnabas.testing.rules import INPUT_ACTIONS, FaultRule, check_number
+from barnabas.testing.rules import FaultRule, check_number
 from barnabas.testing.traffic import RecentTraffic, groups_in, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.coordinator.groups.shard import GroupShard
+    from barnabas.handlers.services import Services
     from barnabas.net.contracts import ClientConnection
     from barnabas.net.reactor import Reactor
 
@@ -122,13 +124,61 @@ def _encoded(header: frames.RequestHeader, request: Any) -> memoryview:
     )
 
 
+@dataclass
+class Incoming:
+    """A client's request, as fault rules see it.
+
+    Attributes:
+        request: decoded; None if nothing needs that, or if the ordinary path has to refuse it.
+        completion: records its response in the history.
+    """
+
+    services: Services
+    connection: ClientConnection
+    header: frames.RequestHeader
+    frame: memoryview
+    request: Any = None
+    completion: Completion | None = None
+
+    @property
+    def key(self) -> int:
+        return self.header.api_key
+
+    @property
+    def now_ms(self) -> int:
+        return self.services.clock.monotonic_ms()
+
+    @cached_property
+    def groups(self) -> set[str]:
+        return groups_in(self.request)
+
+    @cached_property
+    def topics(self) -> set[str]:
+        if self.key == ApiKey.FETCH:
+            return {name for name, _ in self.fetched}
+        return topics_in(self.request, self.services.image)
+
+    @cached_property
+    def fetched(self) -> set[tuple[str, int]]:
+        """A Fetch request's partitions, including those that only its fetch session lists."""
+        request, image = self.request, self.services.image
+        session, _ = self.services.fetch_sessions.resume(
+            request.session_id, request.session_epoch, uses_topic_ids=self.header.api_version >= 13
+        )
+        found = {(one.topic, one.partition) for one in session.partitions.values()} if session else set()
+        for topic in request.topics:
+            found |= {(name, one.partition) for name in topics_in(topic, image) for one in topic.partitions}
+        for gone in request.forgotten_topics_data:
+            found -= {(name, number) for name in topics_in(gone, image) for number in gone.partitions}
+        return found
+
+
 class FaultDispatcher(Dispatcher):
-    """A dispatcher that applies the first fault rule that fires.
+    """A dispatcher that passes a request to the first fault rule that fires, and has the means to inject it.
 
     The internal listener is exempt, except from the faults that change a topic's input.
 
     Attributes:
-        cuts: the state of each `rebalance_mid_batch` rule, by the id of that object.
         reactor, compact, compacts, restart: set by `FaultBroker`.
     """
 
@@ -144,17 +194,14 @@ class FaultDispatcher(Dispatcher):
         self._rules: dict[int, FaultRule] = {}
         self._last_id = 0
         self._requests: Counter[int] = Counter()
-        self.cuts: dict[int, BatchCut] = {}
-        self._holds_end_ms: dict[int, int] = {}
-        self._replacements = Replacements()
+        self.replacements = Replacements()
         self._recorder: Recorder | None = None
 
     def inherit(self, previous: FaultDispatcher) -> None:
         """Take over the rules, counts and recorded traffic from before a restart."""
         self.recent, self._requests = previous.recent, previous._requests
         self._rules, self._last_id = previous._rules, previous._last_id
-        self.cuts, self._holds_end_ms = previous.cuts, previous._holds_end_ms
-        self._replacements, self._recorder = previous._replacements, previous._recorder
+        self.replacements, self._recorder = previous.replacements, previous._recorder
 
     def record(self, history: Mapping[str, Any] | None) -> None:
         """Write a history from now on, given the arguments of a `Recorder`. None stops."""
@@ -214,9 +261,6 @@ class FaultDispatcher(Dispatcher):
                 return {"pending": pending}
             case [_, *_]:
                 raise ValueError("faults takes one of add, remove, clear and advance_clock")
-        for gone in listed.keys() - self._rules.keys():
-            self.cuts.pop(id(listed[gone]), None)
-            self._holds_end_ms.pop(id(listed[gone]), None)
         return {
             "rules": [
                 {"id": key, **asdict(rule), "hits": rule.hits, "matched": rule.matched}
@@ -233,7 +277,7 @@ class FaultDispatcher(Dispatcher):
             rule = FaultRule(**fields)
         except TypeError as error:
             raise ValueError(str(error).partition("() ")[2]) from None
-        if rule.action == "restart" and self.restart is None:
+        if isinstance(rule.kind, Restart) and self.restart is None:
             raise ValueError("restart needs a broker of `barnabas run` or barnabas.testing")
         self._last_id += 1
         self._rules[self._last_id] = rule
@@ -259,37 +303,45 @@ class FaultDispatcher(Dispatcher):
             self.reactor.call_later(wait_ms, partial(self._unmute, connection, frame))
             return
         header = frames.decode_request_header(frame)
-        self._serve(connection, header, self._widened(header, frame))
-
-    def _serve(self, connection: ClientConnection, header: frames.RequestHeader, frame: memoryview) -> None:
-        """Pass a client's request to the ordinary path, or to the fault that fires."""
-        rule, request = self._match(connection, header, frame)
-        completion = None
-        if self._recorder and request is not None:
-            completion = self._recorder.follow(self.services, self.recent, connection, header, request)
-        self._apply_to_next(rule, None, completion)
+        incoming = Incoming(self.services, connection, header, self._widened(header, frame))
+        rule = self._match(incoming)
+        if self._recorder and incoming.request is not None:
+            follow = self._recorder.follow
+            incoming.completion = follow(self.services, self.recent, connection, header, incoming.request)
         if rule is None:
-            super().request_received(connection, frame)
-        elif rule.action == "drop_request":
-            api = messages.BY_KEY[header.api_key].name
-            self.recent.note_error(header.client_id, api, f"not handled, {DROPPED}")
-            if completion:
-                completion(DROPPED)
-            connection.close(DROPPED)
-        elif rule.action == "hold_output":
-            self._note_batches("held", connection, header, request)
-            if request.acks == 0:  # its producer has moved on, and may disconnect
-                connection.outlive_peer()
-            end_ms = self.services.clock.monotonic_ms() + round((rule.seconds or 0) * 1000)
-            self._holds_end_ms.setdefault(id(rule), end_ms)
-            self._release(connection, frame, rule, completion)
-        elif rule.action in INPUT_ACTIONS:
-            odd_input.insert(self.services, connection, rule, request, self._write)
-            super().request_received(connection, _encoded(header, request))
-        elif rule.action == "take_partitions" or rule.errors[header.api_key]:
-            self._fail(connection, header, request, rule, completion)
+            self.serve(incoming, None)
         else:
-            super().request_received(connection, frame)
+            rule.kind.inject(self, incoming)
+
+    def serve(self, incoming: Incoming, rule: FaultRule | None) -> None:
+        """Pass a request to the ordinary path, and its response to the rule."""
+        self._apply_to_next(rule, None, incoming.completion)
+        super().request_received(incoming.connection, incoming.frame)
+
+    def drop(self, incoming: Incoming) -> None:
+        api = messages.BY_KEY[incoming.key].name
+        self.recent.note_error(incoming.header.client_id, api, f"not handled, {DROPPED}")
+        if incoming.completion:
+            incoming.completion(DROPPED)
+        incoming.connection.close(DROPPED)
+
+    def hold(self, incoming: Incoming, rule: FaultRule, end_ms: int) -> None:
+        """Serve a Produce request once the hold or its rule ends. Without its producer it is lost."""
+        self._note_batches("held", incoming.connection, incoming.header, incoming.request)
+        if incoming.request.acks == 0:  # its producer has moved on, and may disconnect
+            incoming.connection.outlive_peer()
+        self._release(incoming, rule, end_ms)
+
+    def insert(self, incoming: Incoming, rule: FaultRule) -> None:
+        odd_input.insert(self.services, incoming.connection, rule, incoming.request, self._write)
+        self.serve(replace(incoming, frame=_encoded(incoming.header, incoming.request)), rule)
+
+    def rebalance(self, incoming: Incoming, rule: FaultRule) -> None:
+        """Fail a heartbeat, so that its member joins again."""
+        if incoming.key == ApiKey.HEARTBEAT:
+            group = incoming.request.group_id
+            self.services.groups.write(group, partial(_rebalance, group), _ignore, _ignore)
+        self.fail(incoming, rule, rule.errors[incoming.key])
 
     def _apply_to_next(
         self, rule: FaultRule | None, failed: messages.Message | None, completion: Completion | None
@@ -298,21 +350,19 @@ class FaultDispatcher(Dispatcher):
         if self.services.metering is not None:
             self.services.metering.make_context = partial(MeteredFaultContext, self, rule, failed, completion)
 
-    def _release(
-        self, connection: ClientConnection, frame: memoryview, rule: FaultRule, completion: Completion | None
-    ) -> None:
-        """Serve a held Produce request once the hold or its rule ends. Without its producer it is lost."""
-        wait_ms = self._holds_end_ms.get(id(rule), 0) - self.services.clock.monotonic_ms()
-        if wait_ms > 0 and connection.is_open:
-            again = partial(self._release, connection, frame, rule, completion)
-            self.reactor.call_later(min(wait_ms, _RECHECK_MS), again)
+    def _is_installed(self, rule: FaultRule | None) -> bool:
+        return any(one is rule for one in self._rules.values())
+
+    def _release(self, incoming: Incoming, rule: FaultRule, end_ms: int) -> None:
+        connection, wait_ms = incoming.connection, end_ms - incoming.now_ms
+        if wait_ms > 0 and connection.is_open and self._is_installed(rule):
+            self.reactor.call_later(min(wait_ms, _RECHECK_MS), partial(self._release, incoming, rule, end_ms))
             return
         try:
             if connection.is_open:
-                self._apply_to_next(None, None, completion)
-                super().request_received(connection, frame)
-            elif completion:
-                completion("the producer disconnected")
+                self.serve(incoming, None)
+            elif incoming.completion:
+                incoming.completion("the producer disconnected")
         except ProtocolError as error:
             connection.close(str(error))
 
@@ -321,7 +371,10 @@ class FaultDispatcher(Dispatcher):
     ) -> None:
         if self._recorder:
             for event in self._recorder.batches(self.services, header.client_id, request, connection):
-                self._recorder.write(replace(event, kind=kind))
+                # A helper's response is not followed, and its batch is appended at once.
+                known = self.services.replicas.partitions.by_name.get(event.place)
+                offset = known.log.log_end_offset if known and kind == "seeded" else -1
+                self._recorder.write(replace(event, kind=kind, offset=offset))
 
     def _note_writes(self, request: messages.ProduceRequest) -> None:
         for rule in self._rules.values():
@@ -338,7 +391,7 @@ class FaultDispatcher(Dispatcher):
 
     def _widened(self, header: frames.RequestHeader, frame: memoryview) -> memoryview:
         """Apply the `add_partitions` rules to a request that may create topics, and return its new frame."""
-        rules = [rule for rule in self._rules.values() if rule.action == "add_partitions"]
+        rules = [rule for rule in self._rules.values() if isinstance(rule.kind, AddPartitions)]
         if (
             not rules
             or header.api_key not in _CREATING_APIS
@@ -351,7 +404,7 @@ class FaultDispatcher(Dispatcher):
 
     def _from_helper(self, connection: ClientConnection, frame: memoryview) -> memoryview:
         """Record and change the input that the test's helper methods write, and return the new frame."""
-        rules = [rule for rule in self._rules.values() if rule.action in INPUT_ACTIONS]
+        rules = [rule for rule in self._rules.values() if rule.kind.changes_input]
         if not (self._rules or self._recorder):
             return frame
         header = frames.decode_request_header(frame)
@@ -375,19 +428,20 @@ class FaultDispatcher(Dispatcher):
         except ProtocolError as error:
             connection.close(str(error))
 
-    def _match(
-        self, connection: ClientConnection, header: frames.RequestHeader, frame: memoryview
-    ) -> tuple[FaultRule | None, Any]:
+    def _match(self, incoming: Incoming) -> FaultRule | None:
+        """Count a request, decode it if that is needed, and return the rule that fires."""
+        connection, header, frame = incoming.connection, incoming.header, incoming.frame
         key, image = header.api_key, self.services.image
         rules = [rule for rule in self._rules.values() if key in rule.errors]
         served = self._served_to(connection, key, header.api_version)  # an unknown API has no name to count
         self._requests[key] += 1
         if served.decode is None:
-            return None, None
+            return None
         # Clients refresh the metadata of every topic that they ever used.
         is_noted = key in RECORD_APIS or (key != ApiKey.METADATA and len(frame) <= INSPECTED_BYTES_MAX)
         if not (rules or is_noted) or (request := self._decoded(header, frame)) is None:
-            return None, None
+            return None
+        incoming.request = request
         if is_noted:
             self.recent.note_request(request, image)
         if key == ApiKey.PRODUCE:
@@ -397,75 +451,26 @@ class FaultDispatcher(Dispatcher):
         event = self._recorder and self._recorder.note_request(
             self.services, header, request, self._requests[key] - 1
         )
-        if (replaced_by := self._replacements.rule_for(key, request)) and any(
-            rule is replaced_by for rule in self._rules.values()
-        ):
-            return replaced_by, request
-        rule = self._first_to_fire(rules, header, request) if rules else None
-        if event and rule and not (rule.action == "rebalance_mid_batch" and key == ApiKey.FETCH):
+        if self._is_installed(replaced_by := self.replacements.rule_for(key, request)):
+            return replaced_by
+        rule = next((rule for rule in rules if rule.kind.fires(incoming)), None)
+        # A fetch whose records are withheld only prepares a fault.
+        if event and rule and (rule.api or key != ApiKey.FETCH):
             self._write(replace(event, kind="fault"))
-        return rule, request
+        return rule
 
-    def _first_to_fire(
-        self, rules: list[FaultRule], header: frames.RequestHeader, request: Any
-    ) -> FaultRule | None:
-        key, services = header.api_key, self.services
-        topics, groups, now_ms = (
-            topics_in(request, services.image),
-            groups_in(request),
-            services.clock.monotonic_ms(),
-        )
-        if key == ApiKey.FETCH:
-            topics = {name for name, _ in self._fetched(request, header.api_version)}
-        for rule in rules:
-            if rule.action == "rebalance_mid_batch":
-                cut = self.cuts.setdefault(id(rule), BatchCut(rule))
-                is_other_fetch = key == ApiKey.FETCH and not any(map(rule.covers, topics))
-                if not is_other_fetch and cut.applies_to(key, request, services.image, services.node_id):
-                    return rule
-            elif (
-                not (rule.action == "rebalance" and is_joining_or_leaving(key, request))
-                and not (rule.action == "take_partitions" and not request.member_id)
-                and now_ms < self._holds_end_ms.get(id(rule), now_ms + 1)
-                and rule.fires(header.client_id, topics, groups)
-            ):
-                if rule.action == "take_partitions":
-                    self._replacements.add(request, rule)
-                return rule
-        return None
-
-    def _fetched(self, request: messages.FetchRequest, version: int) -> set[tuple[str, int]]:
-        """Return a Fetch request's partitions, including those that only its fetch session lists."""
-        sessions, image = self.services.fetch_sessions, self.services.image
-        session, _ = sessions.resume(request.session_id, request.session_epoch, uses_topic_ids=version >= 13)
-        found = {(one.topic, one.partition) for one in session.partitions.values()} if session else set()
-        for topic in request.topics:
-            found |= {(name, one.partition) for name in topics_in(topic, image) for one in topic.partitions}
-        for gone in request.forgotten_topics_data:
-            found -= {(name, number) for name in topics_in(gone, image) for number in gone.partitions}
-        return found
-
-    def _fail(
-        self,
-        connection: ClientConnection,
-        header: frames.RequestHeader,
-        request: Any,
-        rule: FaultRule,
-        completion: Completion | None,
-    ) -> None:
+    def fail(self, incoming: Incoming, rule: FaultRule, code: ErrorCode, is_whole: bool = False) -> None:
+        """Respond with an error for the rule's topics, or with `is_whole` for all of the request."""
+        connection, header, request = incoming.connection, incoming.header, incoming.request
         key, version = header[:2]
         services, served = self.services, self._served_version(key, version)
-        code = (
-            self._replacements.error(key, request) if rule.action == "take_partitions" else rule.errors[key]
-        )
         error = ApiError(code, f"injected by a fault rule ({rule.action})")
+        self._apply_to_next(rule, None, incoming.completion)
         context = self._make_context(services, connection, served, header, services.clock.monotonic_us())
         if key == ApiKey.FETCH:
-            context.respond(self._failed_fetch(request, version, rule))
+            context.respond(self._failed_fetch(incoming, rule))
             return
-        if key == ApiKey.HEARTBEAT and rule.action in ("rebalance", "rebalance_mid_batch"):
-            services.groups.write(request.group_id, partial(_rebalance, request.group_id), _ignore, _ignore)
-        rest, is_whole = copy(request), rule.topic is None or rule.action == "take_partitions"
+        rest, is_whole = copy(request), is_whole or rule.topic is None
         if name := topic_list(request):
             hit: dict[bool, list[Any]] = {True: [], False: []}
             for entry in getattr(request, name):
@@ -477,26 +482,24 @@ class FaultDispatcher(Dispatcher):
             context.hang_up(str(error))
         elif topic_list(failed) and (topic_list(rest) or (key == ApiKey.METADATA and version)):
             # The other topics are served, and Metadata still lists the brokers.
-            self._apply_to_next(rule, failed, completion)
+            self._apply_to_next(rule, failed, incoming.completion)
             super().request_received(connection, _encoded(header, rest))
         else:
             context.respond(failed)
 
-    def _failed_fetch(
-        self, request: messages.FetchRequest, version: int, rule: FaultRule
-    ) -> messages.FetchResponse:
+    def _failed_fetch(self, incoming: Incoming, rule: FaultRule) -> messages.FetchResponse:
         """Close the fetch session; return a response with the rule's error per partition and no records."""
         services, response, error = self.services, messages.FetchResponse(), rule.errors[ApiKey.FETCH]
         if "FETCH_SESSION" in error.name:
             return messages.FetchResponse(error_code=error)
-        for name, number in sorted(self._fetched(request, version)):
+        for name, number in sorted(incoming.fetched):
             if not response.responses or response.responses[-1].topic != name:
                 response.responses.append(messages.FetchResponseFetchableTopicResponse(topic=name))
                 if name in services.image.topics:
                     response.responses[-1].topic_id = services.image.topics[name].topic_id
             code = error if rule.covers(name) else ErrorCode.NONE
             response.responses[-1].partitions.append(failed_partition(number, code))
-        services.fetch_sessions.close(request.session_id)
+        services.fetch_sessions.close(incoming.request.session_id)
         return response
 
 

@@ -29,8 +29,8 @@ from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
 from barnabas.testing.arguments import Data, Headers
 from barnabas.testing.exploration import shared_trial
-from barnabas.testing.exploration.history import matches
 from barnabas.testing.faults import Faults
+from barnabas.testing.name_patterns import matches
 from barnabas.testing.node import ControllerNode, Node, _reserve_port, no_effect_warnings, warn_of_ignored
 from barnabas.testing.node_settings import (
     DEFAULTS,

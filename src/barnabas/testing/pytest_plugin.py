@@ -43,7 +43,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--kafka-explore-kinds",
         default="default",
         metavar="KINDS",
-        help="the kinds of faults, separated by commas, or all (default: all that leave the input as it is)",
+        help="the kinds of faults, separated by commas, all, or !KIND to leave one out "
+        "(default: all that leave the input as it is)",
     )
     for name, what in ("topic", "this topic"), ("client", "this client id"):
         add(

@@ -6,6 +6,7 @@ written before its response is sent, so it precedes whatever the client does nex
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import time
@@ -19,17 +20,16 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.protocol.record_batch import iter_batches, parse_header
+from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
 from barnabas.system.file_calls import open_for_append
-from barnabas.testing.exploration.history import Event
-from barnabas.testing.exploration.request_plan import POLLING
-from barnabas.testing.exploration.verdicts import OLD_TIMESTAMPS
-from barnabas.testing.traffic import RecentTraffic, groups_in, structs, topic_of, topics_in
+from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, Event
+from barnabas.testing.traffic import RecentTraffic, groups_in, keep, structs, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.handlers.services import Services
     from barnabas.net.contracts import ClientConnection
     from barnabas.protocol.frames import RequestHeader
+    from barnabas.protocol.records import Record
 
 _EVENTS_MAX: Final = 100_000
 """For each broker process: about 15 MB, which takes a second or two to judge."""
@@ -37,6 +37,12 @@ _EVENTS_MAX: Final = 100_000
 _BYTES_MAX: Final = 32 * 1024 * 1024
 """Clients choose the length of the names in an event."""
 
+_RECORDS_MAX: Final = 50_000
+"""Later batches are only counted, so that keys and hashes take at most a few MB."""
+
+_KEY_BYTES_MAX: Final = 36
+_POSITIONS_MAX: Final = 10_000
+_NEWER_FIELDS: Final = ("records", "producer")
 _PRODUCER_EXPIRATION_MS: Final = 86_400_000
 
 Completion = Callable[[Any], None]
@@ -47,20 +53,46 @@ def _topic_id(services: Services, name: str) -> int:
     return zlib.crc32(topic.topic_id) if (topic := services.image.topics.get(name)) else 0
 
 
+def _records(data: Any) -> list[Record]:
+    """Return the records of a produced batch; none if it is corrupt."""
+    try:
+        return parse_records(data or b"", 0, parse_header(data or b""))
+    except DecodeError:
+        return []
+
+
+def keys_in(request: messages.ProduceRequest) -> set[bytes]:
+    partitions = (one for topic in request.topic_data for one in topic.partition_data)
+    return {bytes(record.key or b"") for one in partitions for record in _records(one.records)}
+
+
+def _fingerprint(record: Record) -> tuple[str, str]:
+    def digest(data: Any) -> str:
+        return "" if data is None else hashlib.blake2b(data, digest_size=6).hexdigest()
+
+    key = bytes(record.key or b"")
+    is_text = len(key) <= _KEY_BYTES_MAX and key.isascii() and key.decode().isprintable()
+    return key.decode() if is_text else f"#{digest(key)}", digest(record.value)
+
+
 class Recorder:
     """Turns requests and responses into events.
 
     Args:
         position: of this broker in its cluster.
+        has_records: False for a reader of 0.6.0, which refuses the fields that it does not know.
     """
 
-    def __init__(self, path: str, position: int) -> None:
+    def __init__(self, path: str, position: int, has_records: bool = True) -> None:
         self._file, self._position = open_for_append(path), position
-        self._count = self._size_bytes = 0
+        self._fields = [name for name in Event.__slots__ if has_records or name not in _NEWER_FIELDS]
+        self._count = self._size_bytes = self._records_count = 0
         self._has_ended = False
         self._polled: set[tuple[str, str]] = set()
+        self._positions: dict[tuple[str, str, int], int] = {}
 
     def close(self) -> None:
+        self.write(Event(kind="ended"))
         self._has_ended = True  # responses that are still due
         os.close(self._file)
 
@@ -69,7 +101,7 @@ class Recorder:
             return
         self._count += 1
         self._has_ended = self._count >= _EVENTS_MAX or self._size_bytes >= _BYTES_MAX
-        fields = {name: value for name in Event.__slots__ if (value := getattr(event, name))}
+        fields = {name: value for name in self._fields if (value := getattr(event, name))}
         fields = {"kind": "truncated"} if self._has_ended else fields
         line = json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n"
         self._size_bytes += os.write(self._file, line)
@@ -100,6 +132,8 @@ class Recorder:
                 with suppress(DecodeError):
                     batch = parse_header(one.records or b"")
                     age_ms = services.clock.wall_ms() - batch.max_timestamp
+                    self._records_count += max(0, batch.records_count)
+                    records = _records(one.records) if self._records_count <= _RECORDS_MAX else []
                     yield Event(
                         kind="stored",
                         client=client,
@@ -113,6 +147,8 @@ class Recorder:
                         detail=OLD_TIMESTAMPS
                         if batch.has_producer_id and age_ms > _PRODUCER_EXPIRATION_MS
                         else "",
+                        records=tuple(map(_fingerprint, records)),
+                        producer="idempotent" if batch.has_producer_id else "" if request.acks else "acks=0",
                     )
 
     def follow(
@@ -131,7 +167,8 @@ class Recorder:
                     self._complete, services, list(self.batches(services, client, request, connection))
                 )
             case ApiKey.FETCH:
-                return partial(self._deliver, services, client, partial(recent.last_fetch, connection))
+                self._note_seeks(services, client, connection, request)
+                return partial(self._deliver, services, client, connection, recent)
             case ApiKey.OFFSET_COMMIT | ApiKey.TXN_OFFSET_COMMIT:
                 commits = [
                     Event(
@@ -155,12 +192,31 @@ class Recorder:
             case ApiKey.OFFSET_FETCH:
                 for group in request.groups or [request]:
                     for name in sorted(topics_in(group, image)):
-                        self.write(Event(kind="assigned", group=group.group_id, topic=name))
+                        member = zlib.crc32(connection.id.encode())
+                        self.write(
+                            Event(kind="assigned", connection=member, group=group.group_id, topic=name)
+                        )
+            case ApiKey.JOIN_GROUP:
+                self.write(Event(kind="joined", group=request.group_id))
             case ApiKey.LEAVE_GROUP:
                 self.write(Event(kind="left", group=request.group_id))
-            case ApiKey.CONSUMER_GROUP_HEARTBEAT | ApiKey.STREAMS_GROUP_HEARTBEAT if request.member_epoch < 0:
-                self.write(Event(kind="left", group=request.group_id))
+            case ApiKey.CONSUMER_GROUP_HEARTBEAT | ApiKey.STREAMS_GROUP_HEARTBEAT if (
+                request.member_epoch <= 0
+            ):
+                self.write(Event(kind="left" if request.member_epoch else "joined", group=request.group_id))
         return None
+
+    def _note_seeks(
+        self, services: Services, client: str, connection: ClientConnection, request: Any
+    ) -> None:
+        """Record each fetch offset that does not continue where its connection was."""
+        for topic in request.topics:
+            name = topic_of(topic, services.image)
+            for one in topic.partitions:
+                if self._positions.get(key := (connection.id, name, one.partition), 0) != one.fetch_offset:
+                    keep(self._positions, key, one.fetch_offset, _POSITIONS_MAX)
+                    place = {"topic": name, "partition": one.partition, "offset": one.fetch_offset}
+                    self.write(Event(kind="sought", client=client, **place))
 
     def _complete(self, services: Services, events: list[Event], response: Any) -> None:
         """Write the batches or commits of a request, each as its partition's result says."""
@@ -184,18 +240,25 @@ class Recorder:
                 self.write(replace(event, offset=getattr(result, "base_offset", event.offset)))
 
     def _deliver(
-        self, services: Services, client: str, last_fetch: Callable[[str, int], dict[str, Any]], response: Any
+        self,
+        services: Services,
+        client: str,
+        connection: ClientConnection,
+        recent: RecentTraffic,
+        response: Any,
     ) -> None:
         for topic in getattr(response, "responses", ()):
             name = topic_of(topic, services.image)
             for one in (one for one in topic.partitions if one.records):
-                query, ranges = last_fetch(name, one.partition_index), []
+                query, ranges = recent.last_fetch(connection, name, one.partition_index), []
                 with suppress(DecodeError):
                     for _, batch in iter_batches(one.records, allow_partial_tail=True):
                         start = max(batch.base_offset, query.get("offset", 0))
                         if batch.records_count and not batch.is_control and start < batch.next_offset:
                             ranges.append((start, batch.next_offset, batch.records_count))
                 if ranges:
+                    key = connection.id, name, one.partition_index
+                    keep(self._positions, key, ranges[-1][1], _POSITIONS_MAX)
                     self.write(
                         Event(
                             kind="delivered",

@@ -7,13 +7,14 @@ from dataclasses import replace
 
 import pytest
 
+from barnabas.testing.events import OLD_TIMESTAMPS, Event
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import CAUSES, Outcome, check_acceptance, explain
-from barnabas.testing.exploration.history import Event, History
+from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, KINDS, Scope, choose, parse_kinds
 from barnabas.testing.exploration.request_plan import plan
 from barnabas.testing.exploration.search import search
-from barnabas.testing.exploration.verdicts import OLD_TIMESTAMPS, judge
+from barnabas.testing.exploration.verdicts import judge
 from tests.bugs.record import CASES, HOLD, RECORDING, REFUSE, TAKE
 
 RUNS = json.loads(gzip.decompress(RECORDING.read_bytes()))

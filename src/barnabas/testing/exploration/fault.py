@@ -8,25 +8,35 @@ from typing import Any, Final
 from urllib.parse import quote, unquote
 
 from barnabas.testing.faults import Rule
+from barnabas.testing.kinds import ACTIONS, REQUESTS, REQUIRED, Argument, FaultKind, NoFault, OddInput
 
-APPLICATION_KINDS: Final = ("hold_output", "refuse_output", "take_partitions", "rebalance_mid_batch")
+_METHODS: Final[dict[str, type[FaultKind]]] = {
+    **{action: kind for action, kind in ACTIONS.items() if kind.explored_as},
+    NoFault.action: NoFault,
+}
+
+APPLICATION_KINDS: Final = tuple(
+    action for action, kind in ACTIONS.items() if kind.explored_as and kind.failure_counts != "always"
+)
 """Faults that no client absorbs, the most revealing first."""
 
-INPUT_KINDS: Final = {
-    "aborted": "aborted transactions",
-    "tombstones": "a tombstone",
-    "poison": "a value that cannot be decoded",
-    "gaps": "gaps in its offsets",
-    "partitions": "more partitions",
-}
+INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
 """Input that a topic's contract may rule out, with its description."""
 
-_ARGUMENT_COUNTS: Final = {"drop_request": 1, "drop_response": 1, "restart": 1, "error": 2, "rebalance": 0}
-_NUMBERS: Final = {"hold_output": "seconds", "rebalance_mid_batch": "records", "add_partitions": "count"}
-"""The methods that take a number, with its name."""
+_QUALIFIER: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+|(topic|group|input)=[^=]+|times=all")
+_TOGETHER: Final = " + "
 
-_METHODS: Final = (*APPLICATION_KINDS, *(f"add_{kind}" for kind in INPUT_KINDS))
-_QUALIFIER: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+|(topic|group)=[^=]+|times=all")
+
+def _positional(kind: type[FaultKind]) -> list[Argument]:
+    return [one for one in kind.arguments if one.name not in ("topic", "group", "input", "times")]
+
+
+def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
+    wanted = _positional(kind)
+    return sum(one.default is REQUIRED for one in wanted) <= len(texts) <= len(wanted) and all(
+        one.type is str or re.fullmatch(r"[0-9]{1,9}(\.[0-9]+)?", text)
+        for one, text in zip(wanted, texts, strict=False)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +48,8 @@ class Fault:
         broker: an index into a cluster's `brokers`; all if None.
         topic, group: filters, unless empty.
         is_lasting: an error hits every matching request instead of one.
+        input: the topic whose records it withholds, if that is not `topic`.
+        others: faults in the requests of other APIs, which share its run.
     """
 
     fixture: str
@@ -48,6 +60,8 @@ class Fault:
     topic: str = ""
     group: str = ""
     is_lasting: bool = False
+    input: str = ""
+    others: tuple[Fault, ...] = ()
 
     def __str__(self) -> str:
         """The line of Python that installs it."""
@@ -58,24 +72,40 @@ class Fault:
         return f"{target}.faults.{self.method}({', '.join(texts)})"
 
     @property
+    def spec(self) -> type[FaultKind]:
+        return _METHODS[self.method]
+
+    @property
     def kind(self) -> str:
-        return "requests" if self.method in _ARGUMENT_COUNTS else self.method.removeprefix("add_")
+        return self.spec.explored_as
+
+    @property
+    def is_injected(self) -> bool:
+        return self.spec is not NoFault
 
     @property
     def may_stop_application(self) -> bool:
         """Whether a correct application may fail its test with this fault."""
-        return self.method in APPLICATION_KINDS
+        return self.spec.failure_counts != "always"
 
     @property
     def counts_all_requests(self) -> bool:
         """Whether it has no filter and hits one request, as do all faults that 0.5.0 understands."""
-        return self.kind == "requests" and not (self.topic or self.group or self.is_lasting)
+        return self.kind == REQUESTS and not (self.topic or self.group or self.is_lasting)
+
+    @property
+    def file(self) -> str:
+        """The file in which `barnabas run` names it, which only the releases that understand it read."""
+        if self.others or "|" in self.topic:
+            return FaultKind.file
+        return "fault" if self.counts_all_requests else self.spec.file
 
     @property
     def option(self) -> str:
         """The text that `parse` reads, for `barnabas run --fault` and `pytest --kafka-fault`."""
         qualifiers = {
             "topic": self.topic or None,
+            "input": self.input or None,
             "group": quote(self.group, safe="*") or None,
             "times": "all" if self.is_lasting else None,
             "after": self.after or None,
@@ -83,7 +113,8 @@ class Fault:
             "fixture": self.fixture or None,
         }
         given = (f"{key}={value}" for key, value in qualifiers.items() if value is not None)
-        return ",".join([":".join([self.method, *self.arguments]), *given])
+        own = ",".join([":".join([self.method, *self.arguments]), *given])
+        return _TOGETHER.join([own, *(one.option for one in self.others)])
 
     @classmethod
     def parse(cls, text: str, *, is_pattern: bool = False) -> Fault:
@@ -94,25 +125,26 @@ class Fault:
         """
         from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
 
+        if _TOGETHER in text and not is_pattern:
+            first, *others = map(cls.parse, text.split(_TOGETHER))
+            if any(one.kind != REQUESTS for one in (first, *others)):
+                raise ValueError(f"{text!r}: only faults in requests can be combined")
+            return replace(first, others=tuple(others))
         call, *qualifiers = text.split(",")
         method, *arguments = call.replace("-", "_").split(":")
-        if method in _METHODS:
-            number = r"([0-9]{1,9}(\.[0-9]+)?)?" if method in _NUMBERS else ""
-            is_valid = bool(re.fullmatch(number, ":".join(arguments))) and all(arguments)
-        else:
-            is_valid = len(arguments) == _ARGUMENT_COUNTS.get(method)
-        if not is_valid or not all(map(_QUALIFIER.fullmatch, qualifiers)):
+        kind = _METHODS.get(method)
+        if not (kind and _is_valid(kind, arguments) and all(map(_QUALIFIER.fullmatch, qualifiers))):
+            forms = (
+                ":".join([name, *(one.name.upper() for one in _positional(each) if one.default is REQUIRED)])
+                for name, each in _METHODS.items()
+            )
             raise ValueError(
-                f"{text!r} is not a fault; use drop_request:API, drop_response:API, restart:API, "
-                f"error:API:ERROR, rebalance, {', '.join(_METHODS)}, and optionally "
+                f"{text!r} is not a fault; use {', '.join(forms)}, and optionally "
                 ",topic=NAME ,group=NAME ,times=all ,after=N and ,broker=N"
             )
         given = dict(qualifier.split("=") for qualifier in qualifiers)
-        for name in ("after", "topic", "times") if method == "rebalance" else ():
-            if name in given:
-                raise ValueError(f"rebalance takes no {name}")
-        if method == "rebalance_mid_batch" and "after" in given:
-            raise ValueError("rebalance_mid_batch takes no after")
+        for name in given.keys() & {"after", "times"} - set(kind.filters):
+            raise ValueError(f"{method} takes no {name}")
         fault = cls(
             given.get("fixture", ""),
             int(given["broker"]) if "broker" in given else None,
@@ -122,16 +154,23 @@ class Fault:
             given.get("topic", ""),
             unquote(given.get("group", "")),
             "times" in given,
+            given.get("input", ""),
         )
         positional, named = fault._call
-        if not (is_pattern and method in _METHODS):
-            named = {"count" if key == "records" else key: value for key, value in named.items()}
-            FaultRule(action=method, **dict(zip(("api", "error"), positional, strict=False)), **named)  # type: ignore[arg-type]
+        if fault.is_injected and (fault.kind == REQUESTS or not is_pattern):
+            fields = {one.name: one.field for one in kind.arguments}
+            named |= zip(fields, positional, strict=False)
+            FaultRule(action=method, **{fields.get(key, key): value for key, value in named.items()})
         return fault
 
     def is_covered_by(self, accepted: str) -> bool:
         """Whether a checked acceptance names this fault, or ends in `*` and agrees in all that it gives."""
         other = Fault.parse(accepted.removesuffix("*"), is_pattern=True)
+        if other.method in self.spec.variant_of:
+            is_elsewhere = other.topic not in ("", self.topic, self.topic.removesuffix("*"))
+            return not is_elsewhere and (other.kind != REQUESTS or other.arguments[0].lower() == "produce")
+        if any(one.name == "seconds" for one in self.spec.arguments):  # a plan chooses how long it lasts
+            other = replace(other, arguments=self.arguments)
         if accepted.endswith("*"):
             other = replace(
                 other,
@@ -141,6 +180,7 @@ class Fault:
                 # The star may also be the end of a name with a random part.
                 topic=self.topic if other.topic in ("", self.topic.removesuffix("*")) else other.topic,
                 group=self.group if other.group in ("", self.group.removesuffix("*")) else other.group,
+                input=other.input or self.input,
                 is_lasting=other.is_lasting or self.is_lasting,
             )
         other = replace(other, fixture=other.fixture or self.fixture)
@@ -149,17 +189,20 @@ class Fault:
 
     @property
     def _call(self) -> tuple[tuple[str, ...], dict[str, Any]]:
-        filters = {"topic": self.topic, "group": self.group, "after": self.after}
+        filters = {"topic": self.topic, "input": self.input, "group": self.group, "after": self.after}
         named: dict[str, Any] = {key: value for key, value in filters.items() if value}
-        if (self.kind == "requests" or self.method == "refuse_output") and not self.is_lasting:
+        if self.spec.is_once and not self.is_lasting:
             named["times"] = 1
-        if self.method not in _NUMBERS or not self.arguments:
-            return self.arguments, named
-        (number,) = self.arguments
-        return (), {_NUMBERS[self.method]: float(number) if "." in number else int(number)} | named
+        given = list(zip(_positional(self.spec), self.arguments, strict=False))
+        numbers = {
+            one.name: float(text) if "." in text else int(text) for one, text in given if one.type is not str
+        }
+        return tuple(text for one, text in given if one.type is str), numbers | named
 
     def install(self, kafka: Any) -> Rule:
-        target = kafka if self.broker is None else kafka.brokers[self.broker]
-        positional, named = self._call
-        rule: Rule = getattr(target.faults, self.method)(*positional, **named)
-        return rule
+        installed = []
+        for one in (self, *self.others) if self.is_injected else ():
+            target = kafka if one.broker is None else kafka.brokers[one.broker]
+            positional, named = one._call
+            installed += getattr(target.faults, one.method)(*positional, **named)._installed
+        return Rule(installed)

@@ -7,18 +7,32 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from barnabas.testing.events import Event
+from barnabas.testing.exploration.comparison import Verdict
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import Event, History
-from barnabas.testing.exploration.verdicts import Verdict
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.planning import Plan
 
 _SHOWN_LINES_MAX: Final = 40
 _LINE_CHARS_MAX: Final = 300
 _NAMES_MAX: Final = 5
 _EVENTS_MAX: Final = 8
+_ENDING_LINES_MAX: Final = 3
+
+ENDED_EARLY: Final = "it was ended, because its verdict was certain"
 
 CAUSES: Final = {
     "early_commit": "Commit an offset only after the output of its records is acknowledged.",
-    "lost": "Check the result of each send. On an error, stop before the commit or use a dead letter topic.",
+    "commit_ahead": "With several workers, commit only up to the first record that is not done.",
+    "lost": "Check the result of each send, also of a dead letter. If a record is not stored, do not commit.",
+    "dropped_on_retry": "Note a record as done only after its work has succeeded.",
+    "reordered": "Give the records of one key to one worker, and finish each before the next.",
+    "skipped": "Set auto.offset.reset=earliest, or commit the starting position before reading.",
+    "never_returns": "A rebalance or an error ends a session, not the service. Join again in a loop.",
+    "uncommitted": "Commit the offset of each partition in a batch, not only that of its last record.",
+    "split_key": "Send each record with its key, and choose the partition by a hash of the key.",
+    "resent": "A timeout does not mean that a send failed. Wait for the client's result, and leave retries "
+    "to an idempotent producer.",
     "bypassed_transaction": "Send the offsets to the transaction, and turn off the consumer's own commits.",
     "visible_twice": "When partitions are revoked or a transaction aborts, drop the batch and rewind.",
     "last_offset": "Commit the offset of the next record: the last one plus 1.",
@@ -46,6 +60,7 @@ _EVENT_TEXTS: Final = {
     "stored": "{client!r} stored {count} record(s) in {place}",
     "refused": "{count} record(s) for {place} from {client!r} were not stored: {detail}",
     "delivered": "{client!r} was sent {count} record(s) of {place} from offset {offset}",
+    "sought": "{client!r} fetched {place} from offset {offset}",
     "committed": "group {group} committed {place} up to {offset}",
     "commit refused": "group {group} could not commit {place} up to {offset}: {detail}",
     "transaction": "transaction {transaction!r}: {detail}",
@@ -70,6 +85,15 @@ class Outcome:
     histories: Sequence[History] = ()
     report: str = ""
 
+    @property
+    def ending(self) -> str:
+        """The failure in brackets, with the last lines of its output if the failure is only an exit code."""
+        if self.failure is None:
+            return ""
+        lines = [one for one in self.details.splitlines() if one.strip()]
+        last = lines[-_ENDING_LINES_MAX - 1 : -1] if lines[-1:] == [f"({self.failure})"] else []
+        return "\n".join([f" ({self.failure})", *(f"    {one[:_LINE_CHARS_MAX]}" for one in last)])
+
 
 @dataclass(slots=True)
 class Findings:
@@ -77,16 +101,19 @@ class Findings:
 
     Attributes:
         tried: how many faults hit a request.
-        broken: the faults that gave a finding twice, each with its second run.
+        broken: the faults with a confirmed finding, each with its first run.
         unconfirmed: the faults that gave one only once, or that hit no request when the test failed.
         left: how many faults exceeded the budget.
         is_repeatable: False if the search stopped because the test failed without a fault.
         known: the faults with an accepted finding. They are not in `broken`.
         unreached: the faults that hit no request.
         verdicts: of each fault in `broken`.
-        safe: the faults that failed the test without a finding.
+        safe: the faults whose run is shown to be safe.
         used: the acceptances that covered a finding.
         runs: how often the test ran, with the runs that confirm a finding.
+        unjudged: the faults with neither a finding nor a safe run, each with the reason.
+        repeats: the faults that were left out, because the cause that they aim at was established.
+        topics: those whose Produce requests a fault hit.
     """
 
     tried: int = 0
@@ -100,6 +127,24 @@ class Findings:
     safe: list[Fault] = field(default_factory=list)
     used: set[str] = field(default_factory=set)
     runs: int = 0
+    unjudged: dict[Fault, str] = field(default_factory=dict)
+    repeats: list[Fault] = field(default_factory=list)
+    topics: set[str] = field(default_factory=set)
+
+    def summary(self, plan: Plan, budget_option: str) -> list[str]:
+        """Describe the roles of the topics, the runs that were not judged, and what got no fault."""
+        reasons: dict[str, list[Fault]] = {}
+        for fault, reason in self.unjudged.items():
+            reasons.setdefault(reason, []).append(fault)
+        lines = [*plan.roles, *(f"not judged: {options(each)}: {why}" for why, each in reasons.items())]
+        lines += (
+            [f"left out, because their cause is established: {options(self.repeats)}"] if self.repeats else []
+        )
+        gaps = [f"{self.left} more fault(s) exceed {budget_option}"] if self.left else []
+        if spared := [name for topic, name in plan.written.items() if topic not in self.topics]:
+            gaps.append(f"written topics that got no fault: {', '.join(spared)}")
+        gaps = gaps if self.is_repeatable else ["the remaining faults"]
+        return list(map(_printable, lines + [f"not explored: {one}" for one in (*gaps, *plan.notes)]))
 
     def gaps(self, budget_option: str) -> list[str]:
         """Describe the planned faults that were not injected."""
@@ -137,6 +182,12 @@ def check_acceptance(text: str) -> str:
     return text
 
 
+def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
+    """Return the acceptances that cover a finding."""
+    causes = (verdict.cause, *verdict.broader)
+    return {text for text in accepted if (text in causes if text in CAUSES else fault.is_covered_by(text))}
+
+
 def options(faults: Sequence[Fault]) -> str:
     return " ".join(fault.option for fault in faults[:_NAMES_MAX]) + (" ..." if faults[_NAMES_MAX:] else "")
 
@@ -159,20 +210,18 @@ def _printable(line: str) -> str:
 
 
 def _history_lines(events: Sequence[Event]) -> list[str]:
-    """Describe the events around the fault and at the end, with the seconds since the first."""
-    told = [one for one in events if one.kind in _EVENT_TEXTS]
-    hit = next((index for index, one in enumerate(told) if one.kind == "fault"), 0)
-    start = max(0, min(hit - 2, len(told) - _EVENTS_MAX))
+    """Describe events, with the seconds since the first."""
+    told = [one for one in events if one.kind in _EVENT_TEXTS][:_EVENTS_MAX]
     lines = []
-    for one in told[start:]:
+    for one in told:
         fields = {name: getattr(one, name) for name in Event.__slots__} | {
             "place": f"{one.topic}-{one.partition}"
         }
         text = _EVENT_TEXTS[one.kind].format_map(fields)
         text += " in a transaction" if one.transaction and one.kind in ("stored", "committed") else ""
+        keys = list(dict.fromkeys(key for key, _ in one.records if key))
+        text += f" (key {', '.join(keys[:_NAMES_MAX])}{', ...' * bool(keys[_NAMES_MAX:])})" if keys else ""
         lines.append(_printable(f"    {(one.time_ms - told[0].time_ms) / 1000:6.2f} s  {text}"))
-    if (extra := len(lines) - _EVENTS_MAX) > 1:
-        lines[_EVENTS_MAX - 3 : -3] = [f"              ... {extra} more ..."]
     return lines
 
 
@@ -182,11 +231,13 @@ def explain(verdict: Verdict, outcome: Outcome) -> str:
     if verdict.sentence:
         lines += [f"  {headline(verdict, outcome)}", *_history_lines(verdict.events)]
         if verdict.link and verdict.cause in ("early_commit", "lost"):
+            names = verdict.histories[0].names if verdict.histories else {}
+            sources = " or ".join(names.get(one, one) for one in verdict.link[0].split("|"))
             lines.append(
-                f"  This assumes that only {verdict.link[0]} can bring that output back. "
+                f"  This assumes that only {sources} can bring that output back. "
                 f"If it is kept elsewhere, as in an outbox, accept {verdict.cause}."
             )
-        lines.append(f"  Usual fix: {CAUSES[verdict.cause]}")
+        lines.append(f"  Usual fix: {verdict.advice or CAUSES[verdict.cause]}")
         lines += ["  The test passed."] if outcome.failure is None else []
     if outcome.failure is not None and outcome.details:
         lines.append(excerpt(outcome.details))

@@ -1,63 +1,34 @@
 """What clients did on one broker or cluster during one run, and the counts and offsets that follow from it.
 
-Payloads are never compared, because they contain times and ids. The broker cannot see which producer belongs
-to which consumer, so `History.outputs` infers that from the order of events.
+The broker cannot see which producer belongs to which consumer, so `History.outputs` infers that from the
+order of events.
 """
 
 from __future__ import annotations
 
 import json
-import re
+from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
-from typing import Final, Literal
+from itertools import accumulate
+from typing import Final, NamedTuple
 
-Kind = Literal[
-    "request", "fault", "seeded", "inserted", "held", "stored", "refused", "delivered", "assigned",
-    "committed", "commit refused", "transaction", "left", "truncated",
-]  # fmt: skip
+from barnabas.testing.events import Event, Kind
+from barnabas.testing.name_patterns import pattern_of
 
 NO_GROUP: Final = ""
 """Stands for the consumers of a topic that no group reads."""
 
-_RANDOM_PART: Final = re.compile(
-    r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|(?=[a-f]*\d)[0-9a-f]{6,}"
-)
 
+class Record(NamedTuple):
+    """A record's key, the hash of its value, its offset, and the event of its batch."""
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Event:
-    """One line of a history.
-
-    Attributes:
-        topic: of a request or fault, all its topics, separated by spaces.
-        topic_id: a hash, which changes when the topic is recreated.
-        partition: of a request, the broker's position in its cluster.
-        offset: of the first record, or -1 if unknown; a committed offset; a request's number within its API.
-        end: the offset after the last delivered record.
-        transaction: the transactional id.
-        detail: an API, an error, an isolation level, or how a transaction ended.
-    """
-
-    kind: Kind
-    time_ms: int = 0
-    client: str = ""
-    connection: int = 0
-    group: str = ""
-    topic: str = ""
-    topic_id: int = 0
-    partition: int = 0
-    offset: int = 0
-    end: int = 0
-    count: int = 0
-    transaction: str = ""
-    detail: str = ""
-
-    @property
-    def place(self) -> tuple[str, int]:
-        return self.topic, self.partition
+    key: str
+    value: str
+    offset: int
+    event: Event
 
 
 class Progress:
@@ -71,6 +42,7 @@ class Progress:
         written: by topic, the records that clients stored, also in open transactions.
         visible: the same, without open and aborted transactions.
         commits: the commits that took effect, in order.
+        batches: the same for stored batches.
     """
 
     def __init__(self, readers: Mapping[str, Collection[str]]) -> None:
@@ -82,6 +54,7 @@ class Progress:
         self.written: Counter[str] = Counter()
         self.visible: Counter[str] = Counter()
         self.commits: list[Event] = []
+        self.batches: list[Event] = []
         self._topic_ids: dict[str, int] = {}
         self._batches: set[tuple[str, int, int, int]] = set()
         self._in_transaction: defaultdict[str, list[Event]] = defaultdict(list)
@@ -124,23 +97,24 @@ class Progress:
     def _take_effect(self, event: Event) -> None:
         if event.kind == "stored":
             self.visible[event.topic] += event.count
-        else:
+            self.batches.append(event)
+        elif event.group in self._readers.get(event.topic, [event.group]):
             self.commits.append(event)
             if event.offset >= self.ends.get(event.place, 0):
                 self.open.discard((event.group, *event.place))
 
 
-def pattern_of(name: str) -> str:
-    """Return a topic's or group's name with `*` for each part that looks random."""
-    return _RANDOM_PART.sub("*", name)
-
-
-def matches(pattern: str | None, name: str) -> bool:
-    """Whether a name passes a filter, in which `*` stands for a random part. None passes every name.
-
-    If `*` were any text, a fault for `orders-*` would also hit the topic `orders-*-out`.
-    """
-    return pattern is None or pattern in (name, pattern_of(name))
+def _records(batches: Iterable[Event]) -> dict[str, list[Record]]:
+    """Return the records of each topic, unless some were only counted or the topic was recreated."""
+    found: defaultdict[str, list[Record]] = defaultdict(list)
+    ends, ids, incomplete = Counter[tuple[str, int]](), dict[str, int](), set()
+    for batch in sorted(batches, key=lambda one: one.number):
+        start = ends[batch.place] if batch.offset < 0 else batch.offset  # acks=0 has no response
+        ends[batch.place] = start + batch.count
+        found[batch.topic] += (Record(*one, start + index, batch) for index, one in enumerate(batch.records))
+        if len(batch.records) != batch.count or ids.setdefault(batch.topic, batch.topic_id) != batch.topic_id:
+            incomplete.add(batch.topic)
+    return {topic: records for topic, records in found.items() if topic not in incomplete}
 
 
 def _general_names(names: Iterable[str]) -> dict[str, str]:
@@ -158,6 +132,8 @@ class History:
 
     Attributes:
         fixture: its pytest fixture, if any.
+        recorded: the same events with their real names.
+        names: the real name of each topic and group.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
@@ -173,10 +149,12 @@ class History:
             name: general.removesuffix("#1") if general != name else name
             for name, general in _general_names(one.group for one in (*reading, *events)).items()
         }
+        self.recorded = [replace(one, number=number) for number, one in enumerate(events)]
         self.events = [
             replace(one, topic=" ".join(topics[name] for name in one.topic.split()), group=groups[one.group])
-            for one in events
+            for one in self.recorded
         ]
+        self.names = {general: name for name, general in (*groups.items(), *topics.items())}
         self.fixture = fixture
 
     @classmethod
@@ -185,7 +163,8 @@ class History:
         events = []
         for line in text.splitlines():
             try:
-                events.append(Event(**json.loads(line)))
+                event = Event(**json.loads(line))
+                events.append(replace(event, records=tuple((key, value) for key, value in event.records)))
             except (ValueError, TypeError):
                 events.append(Event(kind="truncated"))
         return cls(events, fixture)
@@ -193,9 +172,23 @@ class History:
     def of(self, *kinds: Kind) -> list[Event]:
         return [one for one in self.events if one.kind in kinds]
 
+    def last_move(self, group: str) -> Event | None:
+        """Return the last event with which a member joined or left a group."""
+        return next((one for one in self.of("joined", "left")[::-1] if one.group == group), None)
+
     @cached_property
     def readers(self) -> dict[str, set[str]]:
-        """Each topic whose records were delivered, with the groups that read it."""
+        """Each topic whose records were delivered, with the groups that read it.
+
+        A test that reads output with the group id of the service counts as `NO_GROUP`.
+        """
+        return {
+            topic: groups - self._roles[1].get(topic, set()) or {NO_GROUP}
+            for topic, groups in self._all_readers.items()
+        }
+
+    @cached_property
+    def _all_readers(self) -> dict[str, set[str]]:
         groups = defaultdict(set)
         for one in self.of("assigned", "committed", "commit refused"):
             groups[one.topic].add(one.group)
@@ -219,6 +212,32 @@ class History:
         return progress
 
     @cached_property
+    def records(self) -> dict[str, list[Record]]:
+        """By topic, the records that the test seeded or a client stored, without aborted ones."""
+        return _records([*self.of("seeded"), *self.end.batches])
+
+    @cached_property
+    def refusals(self) -> dict[str, list[Record]]:
+        return _records(self.of("refused"))
+
+    @cached_property
+    def _sent(self) -> dict[tuple[str, int], tuple[list[Event], list[int], list[int]]]:
+        """By partition, the deliveries in the order of their offsets, those offsets, and the highest ends."""
+        found = defaultdict(list)
+        for one in sorted(self.of("delivered"), key=lambda one: one.offset):
+            found[one.place].append(one)
+        return {
+            place: (each, [one.offset for one in each], list(accumulate((one.end for one in each), max)))
+            for place, each in found.items()
+        }
+
+    def deliveries(self, record: Record) -> list[Event]:
+        """Return the deliveries that included a record, in the order of time."""
+        each, starts, ends = self._sent.get(record.event.place, ([], [], []))
+        near = each[bisect_right(ends, record.offset) : bisect_right(starts, record.offset)]
+        return sorted((one for one in near if record.offset < one.end), key=lambda one: one.number)
+
+    @cached_property
     def redeliveries(self) -> set[Event]:
         """The deliveries that begin before the end of the one before."""
         found, ends = set(), dict[tuple[str, int, int], int]()
@@ -236,23 +255,41 @@ class History:
     def input_count(self, groups: Collection[str]) -> int:
         return sum(self.end.received[topic] for topic in self.inputs(groups))
 
-    @cached_property
+    @property
     def outputs(self) -> dict[str, set[str]]:
-        """Each topic that was first written while groups were reading others, with those groups.
+        """Each topic that was first written while groups were reading others, with those groups."""
+        return self._roles[0]
 
-        A topic that was first written while they had nothing to do may be the test's next input. It is taken
-        for that if a group commits it, and either has output of its own or the writer also seeded. It is
-        also the test's if its writer seeded, and the groups have output from a producer that did not.
+    @cached_property
+    def committed_outputs(self) -> dict[str, set[str]]:
+        """The outputs whose groups all commit, so that a commit can be compared with them."""
+        return {topic: groups for topic, groups in self.outputs.items() if groups.issubset(self.committers)}
+
+    @cached_property
+    def _roles(self) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
+        """The outputs, and for each the writing groups whose id the test uses to read it.
+
+        A topic that was first written while groups had nothing to do may be the test's next input. It is
+        taken for that if a group commits it, and either has output of its own or the writer also seeded. It
+        is also the test's if its writer seeded, and the groups have output from a producer that did not.
         """
         outputs: dict[str, set[str]] = {}
+        read_back: dict[str, set[str]] = {}
         while_idle: list[Event] = []
         known, seeders, with_own_producer = {one.topic for one in self.of("seeded")}, set(), set()
-        for _, event, progress in self.replay():
+        progress = Progress(self._all_readers)
+        for event in self.events:
+            progress.apply(event)
             if event.kind != "stored" or event.topic in known:
                 continue
             known.add(event.topic)
-            readers = self.readers.get(event.topic, set())
-            if not (groups := progress.live - readers):
+            readers = self._all_readers.get(event.topic, set())
+            groups = progress.live - readers
+            for group in progress.live & readers - {NO_GROUP} if event.connection not in seeders else ():
+                if role := self._own_topic_role(group, event, progress):
+                    groups.add(group)
+                    read_back.setdefault(event.topic, set()).update([group] if role == "read back" else [])
+            if not groups:
                 seeders.add(event.connection)
                 continue
             outputs[event.topic] = groups
@@ -260,16 +297,54 @@ class History:
                 with_own_producer |= groups
             if not progress.has_open_input(groups):
                 while_idle.append(event)
+        committers = {one.group for one in progress.commits if one.topic in self._all_readers}
         for event in while_idle:
-            readers = self.readers.get(event.topic, set())
+            readers = self._all_readers.get(event.topic, set())
             writers = {group for groups in outputs.values() for group in groups}
-            if readers.isdisjoint(self.committers):
+            if readers.isdisjoint(committers):
                 is_input = event.connection in seeders and outputs[event.topic] <= with_own_producer
             else:
                 is_input = event.connection in seeders or not writers.isdisjoint(readers)
             if is_input:
                 del outputs[event.topic]
-        return outputs
+        # A consumer that reads only output and commits nothing is checking it, and causes no other output.
+        active = committers.union(
+            *(groups for one, groups in self._all_readers.items() if one not in outputs)
+        )
+        return {topic: groups & active or groups for topic, groups in outputs.items()}, read_back
+
+    def _own_topic_role(self, group: str, first: Event, progress: Progress) -> str:
+        """Say whether a topic that a group also reads is its `retry` topic, is `read back`, or is input."""
+        inputs = {topic for reader, topic, _ in progress.open if reader == group}
+        lookups = [one for one in self.of("assigned") if one.group == group]
+        own = [one for one in lookups if one.topic == first.topic]
+        if not inputs or not own:
+            return ""
+        earlier = (one for one in self.of("seeded", "stored") if one.topic in inputs)
+        records = {record for one in earlier if one.number < first.number for record in one.records}
+        is_late = own[0].number > first.number
+        if "retry" in first.topic.lower() or (not is_late and records.intersection(first.records)):
+            return "retry"
+        members = {one.connection for one in lookups if one.topic in inputs}
+        has_key = bool(dict(records).keys() & dict(first.records).keys() - {""})
+        is_other_member = members.isdisjoint(one.connection for one in own)
+        return (
+            "read back" if (is_late and (has_key or is_other_member)) or (has_key and is_other_member) else ""
+        )
+
+    def joins_first(self, topic: str) -> bool:
+        """Whether a group had a topic before its first record, so that it may start at the end unnoticed."""
+        kinds = [one.kind for one in self.of("assigned", "seeded", "stored") if one.topic == topic]
+        return kinds[:1] == ["assigned"]
+
+    def is_input(self, topic: str) -> bool:
+        """Whether a source is an application's input, as opposed to a producer's output that a test reads."""
+        is_seeded = topic in self.seeds or any(one.topic == topic for one in self.of("seeded"))
+        return topic in self.sources and (is_seeded or self.has_service(topic))
+
+    def has_service(self, topic: str) -> bool:
+        """Whether a group with a lasting name commits a topic, as a service does and few tests do."""
+        return any(one in self.committers and "*" not in one for one in self.readers.get(topic, ()))
 
     @cached_property
     def sources(self) -> list[str]:

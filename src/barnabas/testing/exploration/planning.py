@@ -4,33 +4,45 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
-from functools import partial
 from itertools import zip_longest
 from typing import Final
 
+from barnabas.testing.events import Event
 from barnabas.testing.exploration import request_plan
+from barnabas.testing.exploration.comparison import Comparison
 from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS, Fault
-from barnabas.testing.exploration.history import NO_GROUP, Event, History
+from barnabas.testing.exploration.history import NO_GROUP, History
+from barnabas.testing.exploration.links import Link
+from barnabas.testing.exploration.output_rules import ahead
+from barnabas.testing.kinds import ACTIONS, REQUESTS, FaultKind, NoFault, RebalanceMidBatch, Site
 
-DEFAULT_KINDS: Final = (*APPLICATION_KINDS, "requests")
+DEFAULT_KINDS: Final = (*APPLICATION_KINDS, REQUESTS)
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
-_HOLD_S: Final = "2"
-_LONG_HOLD_S: Final = "6"
-"""It outlasts the default auto.commit.interval.ms."""
+_PROMPT_MS: Final = 1_500
+_CLOSING_MS: Final = 500
+_TIMER_MS: Final = 4_000
+"""Before this, an automatic commit with the default interval cannot be due."""
 
 _HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
 
 
 def parse_kinds(text: str) -> tuple[str, ...]:
-    """Read a comma-separated list of kinds, `default` and `all`, or raise ValueError."""
-    chosen: set[str] = set()
-    for name in text.replace("-", "_").replace(" ", "").split(","):
-        if name not in (*KINDS, "default", "all"):
+    """Read a comma-separated list of kinds, `default` and `all`, or raise ValueError.
+
+    A leading `!` leaves a kind out, of the default if the list names no other.
+    """
+    wanted, excluded = set[str](), set[str]()
+    for entry in text.replace("-", "_").replace(" ", "").split(","):
+        if (name := entry.removeprefix("!")) not in (*KINDS, "default", "all"):
             raise ValueError(f"{name!r} is not a kind of fault; use all, default, {', '.join(KINDS)}")
-        chosen.update({"all": KINDS, "default": DEFAULT_KINDS}.get(name, [name]))
+        (wanted if name == entry else excluded).update(
+            {"all": KINDS, "default": DEFAULT_KINDS}.get(name, [name])
+        )
+    if not (chosen := (wanted or set(DEFAULT_KINDS)) - excluded):
+        raise ValueError(f"{text!r} leaves no kind of fault")
     return tuple(kind for kind in KINDS if kind in chosen)
 
 
@@ -72,7 +84,7 @@ class Scope:
 
     def spares(self, request: Event, base: History) -> bool:
         """Whether a request is the test's own seeding, and the user has not asked for faults in that."""
-        if tuple(self.kinds) == ("requests",) or self.is_explicit:
+        if tuple(self.kinds) == (REQUESTS,) or self.is_explicit:
             return False
         if request.detail == "InitProducerId":
             own = [one for one in base.of("stored") if one.client == request.client]
@@ -84,10 +96,17 @@ class Scope:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The faults to try, in order, and a description of what they leave out."""
+    """The faults to try, in order, and a description of what they leave out.
+
+    Attributes:
+        roles: what it took for input, output and the test's own reading.
+        written: the topics that clients wrote, other than input, with their real names.
+    """
 
     faults: list[Fault]
     notes: list[str]
+    roles: list[str] = field(default_factory=list)
+    written: dict[str, str] = field(default_factory=dict)
 
 
 def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
@@ -95,42 +114,91 @@ def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
     return list(dict.fromkeys(fault for turn in zip_longest(*queues) for fault in turn if fault))
 
 
-def _output_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
-    for topic, groups in base.outputs.items():
-        stored = [one for one in base.of("stored") if one.topic == topic]
-        if groups.issubset(base.committers) and scope.admits(stored):
-            fault = partial(Fault, base.fixture, None, topic=topic)
-            last = (
-                sum(one.detail == "Produce" and topic in one.topic.split() for one in base.of("request")) - 1
-            )
-            hold = partial(fault, "hold_output")
-            yield [hold((_HOLD_S,), 0), hold((_LONG_HOLD_S,), 0), hold((_LONG_HOLD_S,), max(0, last))]
-            refusal = partial(fault, "refuse_output", ())
-            yield [refusal(0), refusal(0, is_lasting=True), refusal(max(0, last))]
+def _commits_promptly(base: History, group: str) -> bool:
+    """Whether a group committed soon after its first records, neither by a timer nor because it closed."""
+    inputs = base.inputs([group])
+    sent = next((one for one in base.of("delivered") if one.topic in inputs), None)
+    start = next((one for one in base.of("joined", "assigned") if one.group == group), None)
+    commit = next(
+        (one for one in base.end.commits if one.group == group and sent and one.number > sent.number), None
+    )
+    if not (sent and start and commit):
+        return False
+    later = [one for one in base.events[commit.number :] if one.kind == "stored" or one.group == group]
+    is_closing = not any(one.kind == "stored" or one.time_ms > commit.time_ms + _CLOSING_MS for one in later)
+    is_soon = commit.time_ms < min(sent.time_ms + _PROMPT_MS, start.time_ms + _TIMER_MS)
+    return is_soon and not is_closing
 
 
-def _group_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
-    joins = [one for one in base.of("request") if one.detail in ("JoinGroup", *_HEARTBEATS)]
+def _written(base: History) -> list[str]:
+    return [topic for topic in base.end.visible if not topic.startswith("_")]
+
+
+def _writing_sites(base: History, scope: Scope) -> Iterator[Site]:
+    for topic in _written(base):
+        is_spared = topic in base.seeds and not scope.is_explicit
+        if is_spared or not scope.admits(one for one in base.of("stored") if one.topic == topic):
+            continue
+        count = sum(one.detail == "Produce" and topic in one.topic.split() for one in base.of("request"))
+        site = Site(role="written", topic=topic, requests=range(count))
+        if groups := base.committed_outputs.get(topic):
+            is_prompt = all(_commits_promptly(base, group) for group in groups)
+            site = replace(site, role="output", commits_promptly=is_prompt)
+            if flows := [one for one in Link(base, base, topic).flows if one.ratio]:
+                first = next((one for one in flows if one.inputs[1:]), flows[0]).inputs[0]
+                position = base.records[first.event.topic].index(first) + 1
+                site = replace(site, input=first.event.topic, records=position)
+        yield site
+
+
+def _reading_sites(base: History, scope: Scope) -> Iterator[Site]:
+    members = {one.group for one in base.of("request") if one.detail in ("JoinGroup", *_HEARTBEATS)}
     for topic, groups in base.readers.items():
         if not scope.admits(one for one in base.of("delivered") if one.topic == topic):
             continue
-        for group in sorted(groups.intersection(one.group for one in joins) - {NO_GROUP}):
-            # Groups whose names differ only in a random part are told apart by their topic.
-            pattern = group.partition("#")[0] if "*" in group else group
-            fault = partial(Fault, base.fixture, None, group=pattern)
-            commits = sum(one.group == group and "OffsetCommit" in one.detail for one in base.of("request"))
-            places = sorted({0, 1, commits - 1}.intersection(range(commits)))
-            if scope.is_explicit or group not in base.verifiers:
-                yield [fault("take_partitions", (), after, topic if "*" in group else "") for after in places]
-            yield [fault("rebalance_mid_batch", (str(base.end.received[topic] // 2),), 0, topic)]
+        if base.is_input(topic) or (topic in base.sources and scope.is_explicit):
+            yield Site(role="input", topic=topic)
+        for group in sorted(groups & members - {NO_GROUP}):
+            commits = [
+                one for one in base.of("request") if one.group == group and "OffsetCommit" in one.detail
+            ]
+            inputs = base.inputs([group])
+            first = next(one.number for one in base.of("delivered") if one.topic in inputs)
+            is_verifier = group in base.verifiers
+            yield Site(
+                role="verifier" if is_verifier and not scope.is_explicit else "group",
+                topic=topic,
+                group=group.partition("#")[0] if "*" in group else group,
+                # A commit at assignment, as Spring makes, has no records to deliver again.
+                requests=range(sum(one.number < first for one in commits), len(commits)),
+                records=base.end.received[topic],
+                joins_first=base.joins_first(topic) and not is_verifier,
+            )
 
 
-def _input_faults(base: History, scope: Scope) -> Iterator[list[Fault]]:
-    for topic in base.sources:
-        if scope.admits(one for one in base.of("delivered") if one.topic == topic):
-            # A topic gets its number at its first write, which is too late for more partitions.
-            kinds = [kind for kind in INPUT_KINDS if kind != "partitions" or "#" not in topic]
-            yield from ([Fault(base.fixture, None, f"add_{kind}", (), 0, topic)] for kind in kinds)
+def _faults_at(site: Site, kind: type[FaultKind], fixture: str) -> list[Fault]:
+    return [
+        Fault(
+            fixture,
+            None,
+            kind.action,
+            () if one.number is None else (str(one.number),),
+            one.after,
+            site.topic if one.topic is None else one.topic,
+            site.group,
+            one.is_lasting,
+            one.input,
+        )
+        for one in (kind.plan(site) if site.role in kind.roles else ())
+    ]
+
+
+def _already_ahead(base: History, sites: Iterable[Site]) -> Iterator[Fault]:
+    """Yield a run without a fault for each topic whose input was committed too early in the first."""
+    for site in sites:
+        fault = Fault(base.fixture, None, NoFault.action, (), 0, site.topic)
+        if site.input and any(ahead(Comparison(fault, base, base, False))):
+            yield fault
 
 
 def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
@@ -157,48 +225,79 @@ def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: 
             ranks[fault] = turns[replace(fault, after=0)]
             turns[replace(fault, after=0)] += 1
     faults = sorted((fault for fault in request_plan.by_api(seen) if fault in ranks), key=ranks.__getitem__)
-    seeds = ", ".join(sorted({topic for base in bases for topic in base.seeds}))
+    seeds = ", ".join(sorted({base.names[topic] for base in bases for topic in base.seeds}))
     notes = [f"{spared} fault(s) in the requests that seed {seeds}"] if spared else []
     return Plan(faults, notes + ([f"{filtered} fault(s) that the filters exclude"] if filtered else []))
+
+
+def _roles(base: History) -> Iterator[str]:
+    def name(general: str) -> str:
+        return base.names[general]
+
+    def groups(names: Iterable[str]) -> str:
+        return ", ".join(
+            "a consumer without commits" if one == NO_GROUP else f"group {name(one)}" for one in sorted(names)
+        )
+
+    for topic in filter(base.is_input, base.sources):
+        yield f"input: {name(topic)}, read by {groups(base.readers[topic])}"
+    for topic in (one for one in _written(base) if not base.is_input(one)):
+        writer = groups(base.outputs.get(topic, ())) or "a producer without input in Kafka"
+        yield f"output: {name(topic)}, from {writer}"
+    workers = set().union(*base.outputs.values()) - {NO_GROUP}
+    for topic, readers in base.readers.items():
+        if not base.is_input(topic) and readers - workers:
+            yield f"the test's own reading: {name(topic)}, by {groups(readers - workers)}"
+
+
+def _notes(base: History, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
+    """Say what the chosen kinds leave out."""
+
+    def wants(role: str, *, but: str = "") -> bool:
+        kinds = (one for one in ACTIONS.values() if one.explored_as in scope.kinds)
+        return any(role in one.roles and but not in one.roles for one in kinds)
+
+    if RebalanceMidBatch.explored_as in scope.kinds:
+        rebalanced = {one.group for one in faults if one.spec is RebalanceMidBatch}
+        for group in sorted(set().union(*base.readers.values()) - {NO_GROUP}):
+            if rebalanced.isdisjoint((group, group.rpartition("#")[0])):
+                yield f"a rebalance of group {base.names[group]}"
+    if "partitions" in scope.kinds:
+        yield from (
+            f"more partitions for {base.names[one]}, whose name is random"
+            for one in base.sources
+            if "#" in one
+        )
+    if wants("group", but="verifier") and not scope.is_explicit:
+        yield from (
+            f"the commits of group {base.names[one]}, which only reads output" for one in base.verifiers
+        )
+    if wants("input") and not scope.is_explicit:
+        for topic in (one for one in base.sources if not base.is_input(one)):
+            yield f"unusual input for {base.names[topic]}, which only the test seems to read"
+    if wants("output", but="written"):
+        for topic in sorted(base.outputs.keys() - base.committed_outputs.keys()):
+            yield f"holding {base.names[topic]}, because a consumer that may cause it commits no offsets"
 
 
 def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
     """Plan an exploration: one fault of each kind, the most revealing first, before a second of any."""
     complete = [base for base in bases if not base.of("truncated")]
-    queues = [
-        queue
-        for base in complete
-        for faults in (_output_faults, _group_faults, _input_faults)
-        for queue in faults(base, scope)
-    ]
-    requests = _request_faults(seen, complete, scope) if "requests" in scope.kinds else Plan([], [])
-    queues = [queue for queue in (*queues, requests.faults) if queue]
-    faults = _in_turns(_in_turns(one for one in queues if one[0].kind == kind) for kind in scope.kinds)
-    notes = list(requests.notes)
+    requests = _request_faults(seen, complete, scope) if REQUESTS in scope.kinds else Plan([], [])
+    queues, first = [requests.faults], list[Fault]()
+    for base in complete:
+        sites = [*_writing_sites(base, scope), *_reading_sites(base, scope)]
+        sites.sort(key=lambda one: one.role in ("written", "verifier"))
+        queues += [_faults_at(site, kind, base.fixture) for site in sites for kind in ACTIONS.values()]
+        first += _already_ahead(base, sites) if NoFault.explored_as in scope.kinds else ()
+    by_kind = (_in_turns(one for one in queues if one and one[0].kind == kind) for kind in scope.kinds)
+    faults = list(dict.fromkeys([*first, *_in_turns(by_kind)]))
+    notes = requests.notes + [note for base in complete for note in _notes(base, scope, faults)]
     if len(complete) < len(bases):
         notes.append("faults that need a history, because the test's is too long")
-    for base in complete:
-        rebalanced = {
-            group
-            for fault in faults
-            if fault.method == "rebalance_mid_batch"
-            for group in base.readers.get(fault.topic, ())
-            if fault.group in (group, group.rpartition("#")[0])
-        }
-        if any(fault.method == "rebalance" for fault in faults):
-            rebalanced.update([one.group for one in base.of("request") if one.detail in _HEARTBEATS][:1])
-        groups = {group for groups in base.readers.values() for group in groups} - rebalanced - {NO_GROUP}
-        notes += [f"a rebalance of group {group}" for group in sorted(groups)]
-        if "partitions" in scope.kinds:
-            notes += [
-                f"more partitions for {one}, whose name is random" for one in base.sources if "#" in one
-            ]
-        if "take_partitions" in scope.kinds and not scope.is_explicit:
-            notes += [f"the commits of group {one}, which only reads output" for one in base.verifiers]
-        if {"hold_output", "refuse_output"}.intersection(scope.kinds):
-            notes += [
-                f"the output to {topic}, because a consumer that may cause it commits no offsets"
-                for topic, groups in base.outputs.items()
-                if not groups.issubset(base.committers)
-            ]
-    return Plan(faults, list(dict.fromkeys(notes)))
+    return Plan(
+        faults,
+        list(dict.fromkeys(notes)),
+        list(dict.fromkeys(role for base in complete for role in _roles(base))),
+        {one: base.names[one] for base in complete for one in _written(base) if one not in base.seeds},
+    )

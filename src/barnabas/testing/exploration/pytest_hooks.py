@@ -21,13 +21,15 @@ import pytest
 from _pytest.runner import runtestprotocol
 
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import Findings, Outcome, check_acceptance, explain, options
+from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, options
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope, choose
 from barnabas.testing.exploration.request_plan import unplanned
-from barnabas.testing.exploration.search import search, verdicts_of
-from barnabas.testing.exploration.time_limit import time_limit
+from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of
+from barnabas.testing.exploration.time_limit import interrupted_when, time_limit
 from barnabas.testing.exploration.trial import Seen, Trial
+from barnabas.testing.exploration.watching import watcher
+from barnabas.testing.kinds import REQUESTS
 from barnabas.testing.processes import now_s
 
 _FIXTURES: Final = frozenset(("kafka_broker", "kafka_cluster", "kafka_session_broker"))
@@ -50,16 +52,6 @@ def _command(item: pytest.Item, fault: Fault) -> str:
     # Not `item.nodeid`: with --dist loadgroup, some versions of xdist append "@" and the group to it.
     test = item.config.cwd_relative_nodeid(f"{item.listchain()[-2].nodeid}::{item.name}")
     return shlex.join(["pytest", test, "--kafka-fault", fault.option])
-
-
-def _notes(findings: Findings) -> list[str]:
-    notes = [f"failed once by chance, with {fault}" for fault in findings.unconfirmed]
-    notes += [f"failed without loss, which is safe: {options(findings.safe)}"] if findings.safe else []
-    if not findings.is_repeatable:
-        notes.append(f"not explored further: {_NOT_REPEATABLE}")
-    else:
-        notes += findings.gaps("--kafka-explore-budget")
-    return notes + [f"accepted: {fault.option}" for fault in findings.known]
 
 
 def _accepted_by_markers(item: pytest.Item) -> list[str]:
@@ -131,6 +123,18 @@ class Rerunner(Injector):
         self._directory: Path | None = None
         self._whole_trials: dict[str, Trial] = {}
         self._histories: list[History] = []
+        self._is_certain: IsCertain | None = None
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
+        """Fail the body of a rerun once its verdict is certain, unless its clients could outlive it."""
+        directory = self._directory
+        watching: AbstractContextManager[None] = nullcontext()
+        if directory and self._is_certain and "kafka_session_broker" not in self._fixtures_of(pyfuncitem):
+            is_over = watcher(lambda: [(one, one.name) for one in directory.iterdir()], self._is_certain)
+            watching = interrupted_when(is_over, partial(pytest.fail, ENDED_EARLY, False))
+        with watching:
+            yield
 
     @property
     def _is_from_startup(self) -> bool:
@@ -203,13 +207,18 @@ class Rerunner(Injector):
                     delattr(item, "_instance")
                     item._obj = None  # type: ignore[attr-defined]
 
-    def _rerun(self, item: pytest.Item, timeout_s: float, fault: Fault | None) -> Outcome:
+    def _rerun(
+        self, item: pytest.Item, timeout_s: float, fault: Fault | None, is_certain: IsCertain | None = None
+    ) -> Outcome:
+        self._is_certain = is_certain
         try:
             with self._limit(item, timeout_s, fault):
                 reports = self._run(item, fault)
         except pytest.fail.Exception as late:  # between the test's phases
             item.session._setupstate.teardown_exact(item.parent)  # type: ignore[arg-type]
             return Outcome(self.is_hit, str(late), str(late), self._histories)
+        finally:
+            self._is_certain = None
         return _outcome(reports, self._histories, is_hit=self.is_hit)
 
     def _is_exempt(self, item: pytest.Item) -> bool:
@@ -262,11 +271,12 @@ class Replayer(Rerunner):
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
         baselines = self._histories
         outcome = self._rerun(item, timeout_s, self._replayed)
-        vars(reports[1])["kafka_fault_hit"] = outcome.is_hit
+        vars(reports[1])["kafka_fault_hit"] = outcome.is_hit or not self._replayed.is_injected
         if texts := [explain(one, outcome) for one in verdicts_of(self._replayed, outcome, baselines)]:
             reports[1].outcome, reports[1].longrepr = "failed", "\n\n".join(texts)
         elif outcome.failure is not None:
-            note = "The history shows no loss, so exploration does not report this failure."
+            clearance = clearance_of(self._replayed, outcome, baselines)
+            note = f"Exploration does not report this failure. It is {clearance}."
             reports[1].outcome, reports[1].longrepr = "failed", f"{outcome.details}\n\n{note}"
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
@@ -305,7 +315,7 @@ class Explorer(Rerunner):
 
         def is_first_line(fault: Fault) -> bool:
             """Only exploration judges the history, so other faults need their replay command."""
-            return fault.fixture in arguments and fault.kind == "requests"
+            return fault.fixture in arguments and fault.kind == REQUESTS
 
         def show(text: str) -> None:
             # xdist workers share only standard error with the terminal.
@@ -316,6 +326,7 @@ class Explorer(Rerunner):
             plan.faults,
             self._budget,
             run=partial(self._rerun, item, timeout_s),
+            run_until=partial(self._rerun, item, timeout_s),
             name=lambda fault: str(fault) if is_first_line(fault) else fault.option,
             replay=partial(_command, item),
             show=show,
@@ -332,10 +343,10 @@ class Explorer(Rerunner):
             text.append(f"  Replay: {_command(item, fault)}")
             text += [f"  or, as the test's first line: {fault}"] if is_first_line(fault) else []
             text += [f"  The same cause shows with: {options(others)}"] if others else []
-        notes = _notes(findings) + [
-            f"accepting {one} matched no finding" for one in findings.unneeded(marked)
-        ]
-        notes += [f"not explored: {one}" for one in plan.notes]
+        notes = findings.summary(plan, "--kafka-explore-budget")
+        notes += [] if findings.is_repeatable else [f"not explored further: {_NOT_REPEATABLE}"]
+        notes += [f"accepted: {fault.option}" for fault in findings.known]
+        notes += [f"accepting {one} matched no finding" for one in findings.unneeded(marked)]
         notes += [
             f"not explored: broker {one}, which was not running when the test began" for one in left_out
         ]
@@ -345,10 +356,12 @@ class Explorer(Rerunner):
             "tried": findings.tried,
             "runs": findings.runs,
             "breaking": len(findings.broken),
+            "safe": len(findings.safe),
+            "unjudged": len(findings.unjudged),
             "broken": broken,
             "note": "\n  ".join(notes) or None,
             "is_repeatable": findings.is_repeatable,
-            "unplanned": unplanned(seen),
+            "unplanned": unplanned(seen) if REQUESTS in self._scope.kinds else [],
             "unneeded": findings.unneeded(self._accepted),
         }
         if broken:
@@ -362,7 +375,9 @@ class Explorer(Rerunner):
     def _why_inconclusive(self) -> str | None:
         if not all(result["is_repeatable"] for result in self._results.values()):
             return "the exploration of a test had to stop"
-        is_empty = self._tests and not any(result["tried"] for result in self._results.values())
+        is_empty = self._tests and not any(
+            result["tried"] or result["broken"] for result in self._results.values()
+        )
         return "no fault hit a request" if is_empty else None
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
@@ -375,13 +390,14 @@ class Explorer(Rerunner):
         for name, result in sorted(self._results.items()):
             if lines := result["broken"] + ([f"  {result['note']}"] if result["note"] else []):
                 terminalreporter.line("\n".join([name, *lines]))
-        tried, runs, broken = (
-            sum(one[key] for one in self._results.values()) for key in ("tried", "runs", "breaking")
+        tried, runs, broken, safe, unjudged = (
+            sum(one[key] for one in self._results.values())
+            for key in ("tried", "runs", "breaking", "safe", "unjudged")
         )
         causes = sum(len(result["broken"]) for result in self._results.values())
         terminalreporter.line(
             f"{tried} fault(s) injected into {len(self._results)} test(s); {broken} broke one, "
-            f"for {causes} cause(s), in {runs} rerun(s)"
+            f"for {causes} cause(s); {safe} safe, {unjudged} not judged, in {runs} rerun(s)"
         )
         if kinds := self._scope.left_out:
             terminalreporter.line(f"kinds left out (--kafka-explore-kinds): {', '.join(kinds)}")

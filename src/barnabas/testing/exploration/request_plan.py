@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from barnabas.testing.events import POLLING
 from barnabas.testing.exploration.fault import Fault
 
 Counts = Mapping[tuple[str, int | None], Mapping[str, int]]
@@ -34,15 +35,6 @@ _FAULTS: Final = {
     "ListOffsets": ("NOT_LEADER_OR_FOLLOWER", ("drop_request", "error")),
     "FindCoordinator": ("COORDINATOR_NOT_AVAILABLE", ("drop_request", "error")),
 }
-POLLING: Final = (
-    "Fetch",
-    "ShareFetch",
-    "Heartbeat",
-    "ConsumerGroupHeartbeat",
-    "StreamsGroupHeartbeat",
-    "FindCoordinator",
-)
-"""How many of these a test sends depends on timing, so only the first gets faults."""
 
 _CONNECTING: Final = ("ApiVersions", "SaslHandshake", "SaslAuthenticate", "GetTelemetrySubscriptions")
 

@@ -1,15 +1,35 @@
-"""Runs a test with one fault at a time, and confirms each finding before it reports it."""
+"""Runs a test with its faults, and confirms each new finding before it reports it.
+
+Time is saved where a run could add nothing. Faults in the requests of different APIs share a run, and run
+alone only if that one is not clean. A cause is confirmed once, and the faults that aim at it are then left
+out. A rerun ends when it has gone quiet with a result that an earlier run kept to its end.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+import threading
+from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+from typing import Final
 
+from barnabas.testing.exploration.comparison import Verdict, comparisons
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import CAUSES, Findings, Outcome, excerpt, explain, headline
+from barnabas.testing.exploration.findings import Findings, Outcome, covering, excerpt, explain, headline
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope
-from barnabas.testing.exploration.verdicts import Verdict, judge
+from barnabas.testing.exploration.safety import Clearance, clear
+from barnabas.testing.exploration.verdicts import judge
+from barnabas.testing.kinds import REQUESTS
+
+IsCertain = Callable[[Sequence[History]], bool]
+"""Given the histories of a run that has gone quiet, says whether it may be ended."""
+
+_SHARED_FAILURES_MAX: Final = 2
+"""After this many shared runs that were not clean, sharing costs more time than it saves."""
+
+_STAYED_AWAY_MS: Final = 5_000
 
 
 class _NotRepeatableError(Exception):
@@ -20,13 +40,61 @@ def verdicts_of(fault: Fault, outcome: Outcome, baselines: Sequence[History]) ->
     return judge(fault, outcome.histories, baselines, has_failed=outcome.failure is not None)
 
 
+def clearance_of(fault: Fault, outcome: Outcome, baselines: Sequence[History]) -> Clearance:
+    """Say whether a run without a finding is safe."""
+    if fault.is_injected and not outcome.is_hit:
+        return Clearance(False, "the fault met no request")
+    return clear(fault, outcome.histories, baselines, has_failed=outcome.failure is not None)
+
+
 def _count(histories: Sequence[History], topic: str) -> int:
     return sum(one.end.visible[topic] for one in histories)
 
 
+def _identities(verdicts: Sequence[Verdict]) -> set[object]:
+    return {one.is_from_test or one.cause for one in verdicts}
+
+
+def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
+    """Group the faults that may share a run: at most one for each API. A rebalance could hide a loss."""
+    runs: list[list[Fault]] = []
+    shared: list[list[Fault]] = []
+    for fault in faults:
+        if not (fault.counts_all_requests and fault.arguments):
+            runs.append([fault])
+            continue
+        for run in shared:
+            if all(one.fixture == fault.fixture and one.arguments[0] != fault.arguments[0] for one in run):
+                run.append(fault)
+                break
+        else:
+            shared.append([fault])
+            runs.append(shared[-1])
+    return runs
+
+
+@dataclass(frozen=True, slots=True)
+class _Result:
+    """What became of a fault: its confirmed verdicts, or else its clearance. Without either, it never ran."""
+
+    fault: Fault
+    outcome: Outcome = field(default_factory=lambda: Outcome(False))
+    clearance: Clearance | None = None
+    verdicts: Sequence[Verdict] = ()
+    is_unconfirmed: bool = False
+
+
 @dataclass(slots=True, kw_only=True)
 class _Search:
-    run_test: Callable[[Fault | None], Outcome]
+    """`examine` may run on several threads. Only `record` changes the results, in the order of the plan.
+
+    Attributes:
+        seen: the cause and subject of each verdict that a complete run gave.
+        confirmed: the same, of those that were confirmed.
+        stays_stopped: a complete run showed that the application does not restart.
+    """
+
+    run_test: Callable[[Fault | None, IsCertain | None], Outcome]
     replay: Callable[[Fault], str]
     accepted: Sequence[str]
     baselines: Sequence[History]
@@ -34,78 +102,151 @@ class _Search:
     is_one_test: bool
     findings: Findings
     links: dict[tuple[str, str], bool] = field(default_factory=dict)
+    seen: set[tuple[str, str]] = field(default_factory=set)
+    confirmed: set[tuple[str, str]] = field(default_factory=set)
+    stays_stopped: bool = False
+    shared_failures: int = 0
+    lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def run(self, fault: Fault | None) -> Outcome:
-        self.findings.runs += 1
-        return self.run_test(fault)
+    def run(self, fault: Fault | None, *, may_end: bool = False) -> Outcome:
+        with self.lock:
+            self.findings.runs += 1
+        if fault and not fault.is_injected:
+            return replace(self.run_test(None, None), is_hit=True)
+        if fault and may_end and (self.seen or self.stays_stopped):
+            return self.run_test(fault, lambda histories: self._is_certain(fault, histories))
+        return self.run_test(fault, None)
 
-    def attempt(self, fault: Fault) -> str:
-        """Try a fault, add it to the findings, and describe the result."""
-        findings, first = self.findings, self.run(fault)
+    def _is_certain(self, fault: Fault, histories: Sequence[History]) -> bool:
+        if verdicts := judge(fault, histories, self.baselines, has_failed=True):
+            return all(not one.is_from_test and (one.cause, one.subject) in self.seen for one in verdicts)
+        is_known = self.stays_stopped and fault.may_stop_application
+        return is_known and clear(fault, histories, self.baselines, has_failed=True).has_stopped
+
+    def examine(self, faults: list[Fault]) -> list[_Result]:
+        cleared = self._share(faults) if faults[1:] and self.shared_failures < _SHARED_FAILURES_MAX else {}
+        return [cleared.get(fault) or self._attempt(fault) for fault in faults]
+
+    def _share(self, faults: list[Fault]) -> dict[Fault, _Result]:
+        """Run faults together, and return those that are safe. A redelivery could have repaired a loss."""
+        together = replace(faults[0], others=tuple(faults[1:]))
+        outcome = self.run(together)
+        cases = comparisons(together, outcome.histories, self.baselines, has_failed=False)
+        if (
+            outcome.failure is not None
+            or verdicts_of(together, outcome, self.baselines)
+            or not clearance_of(together, outcome, self.baselines).is_safe
+        ):
+            self.shared_failures += 1
+            return {}
+        if not all(cases) or any(case.redelivery for each in cases for case in each):
+            return {}
+        hits = {
+            hit.detail
+            for history in outcome.histories
+            for hit in history.of("fault")
+            if not any(self.scope.spares(hit, base) for base in self.baselines)
+        }
+        safe = Clearance(True, f"the test passed, in one run with {len(hits) - 1} other fault(s)")
+        return {one: _Result(one, outcome, safe) for one in faults if one.arguments[0] in hits}
+
+    def _attempt(self, fault: Fault) -> _Result:
+        if self._would_repeat(fault):
+            return _Result(fault)
+        first = self.run(fault, may_end=True)
         verdicts = verdicts_of(fault, first, self.baselines)
         if self._hit_seeding(fault, first):
-            return "hit the test's own seeding, which is spared"
-        last, confirmed = self._confirm(fault, first, verdicts) if verdicts else (first, [])
-        findings.tried += first.is_hit
+            return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
         if not verdicts:
-            if not first.is_hit:
-                findings.unreached.append(fault)
-                return "not reached"
-            if first.failure is None:
-                return "survived"
-            findings.safe.append(fault)
-            return f"safe: the test failed, but the history shows no loss ({first.failure})"
-        if not confirmed:
-            findings.unconfirmed.append(fault)
-            return f"failed, but not repeatably because of the fault: {headline(verdicts[0], first)}"
+            clearance = clearance_of(fault, first, self.baselines)
+            self.stays_stopped |= clearance.has_stopped and all(map(_has_waited, first.histories))
+            return _Result(fault, first, clearance)
+        if all(self._is_established(fault, one) for one in verdicts) and first.is_hit:
+            return _Result(fault, first, verdicts=verdicts)
+        self.seen |= {(one.cause, one.subject) for one in verdicts}
+        if not (confirmed := self._confirm(fault, first, verdicts)):
+            self.seen &= self.confirmed
+            why = "a second run did not repeat this" if first.is_hit else "the fault met no request"
+            doubt = Clearance(False, f"{why}: {headline(verdicts[0], first)}")
+            return _Result(fault, first, doubt, is_unconfirmed=True)
         if not (caused := [one for one in confirmed if not one.link or self._is_caused(fault, *one.link)]):
-            return "no finding: that topic is written without the input too"
-        return self._report(fault, last, caused)
+            self.seen &= self.confirmed
+            return _Result(fault, first, Clearance(False, "that topic is written without the input too"))
+        self.confirmed |= {(one.cause, one.subject) for one in caused}
+        return _Result(fault, first, verdicts=caused)
+
+    def _would_repeat(self, fault: Fault) -> bool:
+        """Whether its kind has already shown, at the same site, a reported cause that it aims at."""
+        return any(
+            (other.kind, other.fixture, other.topic, other.group)
+            == (fault.kind, fault.fixture, fault.topic, fault.group)
+            and verdict.cause in fault.spec.aims_at
+            for other, verdict in list(self.findings.verdicts.items())
+        )
+
+    def _is_established(self, fault: Fault, verdict: Verdict) -> bool:
+        """Whether one more sight of a confirmed cause leaves the result of the exploration as it is."""
+        key = verdict.cause, verdict.subject
+        is_reported = any(key == (one.cause, one.subject) for one in list(self.findings.verdicts.values()))
+        return key in self.confirmed and (is_reported or bool(covering(self.accepted, fault, verdict)))
 
     def _hit_seeding(self, fault: Fault, outcome: Outcome) -> bool:
         """Requests do not arrive in the same order in every run, so a fault can hit what the plan spared."""
         hits = [hit for history in outcome.histories for hit in history.of("fault")]
         return (
-            fault.kind == "requests"
+            fault.kind == REQUESTS
             and bool(hits)
             and all(any(self.scope.spares(hit, base) for base in self.baselines) for hit in hits)
         )
 
-    def _confirm(
-        self, fault: Fault, first: Outcome, verdicts: list[Verdict]
-    ) -> tuple[Outcome, list[Verdict]]:
+    def _confirm(self, fault: Fault, first: Outcome, verdicts: list[Verdict]) -> list[Verdict]:
         """Return the verdicts that a second run repeats, also when compared with a new run without faults."""
-        last = self.run(fault) if first.is_hit else first
-        causes = {one.is_from_test or one.cause for one in verdicts}
-        again = verdicts_of(fault, last, self.baselines)
-        if not (again := [one for one in again if (one.is_from_test or one.cause) in causes]):
-            return last, []
+        last = self.run(fault, may_end=True) if first.is_hit else first
+        if not (again := _identities(verdicts) & _identities(verdicts_of(fault, last, self.baselines))):
+            return []
         if (control := self.run(None)).failure is not None:
             raise _NotRepeatableError(control.details)
-        causes = {one.is_from_test or one.cause for one in verdicts_of(fault, last, control.histories)}
-        return last, [one for one in again if last.is_hit and (one.is_from_test or one.cause) in causes]
+        again &= _identities(verdicts_of(fault, last, control.histories))
+        return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
-    def _is_caused(self, fault: Fault, source: str, output: str) -> bool:
-        """Whether a topic gets fewer records if no consumer can read `source`. Another test may write it."""
+    def _is_caused(self, fault: Fault, sources: str, output: str) -> bool:
+        """Whether a topic gets fewer records if its sources cannot be read. Another test may write it."""
         expected = _count(self.baselines, output)
-        if self.is_one_test and expected == sum(one.end.received[source] for one in self.baselines):
+        received = sum(one.end.received[source] for one in self.baselines for source in sources.split("|"))
+        if self.is_one_test and expected == received:
             return True
-        if (source, output) not in self.links:
+        if (sources, output) not in self.links:
             error = ("Fetch", "NOT_LEADER_OR_FOLLOWER")
-            starved = self.run(Fault(fault.fixture, None, "error", error, 0, source, is_lasting=True))
-            self.links[source, output] = _count(starved.histories, output) < expected
-        return self.links[source, output]
+            starved = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
+            self.links[sources, output] = _count(starved.histories, output) < expected
+        return self.links[sources, output]
 
-    def _report(self, fault: Fault, outcome: Outcome, verdicts: list[Verdict]) -> str:
+    def record(self, result: _Result) -> str:
+        """Add a result to the findings, and describe it."""
+        findings, fault, outcome = self.findings, result.fault, result.outcome
+        findings.tried += outcome.is_hit and fault.is_injected
+        hits = (hit for history in outcome.histories for hit in history.of("fault"))
+        findings.topics.update(
+            topic for hit in hits if hit.detail == "Produce" for topic in hit.topic.split()
+        )
+        if result.verdicts:
+            return self._report(fault, outcome, result.verdicts)
+        if result.clearance is None:
+            findings.repeats.append(fault)
+            return "left out: its cause is established"
+        if result.clearance.is_safe:
+            findings.safe.append(fault)
+        else:
+            findings.unjudged[fault] = result.clearance.reason
+            findings.unconfirmed += [fault] if result.is_unconfirmed else []
+            findings.unreached += [] if outcome.is_hit or result.is_unconfirmed else [fault]
+        return f"{result.clearance}{outcome.ending}"
+
+    def _report(self, fault: Fault, outcome: Outcome, verdicts: Sequence[Verdict]) -> str:
         findings, new = self.findings, []
         for verdict in verdicts:
-            covering = {
-                text
-                for text in self.accepted
-                if (text == verdict.cause if text in CAUSES else fault.is_covered_by(text))
-            }
-            findings.used |= covering
-            new += [] if covering else [verdict]
+            findings.used |= (texts := covering(self.accepted, fault, verdict))
+            new += [] if texts else [verdict]
         if not new:
             findings.known.append(fault)
             return f"broke it, which is accepted: {headline(verdicts[0], outcome)}"
@@ -115,6 +256,23 @@ class _Search:
         if not unreported:
             return f"BROKE IT for the same cause: {findings.headline(fault)}"
         return f"BROKE IT\n{explain(unreported[0], outcome)}\n  Replay: {self.replay(fault)}"
+
+
+def _has_waited(history: History) -> bool:
+    """Whether a run went on for a while after its groups had left, long enough for a restart."""
+    moves = history.of("fault", "joined", "delivered")
+    return not moves or history.events[-1].time_ms - moves[-1].time_ms > _STAYED_AWAY_MS
+
+
+def _results(state: _Search, runs: list[list[Fault]], jobs: int) -> Generator[list[_Result], None, None]:
+    if jobs == 1:  # a test in this process needs the main thread
+        yield from map(state.examine, runs)
+        return
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        yield from pool.map(state.examine, runs)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
 
 
 def search(
@@ -129,6 +287,8 @@ def search(
     baselines: Sequence[History] = (),
     scope: Scope | None = None,
     is_one_test: bool = False,
+    run_until: Callable[[Fault | None, IsCertain], Outcome] | None = None,
+    jobs: int = 1,
 ) -> Findings:
     """Run a test with each of the first `budget` faults, and return which of them break it.
 
@@ -140,10 +300,12 @@ def search(
         accepted: known findings, as `check_acceptance` returns them.
         baselines: the histories of the first run.
         is_one_test: no other test writes to the brokers.
+        run_until: like `run`, but may end the test as a failure once its second argument returns True.
+        jobs: how many runs may be under way at once, on other threads. After an error, the caller ends them.
     """
     chosen = faults[:budget]
     state = _Search(
-        run_test=run,
+        run_test=lambda fault, until: run_until(fault, until) if run_until and until else run(fault),
         replay=replay,
         accepted=accepted,
         baselines=baselines,
@@ -151,9 +313,12 @@ def search(
         is_one_test=is_one_test,
         findings=Findings(left=len(faults) - len(chosen)),
     )
+    # Only a history shows which of several faults hit.
+    runs = _runs(chosen) if baselines else [[one] for one in chosen]
     try:
-        for number, fault in enumerate(chosen, 1):
-            show(f"[{number}/{len(chosen)}] {name(fault)}: {state.attempt(fault)}")
+        with closing(_results(state, runs, jobs)) as results:
+            for number, result in enumerate((one for each in results for one in each), 1):
+                show(f"[{number}/{len(chosen)}] {name(result.fault)}: {state.record(result)}")
     except _NotRepeatableError as error:
         show(f"fails without a fault too, so the exploration stops\n{excerpt(str(error))}")
         state.findings.is_repeatable = False

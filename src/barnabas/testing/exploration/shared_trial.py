@@ -64,10 +64,11 @@ class SharedTrial:
     ) -> SharedTrial:
         """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
         (directory / "fault").touch()
-        if fault:  # a guest of 0.5.0 must not find a fault that it cannot read
-            (directory / ("fault" if fault.counts_all_requests else "fault-2")).write_text(fault.option)
+        if fault:
+            (directory / fault.file).write_text(fault.option)
         if wants_histories:
             (directory / "histories").mkdir()
+            (directory / "wants-records").touch()
         (directory / "events").touch()
         if wants_reports:
             (directory / "wants-reports").touch()
@@ -93,13 +94,15 @@ class SharedTrial:
     def add(self, kafka: _Kafka) -> None:
         """Start counting the requests to a started broker or cluster, and inject the shared fault."""
         try:
-            newer = self._directory / "fault-2"
-            text = (newer if newer.exists() else self._directory / "fault").read_text()
+            text = max(self._directory.glob("fault*"), default=self._directory / "fault").read_text()
         except FileNotFoundError:  # this process has outlived `barnabas run`
             return
         folder = self._directory / "histories"
         history = folder / secrets.token_hex(8) if folder.exists() else None
-        self._trials[kafka] = Trial("", kafka, Fault.parse(text) if text else None, history)
+        has_records = (self._directory / "wants-records").exists()
+        self._trials[kafka] = Trial(
+            "", kafka, Fault.parse(text) if text else None, history, has_records=has_records
+        )
         self._note("started")
         if self._is_guest and (self._directory / "wants-reports").exists():
             kafka._on_report = partial(self._note, "asked")
@@ -151,9 +154,13 @@ class SharedTrial:
             seen["", broker] = Counter(seen.get(("", broker))) | Counter(counts)
         return any(is_hit for is_hit, _ in results), seen
 
+    @property
+    def history_files(self) -> list[Path]:
+        return sorted(self._directory.glob("histories/*"))
+
     def histories(self) -> list[History]:
         """After `collect`, return the history of each broker or cluster, if they were asked for."""
-        return [History.parse(path.read_text()) for path in self._directory.glob("histories/*")]
+        return [History.parse(path.read_text()) for path in self.history_files]
 
     def _read(self, name: str) -> list[Any]:
         complete_lines = (self._directory / name).read_text().split("\n")[:-1]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import faulthandler
 import os
+import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -17,6 +18,7 @@ from barnabas.system.signals import alarm
 
 _GRACE_S: Final = 30.0
 _WATCHDOG_LEAD_S: Final = 5.0
+_POLL_S: Final = 0.1
 
 
 @contextmanager
@@ -49,3 +51,29 @@ def time_limit(seconds: float, fail: Callable[[], NoReturn], last_words: str) ->
         if threading.current_thread() is threading.main_thread():
             cleanup.enter_context(alarm(seconds, grace_s / 2, fail))  # again, in case its cleanup hangs too
         yield
+
+
+@contextmanager
+def interrupted_when(is_over: Callable[[], bool], interrupt: Callable[[], None]) -> Iterator[None]:
+    """Call `interrupt` in the main thread once `is_over`, which another thread polls. Not on Windows."""
+    number = getattr(signal, "SIGUSR2", None)
+    is_main = threading.current_thread() is threading.main_thread()
+    if not (number and is_main and signal.getsignal(number) == signal.SIG_DFL):
+        yield
+        return
+    has_ended, main = threading.Event(), threading.get_ident()
+
+    def watch() -> None:
+        while not has_ended.wait(_POLL_S):
+            if is_over():
+                signal.pthread_kill(main, number)
+                return
+
+    signal.signal(number, lambda *_: None if has_ended.is_set() else interrupt())
+    (thread := threading.Thread(target=watch, daemon=True)).start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
+        signal.signal(number, signal.SIG_DFL)

@@ -25,12 +25,21 @@ class Trial:
 
     Args:
         history: a file to which the brokers append their history until `finish`.
+        has_records: whether that includes the keys and hashes of records.
 
     Attributes:
         left_out: the ids of the brokers that were not running at the start.
     """
 
-    def __init__(self, fixture: str, kafka: _Kafka, fault: Fault | None, history: Path | None = None) -> None:
+    def __init__(
+        self,
+        fixture: str,
+        kafka: _Kafka,
+        fault: Fault | None,
+        history: Path | None = None,
+        *,
+        has_records: bool = True,
+    ) -> None:
         nodes = list(kafka._nodes)
         self._nodes: list[Node] = [node for node in nodes if node.is_running]
         self.left_out = [node.node_id for node in nodes if node not in self._nodes]
@@ -40,11 +49,11 @@ class Trial:
         }
         self._recording = nodes if history else []
         for position, node in enumerate(self._recording):
-            node._record({"path": str(history), "position": position})
+            node._record({"path": str(history), "position": position, "has_records": has_records})
         self._rule: Rule | None = None
         if fault and fault.fixture in ("", fixture):
-            chosen = nodes if fault.broker is None else nodes[fault.broker : fault.broker + 1]
-            if any(node in self._nodes for node in chosen):
+            running = {None, *map(nodes.index, self._nodes)} if self._nodes else set()
+            if running >= {one.broker for one in (fault, *fault.others)}:
                 self._rule = fault.install(kafka)
                 self.keep_fault()
 

@@ -1,0 +1,21 @@
+"""Patterns for the names of topics and groups that have a random part, and so differ between runs."""
+
+import re
+from typing import Final
+
+_RANDOM_PART: Final = re.compile(
+    r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|(?=[a-f]*\d)[0-9a-f]{6,}"
+)
+
+
+def pattern_of(name: str) -> str:
+    """Return a topic's or group's name with `*` for each part that looks random."""
+    return _RANDOM_PART.sub("*", name)
+
+
+def matches(pattern: str | None, name: str) -> bool:
+    """Whether a name passes a filter, in which `*` stands for a random part. None passes every name.
+
+    If `*` were any text, a fault for `orders-*` would also hit the topic `orders-*-out`.
+    """
+    return pattern is None or pattern in (name, pattern_of(name))
