@@ -15,6 +15,11 @@ from tests.support.user_commands import run, run_pytest
 FOLDER = Path(__file__).parent
 TOPICS = [f"--topic={name}" for name in ("orders", "invoices", "latest", "dead-letters")]
 MODES = ("restarted", "once")
+KEYED = (
+    "serial", "live", "keyed_filter", "batching", "keyed_aggregate", "inbox", "retrying", "pool",
+    "publishing", "outbox",
+)  # fmt: skip
+"""The designs of the Python service whose output has the keys of its input."""
 
 MISSED = {
     "Commits, then writes only to a database": "sink commits_first",
@@ -70,6 +75,8 @@ def command(language):
     match language:
         case "go":
             return [str(toolchain.built_go(FOLDER / "go"))]
+        case "sarama":
+            return [str(toolchain.built_go(FOLDER / "sarama"))]
         case "node":
             return ["node", str(toolchain.installed_node(FOLDER / "node", "kafkajs"))]
         case "spring":
@@ -77,10 +84,17 @@ def command(language):
     return java("streams", toolchain.streams_classpath, "StreamsBilling")
 
 
+def python_files(service):
+    """Return the module of a Python service, and that of its test."""
+    names = ("ledger", "keyed_path") if service.split()[0] in KEYED else ("billing", "happy_path")
+    return [FOLDER / f"python/{name}.py" for name in names]
+
+
 def pytest_on(directory, service, *arguments):
     """Run the Python service's test. `service` is the value of its SERVICE variable."""
-    shutil.copy(FOLDER / "python/billing.py", directory)
-    test = (FOLDER / "python/happy_path.py").read_text().replace('os.environ["SERVICE"]', repr(service))
+    module, test = python_files(service)
+    shutil.copy(module, directory)
+    test = test.read_text().replace('os.environ["SERVICE"]', repr(service))
     (directory / "test_billing.py").write_text(test)
     done = run_pytest(directory, *arguments)
     return Exploration(done.returncode, done.stdout)
@@ -115,10 +129,10 @@ def explored(*arguments):
 def check_quiet(request, directory, language, service):
     """The normal budget covers the faults that reach the application, and the first in requests."""
     found = explored(
-        directory, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 19
+        directory, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 22
     )
     assert (found.code, found.findings) == (0, []), found.output
-    assert found.faults >= 15, found.output
+    assert found.faults >= (10 if service.startswith("publishing") else 15), found.output
 
 
 def cases(rows, *marks):

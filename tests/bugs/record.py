@@ -1,4 +1,7 @@
-"""Records histories of the collection for the tests of the verdicts: `python -m tests.bugs.record`."""
+"""Records histories of the collection for the tests of the verdicts: `python -m tests.bugs.record`.
+
+The histories of `CASES` stay as 0.6.0 recorded them, without keys, as a test library of that release does.
+"""
 
 import gzip
 import json
@@ -10,15 +13,20 @@ from pathlib import Path
 from barnabas.testing import KafkaBroker
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.trial import Trial
-from tests.bugs.programs import FOLDER, command
+from tests.bugs.programs import FOLDER, command, python_files
 from tests.support.user_commands import run
 
 RECORDING = FOLDER / "histories.json.gz"
+KEYED_RECORDING = FOLDER / "keyed_histories.json.gz"
 
 HOLD, REFUSE = "hold_output:2,topic=invoices", "refuse_output,topic=invoices"
 TAKE, REBALANCE = "take_partitions,group=billing", "rebalance_mid_batch:2,topic=orders,group=billing"
 ABORTED, POISON = "add_aborted,topic=orders", "add_poison,topic=orders"
 LASTING = f"{REFUSE},times=all"
+ALONE, LATE = "refuse_alone:1,topic=invoices,input=orders", "late_response,topic=invoices"
+WIDE_INPUT, WIDE_OUTPUT = "add_partitions,topic=orders", "add_partitions,topic=invoices"
+NONE, DEAD_LETTER = "none,topic=invoices", "refuse_output,topic=dead-letters"
+AT_START, HALFWAY = (f"rebalance_mid_batch:{count},topic=orders,group=ledger" for count in (0, 3))
 
 CASES = {
     "python plain commits_first once": {HOLD: "early_commit", REFUSE: "early_commit", TAKE: ""},
@@ -42,6 +50,28 @@ CASES = {
 }
 """Service -> fault -> the cause that its history must give; empty for none."""
 
+KEYED_CASES = {
+    "python pool commits_own once": {NONE: "commit_ahead"},
+    "python pool any_worker once": {ALONE: "reordered"},
+    "python pool correct once": {NONE: "", ALONE: "", REFUSE: "", HOLD: ""},
+    "python batching last_partition once": {WIDE_INPUT: "uncommitted"},
+    "python batching correct once": {WIDE_INPUT: ""},
+    "python serial without_key once": {WIDE_OUTPUT: "split_key"},
+    "python serial ends_at_rebalance once": {HALFWAY: "never_returns"},
+    "python serial correct once": {WIDE_OUTPUT: "", HALFWAY: "", REFUSE: "", LATE: ""},
+    "python publishing resends once": {LATE: "resent"},
+    "python publishing correct once": {LATE: ""},
+    "python live starts_at_end once": {AT_START: "skipped"},
+    "python live correct once": {AT_START: ""},
+    "python inbox notes_first once": {REFUSE: "dropped_on_retry"},
+    "python inbox correct once": {REFUSE: "", ALONE: ""},
+    "python retrying drops_dead_letter once": {DEAD_LETTER: "lost"},
+    "python retrying correct restarted": {DEAD_LETTER: "", ALONE: "", NONE: ""},
+    "python outbox correct once": {NONE: "early_commit", REFUSE: "early_commit", HALFWAY: ""},
+    "sarama kafka_go_aborted once": {ABORTED: "read_uncommitted"},
+}
+"""The same for histories with keys."""
+
 
 def has_passed(service, kafka, directory):
     language, *arguments = service.split()
@@ -50,7 +80,7 @@ def has_passed(service, kafka, directory):
         return not run(*command(language), *arguments, cwd=directory, **variables).returncode
     os.environ["SERVICE"] = " ".join(arguments)
     test = {}
-    exec((FOLDER / "python/happy_path.py").read_text(), test)
+    exec(python_files(os.environ["SERVICE"])[1].read_text(), test)
     try:
         test["test_billing"](kafka)
     except AssertionError:
@@ -59,7 +89,7 @@ def has_passed(service, kafka, directory):
 
 
 def record(service, fault):
-    topics = ["orders", "invoices", "latest", "dead-letters"]
+    topics = ["orders", "invoices", "latest", "dead-letters", "orders-retry"]
     with tempfile.TemporaryDirectory() as directory, KafkaBroker(topics=topics) as kafka:
         path = Path(directory, "history")
         trial = Trial("", kafka, Fault.parse(fault) if fault else None, path)
@@ -72,6 +102,6 @@ if __name__ == "__main__":
     sys.path.append(str(FOLDER / "python"))
     runs = {
         service: {fault: record(service, fault) for fault in ("", *faults)}
-        for service, faults in CASES.items()
+        for service, faults in KEYED_CASES.items()
     }
-    RECORDING.write_bytes(gzip.compress(json.dumps(runs).encode(), mtime=0))
+    KEYED_RECORDING.write_bytes(gzip.compress(json.dumps(runs).encode(), mtime=0))

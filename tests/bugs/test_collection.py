@@ -35,6 +35,29 @@ BUGS = {
 }  # fmt: skip
 """A row of the guide's table -> the Python service with that bug, and the kind and cause that report it."""
 
+REPORTED = {
+    "Each worker commits its own record": ("pool commits_own", "none", "commit_ahead"),
+    "Any free worker takes a record, whatever its key": ("pool any_worker", "refuse_alone", "reordered"),
+    "Takes its own timeout for a failure, and sends again": ("publishing resends", "late_response", "resent"),
+    "Starts at the end where it has no committed offset": (
+        "live starts_at_end", "rebalance_mid_batch", "skipped",
+    ),
+    "Takes the end of a session for a shutdown": (
+        "serial ends_at_rebalance", "rebalance_mid_batch", "never_returns",
+    ),
+    "Notes an id as done before the work has succeeded": (
+        "inbox notes_first", "refuse_output", "dropped_on_retry",
+    ),
+    "Commits although the dead letter was not stored": (
+        "retrying drops_dead_letter", "refuse_output", "lost",
+    ),
+    "Commits only the partition of a batch's last record": (
+        "batching last_partition", "partitions", "uncommitted",
+    ),
+    "Writes output without its key": ("serial without_key", "partitions", "split_key"),
+}  # fmt: skip
+"""The same for the bugs from public reports."""
+
 FOUND_BY = {service.split()[1]: (kind, cause) for service, kind, cause in BUGS.values()}
 FOUND_BY["skips_failures"] = ("refuse_output", "lost")
 BY_A_SECOND_FAULT = ("auto_commits", "skips_failures")
@@ -72,10 +95,15 @@ def test_the_guide_lists_what_the_collection_finds_and_misses():
             *FOUND_BY["skips_failures"],
             "Spring",
         ],
+        *(
+            [title, kind, cause, "Python, Go" if cause == "never_returns" else "Python"]
+            for title, (_, kind, cause) in REPORTED.items()
+        ),
+        ["Reads with kafka-go, which does not drop aborted records", "aborted", "read_uncommitted", "Go"],
         *([title, "Not found", "", "Python"] for title in MISSED),
     ]
-    by_default = sum(kind in DEFAULT_KINDS for _, kind, _ in BUGS.values())
-    claim = f"finds {by_default} of {len(BUGS)} classic bugs by default"
+    by_default = sum(row[1] in (*DEFAULT_KINDS, "none") for row in rows[1:])
+    claim = f"finds {by_default} of {len(rows) - 1} bugs by default"
     assert claim in " ".join((ROOT / "README.md").read_text().split())
 
 
@@ -91,13 +119,16 @@ def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
 
 def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
     found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
-    assert (found.code, "failed without loss" in found.output) == (0, True), found.output
+    assert (found.code, "safe: the input of the missing output is not committed" in found.output) == (
+        0,
+        True,
+    ), found.output
 
 
 def check_found(directory, language, service, kinds):
     """Explore until the fault that shows the bug has had its turn, and return the number of reruns."""
     bug = service.split()[-2]
-    order = parse_kinds(kinds)
+    order = [one for one in parse_kinds(kinds) if one != "refuse_alone"]  # their output has no keys
     position = order.index(FOUND_BY[bug][0]) + 1 + len(order) * (bug in BY_A_SECOND_FAULT)
     found = explored(directory, language, service, kinds, position)
     assert (found.code, FOUND_BY[bug] in found.findings) == (1, True), found.output
@@ -119,3 +150,18 @@ def test_the_default_finds_a_bug_within_20_runs(tmp_path, language, service):
 def test_unusual_input_finds_a_bug_and_hides_none(tmp_path, language, service):
     kinds = "all" if language == "python" else FOUND_BY[service.split()[0]][0]
     check_found(tmp_path, language, service, kinds)
+
+
+OF_REPORTS = {
+    **{("python", service): (kind, cause) for service, kind, cause in REPORTED.values()},
+    ("sarama", "ends_at_rebalance"): ("rebalance_mid_batch", "never_returns"),
+    ("sarama", "kafka_go_aborted"): ("aborted", "read_uncommitted"),
+}
+
+
+@pytest.mark.parametrize(("language", "service"), cases(OF_REPORTS))
+def test_a_reported_bug_is_found_with_its_own_cause_and_no_other(tmp_path, language, service):
+    kind, cause = OF_REPORTS[language, service.rpartition(" ")[0]]
+    found = explored(tmp_path, language, service, "hold_output" if kind == "none" else kind)
+    assert (found.code, found.findings[:1]) == (1, [(kind, cause)]), found.output
+    assert {cause for _, cause in found.findings} == {cause}, found.output

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.bugs.programs import MISSED, cases, check_quiet, explored
+from tests.bugs.programs import KEYED, MISSED, cases, check_quiet, explored, pytest_on
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -18,7 +18,9 @@ DESIGNS = (
 )
 CORRECT = [
     *(("python", f"{design} correct") for design in DESIGNS),
+    *(("python", f"{design} correct") for design in KEYED if design != "outbox"),
     ("go", "correct"),
+    ("sarama", "correct"),
     ("node", "correct"),
 ]
 
@@ -40,3 +42,13 @@ def test_nothing_is_reported_about_a_correct_service_or_a_bug_that_is_missed(
     request, tmp_path, language, service
 ):
     check_quiet(request, tmp_path, language, service)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "accepted", [["early_commit"], ["hold_output*", "refuse_output*"]], ids=["cause", "faults"]
+)
+def test_an_outbox_needs_only_the_acceptances_that_it_needed_before(tmp_path, accepted):
+    options = ["--kafka-explore-budget=20", *(f"--kafka-explore-accept={one}" for one in accepted)]
+    found = pytest_on(tmp_path, "outbox correct once", "--kafka-explore", *options)
+    assert (found.code, "which is accepted" in found.output) == (0, True), found.output

@@ -184,3 +184,52 @@ def test_barnabas_run_judges_and_replays_on_a_broker_that_the_command_starts(tmp
         True,
     )
     assert run(*barnabas, "--explore-accept=early_commit", *command, cwd=tmp_path).returncode == 0
+
+
+WAITS_LONG = """
+def test_waits_only_the_first_time(kafka_broker):
+    with open("runs", "a") as runs:
+        runs.write("x")
+    kafka_broker.produce("orders", *ORDERS)
+    with running(kafka_broker.confluent_config, "ignores_delivery"):
+        kafka_broker.wait_for_records("invoices", 4, timeout=5 if os.path.getsize("runs") == 2 else 5000)
+"""
+
+
+@pytest.mark.parametrize("driver", ["pytest", "run"])
+def test_a_rerun_ends_once_it_repeats_a_verdict(tmp_path, driver):
+    text = MARKED % ["orders", "invoices"] + WAITS_LONG
+    options = ["explore-kinds=refuse_output", "explore-timeout=5000"]
+    if driver == "pytest":
+        found = explore(tmp_path, text, *(f"--kafka-{one}" for one in options))
+    else:  # the run that withholds the input has to wait too
+        text = text.replace("== 2", "in (2, 5)")
+        shutil.copy(FOLDER / "python/billing.py", tmp_path)
+        (tmp_path / "test_it.py").write_text(SERVICE + text)
+        command = ["--explore", *(f"--{one}" for one in options), sys.executable, "-m", "pytest"]
+        done = run(sys.executable, "-m", "barnabas", "run", *command, cwd=tmp_path)
+        found = Exploration(done.returncode, done.stdout)
+    assert found.findings == [("refuse_output", "lost")], found.output
+    assert found.output.count("left out: its cause is established") == 2, found.output
+
+
+READS_WITH_THE_SERVICES_GROUP = """
+from confluent_kafka import Consumer
+
+def test_same_group(kafka_broker):
+    config = kafka_broker.confluent_config
+    kafka_broker.produce("orders", *ORDERS)
+    with running(config, %r):
+        kafka_broker.wait_until_consumed("billing", "orders", timeout=10)
+    with Consumer(config | {"group.id": "billing", "auto.offset.reset": "earliest"}) as reader:
+        reader.subscribe(["invoices"])
+        assert len(reader.consume(4, 5)) == 4
+"""
+
+
+@pytest.mark.parametrize("bug", ["correct", "ignores_delivery"])
+def test_output_that_the_test_reads_with_the_group_of_the_service_gets_faults(tmp_path, bug):
+    text = MARKED % ["orders", "invoices"] + READS_WITH_THE_SERVICES_GROUP % bug
+    found = explore(tmp_path, text, "--kafka-explore-budget=2")
+    assert found.findings == [("refuse_output", "lost")] * (bug != "correct"), found.output
+    assert "output: invoices, from group billing" in found.output

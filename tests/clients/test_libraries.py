@@ -164,4 +164,4 @@ def test_fault_exploration_finds_a_duplicate_record_only_without_idempotence(clo
     replay = re.findall(r"Replay: (.*)", output)[0]
     assert "stored 2 times" in clone.shell(f"IDEMPOTENT=false {replay}", folder, code=1)
     output = clone.shell(f"IDEMPOTENT=true {explore}", folder)
-    assert "drop_response:Produce: survived" in output, output
+    assert "drop_response:Produce: safe" in output, output

@@ -93,6 +93,44 @@ def test_a_refusal_reaches_the_delivery_report(broker):
     assert errors == [None, E.INVALID_RECORD, None]
 
 
+def test_a_record_is_delivered_alone_until_its_output_is_refused(broker):
+    for key in "xyy":
+        broker.produce("a", "order", key=key)
+    rule, events, errors = broker.faults.refuse_alone("b", "a", 2), [], []
+    producer = Producer(broker.confluent_config)
+    with consumer_of(broker, "classic", events) as consumer:
+        poll_until(consumer, events, lambda: 1 in events)
+        assert consumer.poll(0.2) is None
+        for key in "xyy":
+            producer.produce("b", "invoice", key, on_delivery=lambda error, _: errors.append(bool(error)))
+            producer.flush()
+        poll_until(consumer, events, lambda: 2 in events)
+    assert (events, errors, rule.hits) == (["assigned", 0, 1, 2], [False, True, False], 1)
+
+
+def test_a_late_response_is_for_records_that_are_stored(broker):
+    broker.faults.late_response(600, topic="b|a")
+    with Wire(broker.brokers[0].port) as wire:
+        wire.send(produce_request("a", BATCH), 9)
+        assert (len(broker.wait_for_records("a")), wire.is_readable(0.2)) == (1, False)
+
+
+@pytest.mark.parametrize("has_records", [True, False])
+def test_a_history_has_keys_and_hashes_unless_its_reader_is_older(broker, tmp_path, has_records):
+    broker.produce("a", "before")
+    trial = Trial("", broker, None, path := tmp_path / "history", has_records=has_records)
+    for key in "ann", b"\xff", None:
+        broker.produce("a", "secret", key=key)
+    trial.finish()
+    records = History.parse(path.read_text()).records.get("a", [])
+    expected = [("a", 1), ("#", 2), ("", 3)] * has_records
+    assert ([(one.key[:1], one.offset) for one in records], len({one.value for one in records})) == (
+        expected,
+        has_records,
+    )
+    assert ("secret" in path.read_text(), '"records"' in path.read_text()) == (False, has_records)
+
+
 def test_a_star_is_a_random_part_and_no_other_text(broker):
     name = "words-910acbc3-7139-4f61-a9df-7700b8080080"
     broker.faults.add_tombstones("words-*")
@@ -208,6 +246,7 @@ def test_an_invalid_rule_fails_at_once(broker):
         (lambda faults: faults.hold_output(-1), "seconds must be"),
         (lambda faults: faults.hold_output(group="g"), "takes no group"),
         (lambda faults: faults.rebalance_mid_batch("a", -1), "records must be"),
+        (lambda faults: faults.refuse_alone("a", ""), "needs an input"),
         (lambda faults: faults.add_gaps(""), "needs a topic"),
         (lambda faults: faults.add_partitions("a", 0), "count must be"),
         (lambda faults: faults.disk_full(count=1), "takes no count"),

@@ -115,8 +115,8 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
     call("faults.disk_full", topic="a")
     call("faults.rebalance", group="g")
     for name in (*APPLICATION_KINDS, *(f"add_{kind}" for kind in INPUT_KINDS)):
-        call(f"faults.{name}", topic="unused")
-    assert (call("report").count("hit(s)"), call("committed_offsets", group="none")) == (17, {})
+        call(f"faults.{name}", topic="unused", **({"input": "unread"} if name == "refuse_alone" else {}))
+    assert (call("report").count("hit(s)"), call("committed_offsets", group="none")) == (19, {})
     call("faults.clear")
     call("faults.advance_clock", seconds=1)
     call("clear_report")

@@ -67,7 +67,8 @@ class TestCorrect:
 
 
 def explore(directory, *arguments):
-    done = run_pytest(directory, "--kafka-explore", "--strict-markers", *arguments)
+    kinds = "--kafka-explore-kinds=requests"
+    done = run_pytest(directory, "--kafka-explore", "--strict-markers", kinds, *arguments)
     summary = done.stdout.partition("= kafka-explore =")[2]
     broken = re.findall(r"^\S+::(\S+)\n((?:  kafka_.*\n)+)", summary, re.MULTILINE)
     return done, {name: re.findall(r"^  (.*?)  #", lines, re.MULTILINE) for name, lines in broken}
@@ -104,12 +105,12 @@ def test_a_malformed_fault_is_refused(text):
 @pytest.mark.parametrize(
     ("runs", "verdict", "is_blamed"),
     [
-        ("hit", "survived", False),
-        ("missed", "not reached", False),
+        ("hit", "safe: the test passed", False),
+        ("missed", "not judged: the fault met no request", False),
         ("hit-fails hit-fails control", "BROKE IT\n    one\n    two\n  Replay: again", True),
-        ("hit-fails hit", "not repeatably", False),
-        ("hit-fails missed-fails control", "not repeatably", False),
-        ("missed-fails control", "not repeatably", False),
+        ("hit-fails hit", "not judged: a second run did not repeat", False),
+        ("hit-fails missed-fails control", "not judged: a second run did not repeat", False),
+        ("missed-fails control", "not judged: the fault met no request", False),
         ("hit-fails hit-fails control-fails", "fails without a fault too", False),
     ],
 )
@@ -172,9 +173,9 @@ def test_exploration_under_xdist_blames_a_hang_and_skips_exempt_failing_and_unre
     ), done.stdout
     for text in (
         "it did not finish within",
-        'test_correct [1/1] kafka_broker.faults.drop_request("Produce", times=1): survived',
-        "test_correct\n  6 more fault(s) exceed",
-        "test_not_repeatable\n  not explored further",
+        'test_correct [1/1] kafka_broker.faults.drop_request("Produce", times=1): safe',
+        "not explored: 6 more fault(s) exceed",
+        "not explored further",
         "2 fault(s) injected into 3 test(s)",
         "2 failed, 3 passed",
     ):
@@ -296,7 +297,7 @@ def test_blocks(kafka_broker):
 @pytest.mark.parametrize(
     ("library", "hang", "options", "text"),
     [
-        ("CDLL", "block_in_c()", [], "Replay: pytest test_user.py::test_blocks --kafka-fault drop_request"),
+        ("CDLL", "block_in_c()", [], "Replay: pytest test_user.py::test_blocks --kafka-fault 'drop_request"),
         pytest.param("PyDLL", "block_in_c()", [], "in block_in_c", marks=pytest.mark.slow),
         pytest.param(
             "CDLL",
@@ -362,7 +363,7 @@ def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 @pytest.mark.parametrize("repetition", seeds(0, 2, 20))
 def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
-    done, _ = explore(tmp_path, "-k", "fix")
+    done, _ = explore(tmp_path, "-k", "fix", "--kafka-explore-kinds=default")
     left_out = [line for line in done.stdout.splitlines() if "not explored" in line]
     assert (done.returncode, len(left_out)) == (0, 1), done.stdout
     apis = set(left_out[0].removeprefix("not explored: requests that get no faults: ").split(", "))

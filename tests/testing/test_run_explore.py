@@ -16,6 +16,8 @@ from tests.support.user_commands import run
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 
+REQUESTS = "--explore --explore-kinds requests"
+
 SEND = """
 import os, sys, confluent_kafka as ck
 
@@ -64,10 +66,11 @@ def wait_until_gone(pids):
 def test_an_exploration_failure_is_shown_with_a_command_that_replays_it(tmp_path, program, override):
     (tmp_path / "my app.py").write_text(program)
     options = f"--topic orders:1 {override}--report"
-    done = shell(tmp_path, f"barnabas run {options} --explore --explore-budget 2 python 'my app.py' bug")
+    done = shell(tmp_path, f"barnabas run {options} {REQUESTS} --explore-budget 2 python 'my app.py' bug")
     replay = f"barnabas run {options} --fault drop_response:Produce -- python 'my app.py' bug"
     for text in (
-        "[1/2] drop_request:Produce: survived\nexplore: [2/2] drop_response:Produce: BROKE IT\n",
+        "[1/2] drop_request:Produce: safe: the test passed, and no output is missing\n"
+        "explore: [2/2] drop_response:Produce: BROKE IT\n",
         "    first line\n",
         "    stored at offset 1\n",
         f"  Replay: {replay}\n",
@@ -152,7 +155,7 @@ def test_a_fault_is_blamed_for_a_hang_in_a_python_test_with_a_broker_of_its_own(
         "assert len(kafka.records(topic)) == 1", "kafka.wait_for_records(topic, timeout=999)"
     )
     (tmp_path / "app.py").write_text(hangs.replace('"enable.idempotence": is_idempotent', '"acks": 0'))
-    done = shell(tmp_path, "barnabas run --explore --explore-budget 1 --explore-timeout 3 python app.py")
+    done = shell(tmp_path, f"barnabas run {REQUESTS} --explore-budget 1 --explore-timeout 3 python app.py")
     assert (done.returncode, "drop_request:Produce: BROKE IT" in done.stdout) == (1, True), done.stdout
 
 
@@ -190,11 +193,37 @@ def test_a_pass_that_met_none_of_the_brokers_settings_is_refused(tmp_path, rest,
 def test_a_rerun_that_hangs_is_killed_with_its_children(tmp_path):
     (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
     script = "if test -e ran; then sleep 1000 & echo $! >>pids; wait; fi; touch ran; python app.py bug"
-    done = shell(tmp_path, f"barnabas run --explore --explore-timeout 0.1 sh -c '{script}'")
+    done = shell(tmp_path, f"barnabas run {REQUESTS} --explore-timeout 0.1 sh -c '{script}'")
     assert (done.returncode, bool(re.search("without a fault too.*\n.*did not finish", done.stdout))) == (
         1,
         True,
     )
+    wait_until_gone(tmp_path / "pids")
+
+
+# Each of the first two reruns waits for the other.
+MEETING = """
+import glob, os, time
+open(f"run-{os.getpid()}", "w").close()
+while len(glob.glob("run-*")) == 2:
+    time.sleep(0.05)
+"""
+
+
+def test_reruns_overlap_with_several_jobs_and_are_reported_in_order(tmp_path):
+    (tmp_path / "app.py").write_text(MEETING + USES_THE_VARIABLE)
+    done = shell(tmp_path, f"barnabas run {REQUESTS} --explore-jobs 2 --explore-budget 2 python app.py bug")
+    results = re.findall(r"\] (\S+): (safe|BROKE)", done.stdout)
+    assert results == [("drop_request:Produce", "safe"), ("drop_response:Produce", "BROKE")], done.stdout
+
+
+@pytest.mark.slow
+def test_a_stop_signal_ends_the_reruns_of_all_jobs(tmp_path):
+    (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
+    rerun = "sleep 1000 & echo $! >>pids; test $(wc -l <pids) = 2 && kill $PPID; wait"
+    script = f"if test -e ran; then {rerun}; fi; touch ran; python app.py bug"
+    done = shell(tmp_path, f"barnabas run --explore --explore-timeout 999 --explore-jobs 2 sh -c '{script}'")
+    assert done.returncode == 143, done.stdout
     wait_until_gone(tmp_path / "pids")
 
 
@@ -214,6 +243,7 @@ def test_a_rerun_ends_when_the_exploration_is_killed(tmp_path):
         ("--fault restart:Produce true", 0, "no request met the fault"),
         ("--fault restart:Prodce true", 2, "did you mean PRODUCE"),
         ("--explore-budget 1 true", 2, "need --explore"),
+        ("--explore --explore-jobs 2 --port 1 true", 2, "fixed port"),
         ("--explore --explore-accept restart:Prodce true", 2, "did you mean PRODUCE"),
         ("--brokers 2 --controller-override num.partitions=2 --topic a --report false", 1, "a-1: start 0"),
         ("--log-dirs 2 sh -c 'ls $BARNABAS_TESTING_DIRS-2'", 0, "meta.properties"),

@@ -170,8 +170,8 @@ class Pool(Ledger):
     """Gives each key to one of several workers, which retry. Commits up to the first unfinished record."""
 
     def run(self):
-        shared = queue.SimpleQueue()
-        self.queues = [shared if self.bug == "any_worker" else queue.SimpleQueue() for _ in range(7)]
+        shared = queue.Queue()
+        self.queues = [shared if self.bug == "any_worker" else queue.Queue() for _ in range(7)]
         self.waiting, self.finished, self.has_ended = [], queue.SimpleQueue(), threading.Event()
         self.done = set()
         workers = [threading.Thread(target=self.work, args=[one]) for one in self.queues]

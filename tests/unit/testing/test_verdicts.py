@@ -13,11 +13,15 @@ from barnabas.testing.exploration.findings import CAUSES, Outcome, check_accepta
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, KINDS, Scope, choose, parse_kinds
 from barnabas.testing.exploration.request_plan import plan
+from barnabas.testing.exploration.safety import clear
 from barnabas.testing.exploration.search import search
 from barnabas.testing.exploration.verdicts import judge
-from tests.bugs.record import CASES, HOLD, RECORDING, REFUSE, TAKE
+from tests.bugs.record import CASES as COUNTED_CASES
+from tests.bugs.record import HOLD, KEYED_CASES, KEYED_RECORDING, RECORDING, REFUSE, TAKE
 
+CASES = COUNTED_CASES | KEYED_CASES
 RUNS = json.loads(gzip.decompress(RECORDING.read_bytes()))
+RUNS |= json.loads(gzip.decompress(KEYED_RECORDING.read_bytes()))
 
 
 def recorded(service, fault=""):
@@ -60,7 +64,7 @@ def causes(fault, run, base, *, has_failed=False):
 )
 def test_a_recorded_history_gets_its_verdict(service, fault, cause):
     run = recorded(service, fault)
-    assert run.of("fault")
+    assert run.of("fault") or fault.startswith("none")
     found = causes(fault, run, recorded(service), has_failed=RUNS[service][fault]["has_failed"])
     assert found == ([cause] if cause else [])
 
@@ -162,6 +166,7 @@ def test_any_part_of_a_history_can_be_judged_planned_from_and_explained():
             assert all(
                 Fault.parse(one.option) == one for one in choose({}, [base], Scope(kinds=KINDS)).faults
             )
+            assert clear(Fault.parse(fault), [run], [base], has_failed=True).reason
             for verdict in judge(Fault.parse(fault), [run], [base], has_failed=True):
                 assert verdict.cause in CAUSES
                 assert explain(verdict, Outcome(True, "failed", "output")).count("\n") < 16
@@ -173,9 +178,9 @@ def test_a_line_that_cannot_be_read_makes_a_history_incomplete(line):
 
 
 def test_one_fault_of_each_kind_comes_before_a_second():
-    faults = planned("python plain correct once", kinds=KINDS).faults
+    faults = planned("python serial correct once", kinds=KINDS).faults
     assert [one.kind for one in faults[: len(KINDS) + 1]] == [*KINDS, "hold_output"]
-    assert {one.kind for one in planned("python plain correct once").faults} == set(DEFAULT_KINDS)
+    assert {one.kind for one in planned("python serial correct once").faults} == set(DEFAULT_KINDS)
 
 
 @pytest.mark.parametrize("service", CASES)
@@ -189,7 +194,7 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
 
     spared = {"drop_response:Produce", "take_partitions,topic=invoices,group=test-*"}
     assert (spared & set(options()), spared <= set(options(clients=["test"]))) == (set(), True)
-    assert options()[4] == "drop_request:Produce,after=1"
+    assert options()[5] == "drop_request:Produce,after=1"
     assert "rebalance_mid_batch:2,topic=invoices,group=test-*" in options()
     assert planned("node correct once").notes == [
         "4 fault(s) in the requests that seed orders",
@@ -200,12 +205,17 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
 
 
 def test_a_group_without_a_rebalance_is_named():
-    notes = choose({}, [history(TWO)], Scope(kinds=["requests"])).notes
-    assert notes == ["a rebalance of group billing"]
+    notes = [
+        choose({}, [history(TWO)], Scope(kinds=[one])).notes for one in ("rebalance_mid_batch", "requests")
+    ]
+    assert notes == [["a rebalance of group billing"], []]
 
 
 def test_kinds_are_a_list_with_default_and_all():
     assert (parse_kinds("all"), parse_kinds("poison, default")) == (KINDS, (*DEFAULT_KINDS, "poison"))
+    assert parse_kinds("default,!requests") == parse_kinds("!requests") == DEFAULT_KINDS[:-1]
+    with pytest.raises(ValueError, match="leaves no kind"):
+        parse_kinds("gaps,!all")
     with pytest.raises(ValueError, match="'gap' is not a kind"):
         parse_kinds("gap")
 

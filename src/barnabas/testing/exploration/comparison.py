@@ -169,7 +169,7 @@ def comparisons(
         one for one in runs if one.of("fault") or (not fault.is_injected and fault.topic in one.names)
     ):
         found = [
-            one for one in baselines if one.fixture == run.fixture and one.of("request", "seeded", "stored")
+            one for one in baselines if one.fixture == run.fixture and len(one.events) > len(one.of("ended"))
         ]
         found = [one for one in found if one.readers == run.readers] or found
         found = [one for one in found if one.end.received == run.end.received] or found

@@ -20,6 +20,13 @@ def _has_changelog(base: History) -> bool:
     return any("changelog" in name for name in base.outputs)
 
 
+def _about_acks(case: Comparison, topic: str) -> str:
+    is_unheard = any(one.topic == topic and one.producer == "acks=0" for one in case.base.of("stored"))
+    return (
+        "It sends with acks=0, so it learns of no failure. Use acks=all, and check each result." * is_unheard
+    )
+
+
 def _early_by_count(case: Comparison, topic: str) -> Iterator[Verdict]:
     """Output arrives when all delivered input is committed."""
     groups, expected = case.base.outputs[topic], case.base.end.visible[topic]
@@ -124,7 +131,8 @@ def commits(case: Comparison) -> Iterator[Verdict]:
     topic = case.fault.topic
     if topic in case.base.committed_outputs and not case.is_diverted(topic):
         rules = _by_record, _early_by_count, _lost_by_count, _stopped_ahead
-        yield from islice(chain.from_iterable(rule(case, topic) for rule in rules), 1)
+        for found in islice(chain.from_iterable(rule(case, topic) for rule in rules), 1):
+            yield replace(found, advice=_about_acks(case, topic))
 
 
 def ahead(case: Comparison) -> Iterator[Verdict]:
@@ -144,12 +152,10 @@ def dropped(case: Comparison) -> Iterator[Verdict]:
             and not _commits_early(case, topic)
         ):
             found = _about(case, topic, short, "lost", ", but %s is stored nowhere.", "missing", "redelivery")
-            advice = "Commit no offset of a record whose work was dropped or cancelled."
-            if any(one.event.producer == "acks=0" for one in case.base.records[topic]):
-                advice = "Use acks=all, and check the result of each send."
-            elif short.refusal:
-                advice = ""
-            yield replace(found, advice=advice)
+            advice = (
+                "" if short.refusal else "Commit no offset of a record whose work was dropped or cancelled."
+            )
+            yield replace(found, advice=_about_acks(case, topic) or advice)
 
 
 def unnoticed(case: Comparison) -> Iterator[Verdict]:
@@ -166,7 +172,7 @@ def unnoticed(case: Comparison) -> Iterator[Verdict]:
             f"A record of {case.name(topic)}{key} was refused and is stored nowhere, and nothing failed."
         )
         advice = "Check the result of each send, and report an error to whoever supplied the record."
-        yield case.verdict("lost", topic, sentence, refusal, advice=advice)
+        yield case.verdict("lost", topic, sentence, refusal, advice=_about_acks(case, topic) or advice)
 
 
 def resent(case: Comparison) -> Iterator[Verdict]:

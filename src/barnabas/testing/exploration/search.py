@@ -128,7 +128,10 @@ class _Search:
         return [cleared.get(fault) or self._attempt(fault) for fault in faults]
 
     def _share(self, faults: list[Fault]) -> dict[Fault, _Result]:
-        """Run faults together, and return those that are safe. A redelivery could have repaired a loss."""
+        """Run faults together, and return those that are safe.
+
+        One fault could hide another: a redelivery repairs a loss, and a delay lets a test miss duplicates.
+        """
         together = replace(faults[0], others=tuple(faults[1:]))
         outcome = self.run(together)
         cases = comparisons(together, outcome.histories, self.baselines, has_failed=False)
@@ -139,7 +142,7 @@ class _Search:
         ):
             self.shared_failures += 1
             return {}
-        if not all(cases) or any(case.redelivery for each in cases for case in each):
+        if not all(cases) or any(case.redelivery or case.surplus for each in cases for case in each):
             return {}
         hits = {
             hit.detail

@@ -1,0 +1,297 @@
+"""Verdicts by record, safety, advice and the shortcuts of the search, on constructed histories."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from barnabas.testing.events import Event
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.findings import Outcome, covering, explain
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.planning import KINDS, Scope, choose
+from barnabas.testing.exploration.safety import clear
+from barnabas.testing.exploration.search import search
+from barnabas.testing.exploration.verdicts import judge
+from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
+
+REBALANCE = "rebalance_mid_batch:1,topic=orders,group=billing"
+
+
+def history(text, suffix=""):
+    """Read steps such as `seed a1 b2`, `read 0 2`, `store a1`, `store a1 >audit` and `commit 2`.
+
+    A record is a key and a value of one character each; the key `-` is null. `@name` is a group, `+N` a
+    pause in seconds, and `key=text` a field of the event.
+    """
+    events, ends, now_ms = [], Counter(), 0
+    for verb, *words in map(str.split, text.split(",")):
+        fields = dict(one.split("=") for one in words if "=" in one)
+        marks = {one[0]: one[1:] for one in words if one[0] in ">@+"}
+        words = [one for one in words if one[0] not in ">@+" and "=" not in one]
+        is_output = verb in ("store", "refuse")
+        topic = marks.get(">", "invoices" if is_output else "orders") + suffix
+        now_ms += 1 + 1000 * int(marks.get("+", 0))
+        event = Event(kind=verb, topic=topic, group=marks.get("@", "billing"), time_ms=now_ms, **fields)
+        if is_output or verb == "seed":
+            records = tuple(("" if one[0] == "-" else one[0] + suffix, one[1]) for one in words)
+            kind = {"seed": "seeded", "store": "stored", "refuse": "refused"}[verb]
+            event = replace(event, kind=kind, group="", records=records, count=len(words), offset=ends[topic])
+            ends[topic] += len(words) * (verb != "refuse")
+        elif verb == "read":
+            start, end = map(int, words)
+            events.append(replace(event, kind="assigned", connection=hash(topic)))
+            event = replace(event, kind="delivered", group="", offset=start, end=end, count=end - start)
+        elif verb in ("commit", "sought"):
+            event = replace(event, kind={"commit": "committed"}.get(verb, verb), offset=int(words[0]))
+            event = replace(event, group="") if verb == "sought" else event
+        events.append(event)
+    return History(events)
+
+
+def verdicts(fault, run, base, *, has_failed=False):
+    return judge(Fault.parse(fault), [history(run)], [history(base)], has_failed=has_failed)
+
+
+def ending(fault, run, base, *, has_failed=False):
+    """Return the causes, or else `safe` or `not judged` with the reason."""
+    arguments = Fault.parse(fault), [history(run)], [history(base)]
+    found = judge(*arguments, has_failed=has_failed)
+    return " ".join(one.cause for one in found) or str(clear(*arguments, has_failed=has_failed))
+
+
+START = "seed a1 b2 a3, joined, read 0 3"
+SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, left"
+FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
+
+
+@pytest.mark.parametrize(
+    ("fault", "base", "run", "expected"),
+    [
+        (NONE, SERIAL, "store a1, store b2, store a3, commit 3", "safe"),
+        (NONE, SERIAL, "store b2, commit 2, store a1, store a3, commit 3", "commit_ahead"),
+        (NONE, SERIAL, "commit 1, store a1, store b2, store a3, commit 3", "early_commit"),
+        (HOLD, SERIAL, "fault, store a3, store b2, commit 3", "not judged: invoices has 2 of 3"),
+        (REFUSE, SERIAL, "fault, refuse a1, store b2, commit 2, left", "lost"),
+        (REFUSE, SERIAL, "fault, refuse a1, read 0 3, commit 1, left", "dropped_on_retry"),
+        (REFUSE, SERIAL, "fault, refuse a1, store a1 >dead, store b2 a3, commit 3", "safe: what is missing"),
+        (REFUSE, SERIAL, "store a1, commit 1, fault, refuse b2, left", "safe: the input of the missing"),
+        (REFUSE, FILTER, "commit 1, fault, refuse b2, left", "safe: the input of the missing"),
+        (REFUSE, FILTER, "commit 1, fault, refuse b2, commit 2, left", "lost"),
+        (ALONE, SERIAL, "fault, refuse a1, store b2 a3, store a1, commit 3", "reordered"),
+        (ALONE, SERIAL, "fault, refuse ax, store by az, store ax, commit 3", "reordered"),
+        (ALONE, SERIAL, "fault, refuse ax, store by az, store aw, commit 3", "not judged: the values differ"),
+        (ALONE, SERIAL, "fault, refuse a1, store b2, store a1 a3, commit 3", "safe"),
+        (ALONE, SERIAL, "fault, refuse a1, store a3, read 0 3, store a1 b2 a3, commit 3", "safe"),
+        (ALONE, SERIAL, "fault, refuse a1, store a1 >retry, store b2 a3 a1, commit 3", "safe"),
+        (TAKE, SERIAL, "fault, store a1 b2 a3, commit 3", "not judged: no record was delivered again"),
+        (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 b2 a3, commit 3", "safe"),
+        (REBALANCE, SERIAL, "store a1, fault, joined, store a3, commit 3", "lost"),
+        (LATE, SERIAL, "fault, store a1, store a1, store b2 a3, commit 3", "safe"),
+    ],
+)  # fmt: skip
+def test_a_run_ends_in_a_finding_or_safe_or_not_judged(fault, base, run, expected):
+    assert ending(fault, f"{START}, {run}", base).startswith(expected)
+
+
+def test_a_finding_names_its_record_its_real_topics_and_the_decisive_events():
+    noise = ", ".join(["store b2", *["commit 3"] * 20])
+    run = history(f"{START}, fault, refuse a1, store a3, {noise}", "-7d1c09aa")
+    (found,) = judge(Fault.parse(f"{REFUSE}-*"), [run], [history(SERIAL, "-0b0e3a52")], has_failed=False)
+    assert found.sentence.endswith(
+        "invoices-7d1c09aa for key a-7d1c09aa (orders-7d1c09aa-0 at 0) is stored nowhere."
+    )
+    assert [one.kind for one in found.events] == ["delivered", "fault", "refused", "committed"]
+    assert "*" not in explain(found, Outcome(True))
+
+
+def test_a_commit_of_another_group_on_the_same_input_is_not_early():
+    both = f"{START}, read 0 3 @audit, commit 3 @audit, store a1 b2 a3, commit 3"
+    assert ending(NONE, both, both).startswith("safe")
+
+
+CUT = "seed a1 b2 a3, joined, read 0 1, store a1"
+
+
+@pytest.mark.parametrize(
+    ("run", "has_failed", "expected"),
+    [
+        ("fault, joined, sought 2, read 2 3, store a3, commit 3", False, "skipped"),
+        ("fault, joined, sought 3, left +9", True, "skipped"),
+        ("commit 1, fault, left, ended", False, "never_returns"),
+        ("commit 1, fault, ended +15", True, "never_returns"),
+        ("commit 1, fault, joined, left +1, ended +9", True, "never_returns"),
+        ("commit 1, fault, joined, left +1, ended", True, "safe"),
+        ("commit 1, fault, joined, left +5, ended +9", True, "safe"),
+        ("fault, refuse b2, left, ended +9", True, "safe"),
+    ],
+    ids=[
+        "commits",
+        "seeks",
+        "leaves",
+        "silent",
+        "lives on",
+        "the test ends",
+        "leaves later",
+        "stops at an error",
+    ],
+)
+def test_a_consumer_after_a_rebalance(run, has_failed, expected):
+    assert ending(REBALANCE, f"{CUT}, {run}", SERIAL, has_failed=has_failed).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "has_failed", "expected"),
+    [
+        (LATE, "fault, store a1, store a1, store b2", False, "resent"),
+        (LATE, "fault, store ax, store ay, store bz", False, "resent"),
+        (LATE, "fault, store a1", True, "not judged"),
+        (REFUSE, "fault, refuse a1, store b2", False, "lost"),
+        (REFUSE, "fault, refuse a1", True, "not judged"),
+        (REFUSE, "fault, refuse a1, store a1 b2", False, "safe"),
+    ],
+)
+def test_a_producer_without_input_in_kafka(fault, run, has_failed, expected):
+    base = "store a1, store b2"
+    assert Fault.parse(fault) in choose({}, [history(base)], Scope()).faults
+    assert ending(fault, run, base, has_failed=has_failed).startswith(expected)
+
+
+DROP = "drop_request:Produce"
+KEYLESS = f"{START}, store -1 -2 -3, commit 3"
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "words"),
+    [
+        (DROP, "fault, refuse -1", "stopped or got stuck"),
+        (DROP, "fault, store -1 -1 -2 -3, commit 3", "Turn on enable.idempotence"),
+        (DROP, "fault, store -1 -1 -2 -3 producer=idempotent, commit 3", "the application sent them again"),
+        (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Its input came again"),
+        (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", "only after its work succeeded"),
+        (REFUSE, "fault, refuse -1, store -1 -2 -3, commit 3", "only the test's assertion failed"),
+        (ABORTED, "fault, store -1 -1 -2 -3, commit 3", "Set isolation.level"),
+    ],
+)
+def test_advice_follows_from_the_history(fault, run, words):
+    (found,) = verdicts(fault, f"{START}, {run}", KEYLESS, has_failed=True)
+    assert words in explain(found, Outcome(True, "failed"))
+
+
+def test_a_client_that_asks_for_read_committed_and_gets_aborted_records_is_not_told_to_ask():
+    run = "seed a1 b2 a3, fault, read 0 3 detail=read_committed, store -1 -1 -2 -3, commit 3"
+    (found,) = verdicts(ABORTED, run, KEYLESS)
+    assert (found.cause, "Use one that does" in found.advice) == ("read_uncommitted", True)
+
+
+def test_a_redelivery_that_the_test_stages_itself_is_no_finding():
+    steps = "read 0 3, store -1 -2 -3, commit 3"
+    assert ending(TAKE, f"{START}, fault, {steps}", f"{START}, {steps}", has_failed=True).startswith(
+        "not judged"
+    )
+
+
+def test_the_checking_consumer_is_not_blamed_for_unusual_input():
+    passed_on = f"{START}, fault, store -x -1 -2 -3, commit 3, read 0 4 >invoices @test"
+    assert ending(POISON, passed_on, KEYLESS, has_failed=True).startswith("not judged")
+    plan = choose({}, [history("store a1, read 0 1 >invoices @test")], Scope(kinds=["poison"]))
+    assert (plan.faults, plan.notes) == (
+        [],
+        ["unusual input for invoices, which only the test seems to read"],
+    )
+
+
+def test_the_roles_of_output_that_the_test_reads_with_the_group_of_the_service():
+    base = history(f"{SERIAL}, read 0 3 >invoices, commit 3 >invoices")
+    assert choose({}, [base], Scope(kinds=KINDS)).roles == [
+        "input: orders, read by group billing",
+        "output: invoices, from group billing",
+        "the test's own reading: invoices, by a consumer without commits",
+    ]
+
+
+def test_a_commit_at_assignment_is_not_refused():
+    commit = "request detail=OffsetCommit"
+    base = history(f"seed a1, request detail=JoinGroup, {commit}, read 0 1, {commit}, commit 1")
+    assert [one.after for one in choose({}, [base], Scope(kinds=["take_partitions"])).faults] == [1]
+
+
+@pytest.mark.parametrize(
+    ("accepted", "fault", "run", "is_covered"),
+    [
+        ("early_commit", NONE, "store b2, commit 2, store a1 a3", True),
+        ("hold_output*", NONE, "commit 1, store a1 b2 a3", True),
+        ("hold_output:2,topic=audit", NONE, "commit 1, store a1 b2 a3", False),
+        ("hold_output:6,topic=invoices", HOLD, "commit 1, fault, store a1 b2 a3", True),
+        (REFUSE, ALONE, "fault, refuse a1, commit 1", True),
+        ("redelivery", REFUSE, "fault, refuse a1, read 0 3, commit 1", True),
+        ("redelivery", REFUSE, "fault, refuse a1, commit 1", False),
+    ],
+)
+def test_an_acceptance_covers_the_finding_that_replaced_its_own(accepted, fault, run, is_covered):
+    (found,) = verdicts(fault, f"{START}, {run}", SERIAL)
+    assert bool(covering([accepted], Fault.parse(fault), found)) == is_covered
+
+
+def searched(faults, outcome_of):
+    """Return the findings, and the text of each fault that ran, with whether it could have been ended."""
+    ran = []
+
+    def run(fault, is_certain=None):
+        text, failure = outcome_of(fault) if fault else (SERIAL, None)
+        ran.append(fault and fault.option + " ended" * bool(is_certain and is_certain([history(text)])))
+        return Outcome(bool(fault), failure, histories=[history(text)])
+
+    options = {"name": str, "replay": str, "show": lambda _: None, "is_one_test": True}
+    found = search(
+        [*map(Fault.parse, faults)], 9, run=run, run_until=run, baselines=[history(SERIAL)], **options
+    )
+    return found, ran
+
+
+def test_an_established_cause_is_neither_confirmed_nor_sought_again():
+    lost = f"{START}, fault, refuse a1, commit 1"
+    found, ran = searched([REFUSE, f"{REFUSE},times=all", ALONE], lambda _: (lost, "failed"))
+    assert (ran, len(found.broken), len(found.repeats)) == (
+        [REFUSE, f"{REFUSE} ended", None, f"{ALONE} ended"],
+        2,
+        1,
+    )
+
+
+@pytest.mark.parametrize(("wait", "suffix"), [(15, " ended"), (1, "")])
+def test_a_rerun_ends_at_a_stop_only_after_a_run_in_which_nothing_restarted(wait, suffix):
+    _, ran = searched(
+        [REFUSE, ALONE], lambda _: (f"{START}, fault, refuse a1, left, ended +{wait}", "failed")
+    )
+    assert ran == [REFUSE, ALONE + suffix]
+
+
+COMMIT = "drop_request:OffsetCommit"
+BOTH = f"{DROP} + {COMMIT}"
+
+
+@pytest.mark.parametrize(
+    ("steps", "failure", "expected"),
+    [
+        ("fault >invoices detail=Produce, fault detail=OffsetCommit", None, [BOTH]),
+        ("fault >invoices detail=Produce", None, [BOTH, COMMIT]),
+        ("fault >invoices detail=Produce, fault detail=OffsetCommit, read 0 3", None, [BOTH, DROP, COMMIT]),
+        ("fault >invoices detail=Produce, fault detail=OffsetCommit", "failed", [BOTH, DROP, COMMIT]),
+    ],
+    ids=["clean", "one is not hit", "a redelivery could hide a loss", "the test fails"],
+)
+def test_faults_of_different_apis_share_a_run_only_if_it_is_clean(steps, failure, expected):
+    def outcome_of(fault):
+        return f"{START}, {steps}, store a1 b2 a3, commit 3", failure if fault.others else None
+
+    found, ran = searched([DROP, COMMIT], outcome_of)
+    assert (ran, len(found.safe)) == (expected, 2)
+
+
+def test_the_summary_names_a_written_topic_without_a_fault():
+    plan = choose({}, [history(f"{START}, store a1, store a1 >audit, commit 3")], Scope())
+    found, _ = searched(
+        [REFUSE], lambda _: (f"{START}, fault >invoices detail=Produce, refuse a1, left", "failed")
+    )
+    assert "not explored: written topics that got no fault: audit" in found.summary(plan, "")
