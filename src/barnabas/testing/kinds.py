@@ -74,8 +74,9 @@ class Site:
     """A place for faults, as the run without a fault shows it.
 
     Attributes:
-        role: `output` of groups that commit, any other topic that is `written`, `input` that the test
-            wrote, or the `group` that reads `topic`, which may be the test's own `verifier`.
+        role: `output` of groups that commit, or any other topic that is `written`, unless that may be the
+            test's `supply` of a service; `input` that the test wrote; or the `group` that reads `topic`,
+            which may be the test's own `verifier`.
         requests: the numbers of the topic's Produce requests, or of the group's commits of records.
         records: how many the group was sent; of output, the position of the input to deliver alone, or 0.
         input: of output, the topic whose keys it has.
@@ -83,7 +84,7 @@ class Site:
         joins_first: the group had its partitions before their first record was written.
     """
 
-    role: Literal["output", "written", "input", "group", "verifier"]
+    role: Literal["output", "written", "supply", "input", "group", "verifier"]
     topic: str
     group: str = ""
     requests: range = range(1)
@@ -426,7 +427,8 @@ class LateResponse(Delay):
     action = explored_as = "late_response"
     arguments, filters = (replace(_SECONDS, default=6),), _BUT_GROUP
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    roles, checks, failure_counts = ("output", "written"), ("resent", "dropped", "reordered"), "never"
+    roles, checks = ("output", "written", "supply"), ("resent", "dropped", "reordered")
+    failure_counts = "never"
     is_once, variant_of = True, ("drop_response",)
     planned = "The first request to each topic that the application writes gets its response 6 seconds late."
 

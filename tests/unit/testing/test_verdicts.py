@@ -198,7 +198,7 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
     assert "rebalance_mid_batch:2,topic=invoices,group=test-*" in options()
     assert planned("node correct once").notes == [
         "4 fault(s) in the requests that seed orders",
-        "the commits of group test-*, which only reads output",
+        f"the commits of group {recorded('node correct once').names['test-*']}, which only reads output",
     ]
     assert not [one for one in options(topics=["!inv*"]) if "invoices" in one or "Produce" in one]
     assert not [one for one in options(clients=["test"]) if "billing" in one or "_output" in one]

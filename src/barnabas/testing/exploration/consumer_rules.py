@@ -60,29 +60,35 @@ def quits(case: Comparison) -> Iterator[Verdict]:
         yield from _gone(case)
 
 
+def _is_abandoned(case: Comparison, group: str) -> bool:
+    """Whether a group has work left. Its client may have fetched records that the application never saw."""
+    inputs = case.base.inputs([group])
+    if not any(one.topic in inputs for one in case.after_hit("delivered")):
+        return case.is_unread([group])
+    outputs = (one for one in case.missing if group in case.base.outputs.get(one, ()))
+    return case.has_failed and not case.is_finished([group]) and any(map(case.has_fixed_ratio, outputs))
+
+
 def _gone(case: Comparison) -> Iterator[Verdict]:
     """The end of a test also makes a consumer leave, so the fault must be what it follows."""
-    hit, end_ms = case.hit, max((one.time_ms for one in case.run.of("ended")), default=0)
-    for group in case.services if hit and case.base.of("joined") else ():
-        assert hit is not None
-        if group == NO_GROUP or hit.group not in ("", group) or not case.is_unread([group]):
-            continue
+    if not (hit := case.hit) or not case.base.of("joined"):
+        return
+    end_ms = max((one.time_ms for one in case.run.of("ended")), default=0)
+    for group in (one for one in case.services if one != NO_GROUP and hit.group in ("", one)):
         has_joined = any(one.group == group for one in case.after_hit("joined"))
         if left := case.departure(group):
             is_clear = not has_joined or end_ms - left.time_ms > _SOON_MS
-            if left.time_ms - hit.time_ms > (_SOON_MS if is_clear else _AT_ONCE_MS):
-                continue
-        elif has_joined or hit.group != group or end_ms - hit.time_ms < _SILENT_MS:
-            continue
-        inputs = case.base.inputs([group])
-        if not any(one.topic in inputs for one in case.after_hit("delivered")):
-            count = case.base.input_count([group]) - sum(case.run.end.received[one] for one in inputs)
+            is_gone = left.time_ms - hit.time_ms <= (_SOON_MS if is_clear else _AT_ONCE_MS)
+        else:
+            is_gone = not has_joined and hit.group == group and end_ms - hit.time_ms > _SILENT_MS
+        if is_gone and _is_abandoned(case, group):
             sentence = (
                 f"{case.group(group)} {'left' if left else 'fell silent'} at the fault and never came back, "
-                f"so {count} record(s) of {', '.join(map(case.name, inputs))} stay unread."
+                f"so the rest of {', '.join(map(case.name, case.base.inputs([group])))} is not processed."
             )
             broader = _OF_A_FAILED_TEST * case.has_failed
-            yield case.verdict("never_returns", group, sentence, left, broader=broader)
+            decisive = case.last_commit([group]), left
+            yield case.verdict("never_returns", group, sentence, *decisive, broader=broader)
 
 
 def uncommitted(case: Comparison) -> Iterator[Verdict]:

@@ -340,11 +340,9 @@ class History:
     def is_input(self, topic: str) -> bool:
         """Whether a source is an application's input, as opposed to a producer's output that a test reads."""
         is_seeded = topic in self.seeds or any(one.topic == topic for one in self.of("seeded"))
-        return topic in self.sources and (is_seeded or self.has_service(topic))
-
-    def has_service(self, topic: str) -> bool:
-        """Whether a group with a lasting name commits a topic, as a service does and few tests do."""
-        return any(one in self.committers and "*" not in one for one in self.readers.get(topic, ()))
+        # A service commits in a group with a lasting name, as few tests do.
+        has_service = any(one in self.committers and "*" not in one for one in self.readers.get(topic, ()))
+        return topic in self.sources and (is_seeded or has_service)
 
     @cached_property
     def sources(self) -> list[str]:

@@ -164,9 +164,9 @@ def unnoticed(case: Comparison) -> Iterator[Verdict]:
     refusal = next((one for one in case.after_hit("refused") if one.topic == topic), None)
     if case.has_failed or not refusal or topic not in case.missing or case.is_diverted(topic):
         return
-    # If it stops, it reads its input from Kafka again. And the producer of a service's input may be the test.
+    # If it stops, it reads its input from Kafka again.
     has_gone_on = topic not in base.outputs or any(one.topic == topic for one in case.after_hit("stored"))
-    if has_gone_on and topic not in base.committed_outputs and not base.has_service(topic):
+    if has_gone_on and topic not in base.committed_outputs:
         key = f" with key {refusal.records[0][0]}" if refusal.records and refusal.records[0][0] else ""
         sentence = (
             f"A record of {case.name(topic)}{key} was refused and is stored nowhere, and nothing failed."

@@ -140,7 +140,8 @@ def _writing_sites(base: History, scope: Scope) -> Iterator[Site]:
         if is_spared or not scope.admits(one for one in base.of("stored") if one.topic == topic):
             continue
         count = sum(one.detail == "Produce" and topic in one.topic.split() for one in base.of("request"))
-        site = Site(role="written", topic=topic, requests=range(count))
+        is_supply = base.is_input(topic) and not scope.is_explicit
+        site = Site(role="supply" if is_supply else "written", topic=topic, requests=range(count))
         if groups := base.committed_outputs.get(topic):
             is_prompt = all(_commits_promptly(base, group) for group in groups)
             site = replace(site, role="output", commits_promptly=is_prompt)
@@ -275,6 +276,9 @@ def _notes(base: History, scope: Scope, faults: Sequence[Fault]) -> Iterator[str
     if wants("input") and not scope.is_explicit:
         for topic in (one for one in base.sources if not base.is_input(one)):
             yield f"unusual input for {base.names[topic]}, which only the test seems to read"
+    if wants("written", but="supply") and not scope.is_explicit:
+        for topic in (one for one in _written(base) if base.is_input(one) and one not in base.seeds):
+            yield f"the producer of {base.names[topic]} in full, because it may be the test; name the topic"
     if wants("output", but="written"):
         for topic in sorted(base.outputs.keys() - base.committed_outputs.keys()):
             yield f"holding {base.names[topic]}, because a consumer that may cause it commits no offsets"
@@ -287,7 +291,7 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
     queues, first = [requests.faults], list[Fault]()
     for base in complete:
         sites = [*_writing_sites(base, scope), *_reading_sites(base, scope)]
-        sites.sort(key=lambda one: one.role in ("written", "verifier"))
+        sites.sort(key=lambda one: one.role in ("written", "supply", "verifier"))
         queues += [_faults_at(site, kind, base.fixture) for site in sites for kind in ACTIONS.values()]
         first += _already_ahead(base, sites) if NoFault.explored_as in scope.kinds else ()
     by_kind = (_in_turns(one for one in queues if one and one[0].kind == kind) for kind in scope.kinds)

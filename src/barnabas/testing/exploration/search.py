@@ -118,6 +118,8 @@ class _Search:
         return self.run_test(fault, None)
 
     def _is_certain(self, fault: Fault, histories: Sequence[History]) -> bool:
+        if any(last.kind == "held" for one in histories for last in one.of("held", "stored", "refused")[-1:]):
+            return False  # it is quiet only because it waits
         if verdicts := judge(fault, histories, self.baselines, has_failed=True):
             return all(not one.is_from_test and (one.cause, one.subject) in self.seen for one in verdicts)
         is_known = self.stays_stopped and fault.may_stop_application
