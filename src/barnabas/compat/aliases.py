@@ -390,6 +390,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         "TransactionCoordinator": {"": "has_followed_logs=has_aborted_lost"}
     },
     "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
+    "testing.exploration.findings": {"Findings": {".compat.testing": "gaps"}},
     "testing.processes": {"NodeProcess": {".compat.testing": "send_signal"}},
     "client.cluster": {"Retry": {"": "patience=backoff"}},
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},

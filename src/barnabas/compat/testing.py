@@ -12,3 +12,14 @@ class NodeProcess:
         if self.is_alive:
             with suppress(ProcessLookupError):
                 os.kill(self.pid, number)
+
+
+class Findings:
+    """Removed members of the exploration's class of this name."""
+
+    def gaps(self: Any, budget_option: str) -> list[str]:
+        gaps = [f"{self.left} more fault(s) exceed {budget_option}"] if self.left else []
+        if self.unreached:
+            names = " ".join(one.option for one in self.unreached)
+            gaps.append(f"{len(self.unreached)} fault(s) met no request: {names}")
+        return gaps

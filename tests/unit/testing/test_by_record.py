@@ -157,6 +157,12 @@ def test_a_producer_without_input_in_kafka(fault, run, has_failed, expected):
     assert ending(fault, run, base, has_failed=has_failed).startswith(expected)
 
 
+@pytest.mark.parametrize("values", ["111", "123"])
+def test_a_producer_on_a_timer_has_not_sent_again(values):
+    base, run = (", ".join(f"store a{one}" for one in each) for each in (values[:2], values))
+    assert ending(LATE, f"fault, {run}", base).startswith("safe")
+
+
 DROP = "drop_request:Produce"
 KEYLESS = f"{START}, store -1 -2 -3, commit 3"
 

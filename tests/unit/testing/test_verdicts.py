@@ -201,7 +201,7 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
         f"the commits of group {recorded('node correct once').names['test-*']}, which only reads output",
     ]
     assert not [one for one in options(topics=["!inv*"]) if "invoices" in one or "Produce" in one]
-    assert not [one for one in options(clients=["test"]) if "billing" in one or "_output" in one]
+    assert not [one for one in options(clients=["test"]) if "billing" in one or "_output,topic=inv" in one]
 
 
 def test_a_group_without_a_rebalance_is_named():

@@ -146,13 +146,6 @@ class Findings:
         gaps = gaps if self.is_repeatable else ["the remaining faults"]
         return list(map(_printable, lines + [f"not explored: {one}" for one in (*gaps, *plan.notes)]))
 
-    def gaps(self, budget_option: str) -> list[str]:
-        """Describe the planned faults that were not injected."""
-        gaps = [f"{self.left} more fault(s) exceed {budget_option}"] if self.left else []
-        if self.unreached:
-            gaps.append(f"{len(self.unreached)} fault(s) met no request: {options(self.unreached)}")
-        return gaps
-
     def unneeded(self, accepted: Sequence[str]) -> list[str]:
         """Return the acceptances that cover no finding."""
         return [

@@ -156,6 +156,7 @@ class History:
         ]
         self.names = {general: name for name, general in (*groups.items(), *topics.items())}
         self.fixture = fixture
+        self._of: dict[tuple[Kind, ...], list[Event]] = {}
 
     @classmethod
     def parse(cls, text: str, fixture: str = "") -> History:
@@ -170,7 +171,9 @@ class History:
         return cls(events, fixture)
 
     def of(self, *kinds: Kind) -> list[Event]:
-        return [one for one in self.events if one.kind in kinds]
+        if kinds not in self._of:
+            self._of[kinds] = [one for one in self.events if one.kind in kinds]
+        return self._of[kinds].copy()
 
     def last_move(self, group: str) -> Event | None:
         """Return the last event with which a member joined or left a group."""

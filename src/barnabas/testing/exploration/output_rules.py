@@ -166,7 +166,8 @@ def unnoticed(case: Comparison) -> Iterator[Verdict]:
         return
     # If it stops, it reads its input from Kafka again.
     has_gone_on = topic not in base.outputs or any(one.topic == topic for one in case.after_hit("stored"))
-    if has_gone_on and topic not in base.committed_outputs:
+    is_sent_again = any(set(refusal.records).intersection(one.records) for one in case.after_hit("stored"))
+    if has_gone_on and not is_sent_again and topic not in base.committed_outputs:
         key = f" with key {refusal.records[0][0]}" if refusal.records and refusal.records[0][0] else ""
         sentence = (
             f"A record of {case.name(topic)}{key} was refused and is stored nowhere, and nothing failed."
@@ -184,12 +185,16 @@ def resent(case: Comparison) -> Iterator[Verdict]:
     is_allowed = topic in case.base.committed_outputs and not case.has_failed
     if not late or topic not in case.surplus or case.redelivery or is_allowed:
         return
-    known = Counter((one.key, one.value) for one in case.base.records.get(topic, ()))
-    now = Counter(record for one in stored for record in one.records)
-    keys = Counter(key for key, _ in now.elements()) - Counter(key for key, _ in known.elements())
+    # A producer on a timer writes more in a longer run, so only a record that is otherwise unique counts.
+    before, now = (each.records.get(topic, []) for each in (case.base, case.run))
+    is_distinct = len({(one.key, one.value) for one in before}) == len(before) > 0
+    known_keys, keys = (Counter(one.key for one in each) for each in (before, now))
+    records = Counter((one.key, one.value) for one in now)
     for key, value in late.records:
-        is_repeated = now[key, value] > max(1, known[key, value])
-        if is_repeated or (key in keys and key in dict(known.keys())):
+        is_key_repeated = keys[key] > known_keys[key] > 0 and (
+            case.has_failed or known_keys[key] == 1 < len(before)
+        )
+        if (is_distinct and records[key, value] > 1) or is_key_repeated:
             again = (one for one in stored if one.number > late.number and key in dict(one.records))
             what = f"The record of {case.name(topic)}" + (f" with key {key}" if key else "")
             sentence = f"{what} was stored, and sent again when its response was late."
