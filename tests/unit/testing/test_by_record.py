@@ -216,6 +216,11 @@ def test_the_roles_of_output_that_the_test_reads_with_the_group_of_the_service()
     ]
 
 
+def test_input_gets_more_partitions_before_output():
+    plan = choose({}, [history(SERIAL)], Scope(kinds=["partitions"]))
+    assert [one.topic for one in plan.faults] == ["orders", "invoices"]
+
+
 def test_a_commit_at_assignment_is_not_refused():
     commit = "request detail=OffsetCommit"
     base = history(f"seed a1, request detail=JoinGroup, {commit}, read 0 1, {commit}, commit 1")

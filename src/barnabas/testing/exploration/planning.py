@@ -291,7 +291,7 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
     queues, first = [requests.faults], list[Fault]()
     for base in complete:
         sites = [*_writing_sites(base, scope), *_reading_sites(base, scope)]
-        sites.sort(key=lambda one: one.role in ("written", "supply", "verifier"))
+        sites.sort(key=lambda one: (one.role != "input", one.role in ("written", "supply", "verifier")))
         queues += [_faults_at(site, kind, base.fixture) for site in sites for kind in ACTIONS.values()]
         first += _already_ahead(base, sites) if NoFault.explored_as in scope.kinds else ()
     by_kind = (_in_turns(one for one in queues if one and one[0].kind == kind) for kind in scope.kinds)
