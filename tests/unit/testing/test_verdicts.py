@@ -204,6 +204,11 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
     assert not [one for one in options(clients=["test"]) if "billing" in one or "_output,topic=inv" in one]
 
 
+def test_a_repartition_topic_is_not_taken_for_a_producer_without_input():
+    found = planned("streams at_least_once once", kinds=["refuse_output", "late_response"])
+    assert not [one for one in (*map(str, found.faults), *found.roles) if "repartition" in one]
+
+
 def test_a_group_without_a_rebalance_is_named():
     notes = [
         choose({}, [history(TWO)], Scope(kinds=[one])).notes for one in ("rebalance_mid_batch", "requests")

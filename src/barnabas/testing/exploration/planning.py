@@ -134,9 +134,14 @@ def _written(base: History) -> list[str]:
     return [topic for topic in base.end.visible if not topic.startswith("_")]
 
 
+def _is_repartition(base: History, topic: str) -> bool:
+    """Kafka Streams reads these itself, so their producer only seems to have no input."""
+    return topic.endswith("-repartition") and topic not in base.outputs
+
+
 def _writing_sites(base: History, scope: Scope) -> Iterator[Site]:
     for topic in _written(base):
-        is_spared = topic in base.seeds and not scope.is_explicit
+        is_spared = (topic in base.seeds and not scope.is_explicit) or _is_repartition(base, topic)
         if is_spared or not scope.admits(one for one in base.of("stored") if one.topic == topic):
             continue
         count = sum(one.detail == "Produce" and topic in one.topic.split() for one in base.of("request"))
@@ -242,7 +247,7 @@ def _roles(base: History) -> Iterator[str]:
 
     for topic in filter(base.is_input, base.sources):
         yield f"input: {name(topic)}, read by {groups(base.readers[topic])}"
-    for topic in (one for one in _written(base) if not base.is_input(one)):
+    for topic in (one for one in _written(base) if not (base.is_input(one) or _is_repartition(base, one))):
         writer = groups(base.outputs.get(topic, ())) or "a producer without input in Kafka"
         yield f"output: {name(topic)}, from {writer}"
     workers = set().union(*base.outputs.values()) - {NO_GROUP}
