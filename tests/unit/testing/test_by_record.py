@@ -1,5 +1,8 @@
 """Verdicts by record, safety, advice and the shortcuts of the search, on constructed histories."""
 
+import subprocess
+import sys
+import threading
 from collections import Counter
 from dataclasses import replace
 
@@ -12,6 +15,7 @@ from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose
 from barnabas.testing.exploration.safety import clear
 from barnabas.testing.exploration.search import search
+from barnabas.testing.exploration.time_limit import interrupted_when
 from barnabas.testing.exploration.verdicts import judge
 from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
 
@@ -63,6 +67,7 @@ def ending(fault, run, base, *, has_failed=False):
 START = "seed a1 b2 a3, joined, read 0 3"
 SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, left"
 FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
+TICKING = f"{SERIAL}, store -x >ticks"
 
 
 @pytest.mark.parametrize(
@@ -88,6 +93,11 @@ FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
         (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 b2 a3, commit 3", "safe"),
         (REBALANCE, SERIAL, "store a1, fault, joined, store a3, commit 3", "lost"),
         (LATE, SERIAL, "fault, store a1, store a1, store b2 a3, commit 3", "safe"),
+        (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 a3, commit 3", "lost"),
+        (TAKE, SERIAL, "store a1 a3, fault, read 0 3, store a1 a3, commit 3", "lost"),
+        (HOLD, SERIAL, "fault, store a1 a1 b2, read 0 3, commit 3", "not judged: the count is complete"),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, commit 3, store -x -y >ticks", "not judged"),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, store -x -1 >ticks, commit 3", "safe: what is"),
     ],
 )  # fmt: skip
 def test_a_run_ends_in_a_finding_or_safe_or_not_judged(fault, base, run, expected):
@@ -244,7 +254,7 @@ def test_an_acceptance_covers_the_finding_that_replaced_its_own(accepted, fault,
     assert bool(covering([accepted], Fault.parse(fault), found)) == is_covered
 
 
-def searched(faults, outcome_of):
+def searched(faults, outcome_of, accepted=(), brokers=1):
     """Return the findings, and the text of each fault that ran, with whether it could have been ended."""
     ran = []
 
@@ -254,9 +264,8 @@ def searched(faults, outcome_of):
         return Outcome(bool(fault), failure, histories=[history(text)])
 
     options = {"name": str, "replay": str, "show": lambda _: None, "is_one_test": True}
-    found = search(
-        [*map(Fault.parse, faults)], 9, run=run, run_until=run, baselines=[history(SERIAL)], **options
-    )
+    options |= {"baselines": [history(SERIAL)] * brokers, "accepted": accepted}
+    found = search([*map(Fault.parse, faults)], 9, run=run, run_until=run, **options)
     return found, ran
 
 
@@ -276,6 +285,35 @@ def test_a_rerun_ends_at_a_stop_only_after_a_run_in_which_nothing_restarted(wait
         [REFUSE, ALONE], lambda _: (f"{START}, fault, refuse a1, left, ended +{wait}", "failed")
     )
     assert ran == [REFUSE, ALONE + suffix]
+
+
+@pytest.mark.parametrize("options", [{"accepted": ["lost"]}, {"brokers": 2}])
+def test_a_rerun_goes_on_after_an_accepted_finding_and_while_tests_are_to_come(options):
+    _, ran = searched(
+        [REFUSE, ALONE], lambda _: (f"{START}, fault, refuse a1, commit 1", "failed"), **options
+    )
+    assert (ALONE in ran, any("ended" in one for one in ran if one)) == (True, False)
+
+
+def test_a_stop_at_one_error_does_not_end_the_rerun_with_another():
+    _, ran = searched([REFUSE, TAKE], lambda _: (f"{START}, fault, refuse a1, left, ended +15", "failed"))
+    assert ran == [REFUSE, TAKE]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="it has no SIGUSR2")
+@pytest.mark.parametrize("service", ["none", "thread", "process"])
+def test_a_test_is_not_interrupted_before_it_has_stopped_its_own_service(service):
+    is_over, interrupted, stopping = threading.Event(), threading.Event(), threading.Event()
+    thread = threading.Thread(target=stopping.wait)
+    with interrupted_when(is_over.is_set, interrupted.set):
+        if service == "thread":
+            thread.start()
+        elif service == "process":
+            subprocess.run([sys.executable, "-c", ""], check=True)
+        is_over.set()
+        is_early = interrupted.wait(30 if service == "none" else 0.5)
+        stopping.set()
+    assert is_early == (service == "none")
 
 
 COMMIT = "drop_request:OffsetCommit"
@@ -298,6 +336,12 @@ def test_faults_of_different_apis_share_a_run_only_if_it_is_clean(steps, failure
 
     found, ran = searched([DROP, COMMIT], outcome_of)
     assert (ran, len(found.safe)) == (expected, 2)
+
+
+def test_faults_run_alone_if_output_is_missing_from_their_shared_run():
+    steps = f"{START}, fault >invoices detail=Produce, fault detail=OffsetCommit, store a1, commit 1"
+    _, ran = searched([DROP, COMMIT], lambda _: (steps, None))
+    assert ran == [BOTH, DROP, COMMIT]
 
 
 def test_the_summary_names_a_written_topic_without_a_fault():

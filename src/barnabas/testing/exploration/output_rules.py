@@ -145,12 +145,9 @@ def dropped(case: Comparison) -> Iterator[Verdict]:
     """After a fault elsewhere, a committed record has no output at all."""
     for topic in case.base.committed_outputs:
         short = next((one for one in _shortfalls(case, topic) if not one.arrival), None)
-        if (
-            short
-            and topic in case.missing
-            and not case.is_diverted(topic)
-            and not _commits_early(case, topic)
-        ):
+        # Duplicates of other records can make up for it in the count.
+        may_lack = topic in case.missing or topic in case.surplus or case.redelivery
+        if short and may_lack and not case.is_diverted(topic) and not _commits_early(case, topic):
             found = _about(case, topic, short, "lost", ", but %s is stored nowhere.", "missing", "redelivery")
             advice = (
                 "" if short.refusal else "Commit no offset of a record whose work was dropped or cancelled."

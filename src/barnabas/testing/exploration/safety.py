@@ -48,6 +48,20 @@ def _why_unrecoverable(case: Comparison, topic: str) -> str:
     return ""
 
 
+def _may_be_diverted_to(case: Comparison, topic: str) -> bool:
+    """Whether the surplus of a topic may be diverted records, not duplicates or those of a timer."""
+    if not case.base.end.visible[topic]:
+        return True
+
+    def count(history: History) -> int:
+        known = [one for name in case.base.sources for one in history.records.get(name, ())]
+        known += (one for each in history.refusals.values() for one in each)
+        keys, values = {one.key for one in known} - {""}, {one.value for one in known}
+        return sum(one.key in keys or one.value in values for one in history.records.get(topic, ()))
+
+    return not case.redelivery and count(case.run) > count(case.base)
+
+
 def _clear(case: Comparison) -> Clearance:
     fault, base, topic = case.fault, case.base, case.fault.topic
     if "split_key" in fault.spec.checks and not base.is_input(topic):
@@ -58,15 +72,16 @@ def _clear(case: Comparison) -> Clearance:
         return Clearance(False, "the values differ at each attempt, so their order is unknown")
     is_unread = case.is_unread(case.services)
     if not (case.has_failed or case.missing or is_unread):
+        for name in base.committed_outputs:
+            if short := next((one for one in case.link(name).shortfalls() if not one.arrival), None):
+                what = f"the record of {case.name(name)} for {case.named(short.record)}"
+                return Clearance(False, f"the count is complete, but the history does not show {what}")
         if fault.spec.redelivers and not case.redelivery:
             return Clearance(False, "no record was delivered again")
         return Clearance(True, "the test passed, and no output is missing")
     if case.has_failed and fault.spec.changes_input:
         return Clearance(False, "the application dealt with the input, and the test's own check failed")
-    # After a redelivery, more records in a topic that has some without the fault may be duplicates.
-    extra = {
-        one: count for one, count in case.surplus.items() if not (case.redelivery and base.end.visible[one])
-    }
+    extra = {one: count for one, count in case.surplus.items() if _may_be_diverted_to(case, one)}
     if case.missing and sum(extra.values()) >= sum(case.missing.values()) and not is_unread:
         return Clearance(True, f"what is missing went to {', '.join(map(case.name, extra))}")
     if reason := next(filter(None, (_why_unrecoverable(case, one) for one in case.missing)), ""):

@@ -55,6 +55,11 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
     return {one.is_from_test or one.cause for one in verdicts}
 
 
+def _stopper(fault: Fault) -> str:
+    """Name what the application meets. It may stop for good at one error, and come back after another."""
+    return (*fault.spec.variant_of, fault.method)[0]
+
+
 def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
     """Group the faults that may share a run: at most one for each API. A rebalance could hide a loss."""
     runs: list[list[Fault]] = []
@@ -91,7 +96,7 @@ class _Search:
     Attributes:
         seen: the cause and subject of each verdict that a complete run gave.
         confirmed: the same, of those that were confirmed.
-        stays_stopped: a complete run showed that the application does not restart.
+        stays_stopped: the faults after which a complete run failed, and the application did not restart.
     """
 
     run_test: Callable[[Fault | None, IsCertain | None], Outcome]
@@ -104,7 +109,7 @@ class _Search:
     links: dict[tuple[str, str], bool] = field(default_factory=dict)
     seen: set[tuple[str, str]] = field(default_factory=set)
     confirmed: set[tuple[str, str]] = field(default_factory=set)
-    stays_stopped: bool = False
+    stays_stopped: set[str] = field(default_factory=set)
     shared_failures: int = 0
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -118,11 +123,18 @@ class _Search:
         return self.run_test(fault, None)
 
     def _is_certain(self, fault: Fault, histories: Sequence[History]) -> bool:
+        if len(histories) < len(self.baselines):
+            return False  # the command has more tests to run
         if any(last.kind == "held" for one in histories for last in one.of("held", "stored", "refused")[-1:]):
             return False  # it is quiet only because it waits
         if verdicts := judge(fault, histories, self.baselines, has_failed=True):
-            return all(not one.is_from_test and (one.cause, one.subject) in self.seen for one in verdicts)
-        is_known = self.stays_stopped and fault.may_stop_application
+            # The exploration passes despite an accepted finding, so the rest of that run must be judged.
+            return all(
+                (one.cause, one.subject) in self.seen
+                and not (one.is_from_test or covering(self.accepted, fault, one))
+                for one in verdicts
+            )
+        is_known = _stopper(fault) in self.stays_stopped and fault.may_stop_application
         return is_known and clear(fault, histories, self.baselines, has_failed=True).has_stopped
 
     def examine(self, faults: list[Fault]) -> list[_Result]:
@@ -144,7 +156,9 @@ class _Search:
         ):
             self.shared_failures += 1
             return {}
-        if not all(cases) or any(case.redelivery or case.surplus for each in cases for case in each):
+        if not all(cases) or any(
+            case.redelivery or case.surplus or case.missing for each in cases for case in each
+        ):
             return {}
         hits = {
             hit.detail
@@ -164,7 +178,8 @@ class _Search:
             return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
         if not verdicts:
             clearance = clearance_of(fault, first, self.baselines)
-            self.stays_stopped |= clearance.has_stopped and all(map(_has_waited, first.histories))
+            if clearance.has_stopped and first.failure is not None and all(map(_has_waited, first.histories)):
+                self.stays_stopped |= {_stopper(fault)}
             return _Result(fault, first, clearance)
         if all(self._is_established(fault, one) for one in verdicts) and first.is_hit:
             return _Result(fault, first, verdicts=verdicts)
