@@ -377,6 +377,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
     "testing.exploration": {".testing.exploration.pytest_hooks": "Explorer Injector"},
+    "testing.exploration.history": {".testing.name_patterns": "matches"},
     "testing.fault_plan": {
         ".testing.exploration.fault": "Fault",
         ".testing.exploration.findings": "check_acceptance",
@@ -504,6 +505,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         "TransactionCoordinator": {"": "has_followed_logs=has_aborted_lost"}
     },
     "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
+    "testing.exploration.findings": {"Findings": {".compat.testing": "gaps"}},
     "testing.processes": {"NodeProcess": {".compat.testing": "send_signal"}},
     "client.cluster": {"Retry": {"": "patience=backoff"}},
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},
