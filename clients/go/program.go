@@ -66,6 +66,19 @@ func findProgram() (string, error) {
 	return program, err
 }
 
+// Command returns the program `barnabas` that this module's brokers use, with arguments.
+// `go run barnabas.test/barnabastest/barnabas` runs it.
+func Command(arguments ...string) (*exec.Cmd, error) {
+	program, err := findProgram()
+	if err != nil {
+		return nil, err
+	}
+	if program, err = exec.LookPath(program); err != nil {
+		return nil, fmt.Errorf("barnabas: %w; %s", err, installHint())
+	}
+	return exec.Command(program, arguments...), nil
+}
+
 // ownBundle returns this platform's bundle: its name, its checksum if there is one, and what downloads its archive.
 func ownBundle() (string, string, func() (string, error)) {
 	own := thisRelease()

@@ -17,17 +17,32 @@ function platform() {
   return `${isMusl ? "musl" : system}-${arch}`;
 }
 
+/** npm puts this package's own `barnabas` first on the PATH, which would only start itself again. */
+function onPath() {
+  const name = process.platform === "win32" ? "barnabas.exe" : "barnabas";
+  const files = (process.env.PATH ?? "").split(path.delimiter).map((folder) => path.join(folder, name));
+  const found = files.filter((file) => fs.existsSync(file) && fs.statSync(file).isFile());
+  const program = found.find((file) => path.basename(fs.realpathSync(file)) !== "cli.js" && !isShim(file));
+  if (found.length && !program) throw new Error(`there is no barnabas on the PATH; ${installHint()}`);
+  return program ?? "barnabas";
+}
+
+/** pnpm and Yarn install a script in place of a link. @param {string} file */
+function isShim(file) {
+  return path.dirname(file).endsWith(path.join("node_modules", ".bin"));
+}
+
 function findProgram() {
   if (process.env.BARNABAS_BIN) return process.env.BARNABAS_BIN;
   const sha256 = release.sha256[platform()];
-  if (!sha256) return "barnabas";
+  if (!sha256) return onPath();
   const name = `barnabas-${release.version}-${platform()}`;
   let manifest;
   try {
     manifest = require.resolve(`barnabas-testing-${platform()}/package.json`);
   } catch {
     process.emitWarning(`the bundle is missing, so the PATH's barnabas runs; ${installHint()}`);
-    return "barnabas";
+    return onPath();
   }
   return cachedProgram(name, sha256, path.join(path.dirname(manifest), `${name}.tar.gz`));
 }

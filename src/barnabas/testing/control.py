@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from difflib import get_close_matches
 from itertools import count
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
@@ -23,6 +23,9 @@ from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.node import Node
 from barnabas.testing.node_settings import Login
 
+if TYPE_CHECKING:
+    from barnabas.testing.exploration.remote import Explorations
+
 _BYTES_KEY: Final = "$base64"
 _CLIENT_SETTINGS: Final = ("bootstrap_servers", "confluent_config", "java_config", "kafka_python_config")
 _OPTIONAL_ADDRESSES: Final = (
@@ -32,6 +35,7 @@ _OPTIONAL_ADDRESSES: Final = (
     "schema_registry_url",
 )
 _NODE_FIELDS: Final = ("node_id", "port", "data_dir", "log_dirs")
+_EXPLORE: Final = ("explore.start", "explore.next", "explore.poll", "explore.cancel")
 _PYTHON_ONLY: Final = ("aiokafka_config", "schemas", "wait_for_records_async", "wait_until_consumed_async")
 
 
@@ -42,7 +46,7 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 def _methods(name: str) -> set[str]:
     """Return all JSON-RPC method names; the slow-to-import `schemas.*` only if `name` is none of the rest."""
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
-    known |= _public(Faults, "faults.") | _public(Rule, "rule.")
+    known |= _public(Faults, "faults.") | _public(Rule, "rule.") | set(_EXPLORE)
     if name not in known:
         from barnabas.testing.schemas import Schemas  # noqa: PLC0415
 
@@ -134,6 +138,7 @@ class Control:
         self._trial = trial
         self._handles = count(1)
         self._started: dict[int, _Started] = {}
+        self._explorations: Explorations | None = None
 
     def call(self, method: str, params: dict[str, Any]) -> object:
         """Run a JSON-RPC method and return its result as JSON values."""
@@ -143,6 +148,8 @@ class Control:
         params = {name: _from_json(name, value) for name, value in params.items()}
         if method == "start":
             return self._start(params)
+        if method in _EXPLORE:
+            return self._explore(method, params)
         handle = params.get("broker", 0)
         started: _Started = _take("broker", params, self._started)
         if method == "close" and not params:
@@ -154,7 +161,9 @@ class Control:
 
     def _start(self, options: dict[str, Any]) -> object:
         kafka = KafkaCluster(**options) if "brokers" in options else KafkaBroker(**options)
-        if self._trial:
+        if self._explorations and self._explorations.is_running:
+            kafka._trials = [self._explorations.including]
+        elif self._trial:
             kafka._trials = [self._trial.including]
         started, handle = _Started(kafka.start()), next(self._handles)
         self._started[handle] = started
@@ -164,8 +173,16 @@ class Control:
                 result[name] = getattr(kafka, name)
         return self._to_json(result, started)
 
+    def _explore(self, method: str, params: dict[str, Any]) -> object:
+        from barnabas.testing.exploration.remote import Explorations  # noqa: PLC0415 - slow to import
+
+        self._explorations = self._explorations or Explorations()
+        return _invoke(method, getattr(self._explorations, method.removeprefix("explore.")), params)
+
     def finish(self) -> None:
         """Report the open brokers' request counts and fault hits to `barnabas run`. Call before exiting."""
+        if self._explorations:
+            self._explorations.cancel()
         if self._trial:
             for started in list(self._started.values()):
                 self._trial.finish(started.kafka, is_left_open=True)

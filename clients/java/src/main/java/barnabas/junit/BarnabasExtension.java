@@ -69,6 +69,7 @@ final class BarnabasExtension
       }
     }
     prepareClass(context);
+    Exploration.beforeAll(context);
   }
 
   private static void prepareClass(ExtensionContext context) {
@@ -111,6 +112,7 @@ final class BarnabasExtension
   public void beforeTestExecution(ExtensionContext context) {
     injectInstanceFields(context);
     checkOptionsApply(context);
+    Exploration.isInTestMethod = true;
   }
 
   private static void injectInstanceFields(ExtensionContext context) {
@@ -256,6 +258,10 @@ final class BarnabasExtension
   // Before the AfterEach methods, whose clients need a working broker to close.
   @Override
   public void afterTestExecution(ExtensionContext context) {
+    Exploration.isInTestMethod = false;
+    if (Exploration.rerun != 0) {
+      Thread.interrupted(); // a rerun that was ended early must still clean up
+    }
     shared(context).forEach(TestBroker::recover);
   }
 
@@ -268,10 +274,11 @@ final class BarnabasExtension
     if (context.getExecutionException().isPresent()) { // a failed BeforeEach skips afterTestExecution
       shared(context).forEach(TestBroker::recover);
     }
+    Exploration.afterEach(context);
   }
 
   private static Throwable withReports(ExtensionContext context, Throwable failure) {
-    if (!(failure instanceof TestAbortedException)) {
+    if (!(failure instanceof TestAbortedException) && !Output.isMuted()) {
       Set<TestBroker> brokers = new LinkedHashSet<>(Stream.ofNullable(own(context)).toList());
       brokers.addAll(shared(context));
       String method = context.getTestMethod().map(one -> "." + one.getName()).orElse("");

@@ -6,6 +6,7 @@ import java.lang.annotation.Inherited;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
+import org.springframework.core.annotation.AliasFor;
 
 /**
  * Replaces the annotation of spring-kafka-test, with the same attributes and defaults: only the import
@@ -27,9 +28,11 @@ public @interface EmbeddedKafka {
   int count() default 1;
 
   /** Topics to create, with a replica on every broker. */
+  @AliasFor(annotation = Barnabas.class)
   String[] topics() default {};
 
   /** The partitions of each topic, and the default of {@code num.partitions}. */
+  @AliasFor(annotation = Barnabas.class)
   int partitions() default 2;
 
   /** Each broker's port; they must be consecutive. As in Spring, KRaft mode ignores them. */

@@ -87,10 +87,10 @@ final class Fields {
         ReflectionSupport.tryToReadFieldValue(field, instance).getOrThrow(IllegalStateException::new);
   }
 
-  static void write(Field field, Object instance, TestBroker broker) {
+  static void write(Field field, Object instance, Object value) {
     try {
       field.setAccessible(true);
-      field.set(instance, broker);
+      field.set(instance, value);
     } catch (IllegalAccessException e) {
       throw new ExtensionConfigurationException("@Barnabas cannot set " + field, e);
     }

@@ -67,7 +67,7 @@ record Options(Map<String, Object> given) {
     for (var kind : KINDS) {
       found.addAll(List.of(element.getDeclaredAnnotationsByType(kind)));
     }
-    if (!found.isEmpty() && element instanceof Class<?> type && type.isAnnotation()) {
+    if (!found.isEmpty() && element instanceof Class<?> type && type.isAnnotation() && type != EmbeddedKafka.class) {
       refuseAliases(type);
     }
   }

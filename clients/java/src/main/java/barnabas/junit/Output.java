@@ -4,6 +4,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.FileDescriptor;
 import java.io.FileOutputStream;
+import java.io.FilterOutputStream;
+import java.io.IOException;
 import java.io.PrintStream;
 import java.util.Collection;
 import java.util.List;
@@ -26,13 +28,65 @@ final class Output {
     }
   }
 
+  /** Drops what is written during a rerun. A logger may keep this stream, so later it passes all on. */
+  private static final class Muted extends FilterOutputStream {
+    Muted(PrintStream original) {
+      super(original);
+    }
+
+    @Override
+    public void write(int data) throws IOException {
+      write(new byte[] {(byte) data}, 0, 1);
+    }
+
+    @Override
+    public void write(byte[] data, int offset, int length) throws IOException {
+      if (!isMuted) {
+        out.write(data, offset, length);
+      }
+    }
+  }
+
+  private static volatile boolean isMuted;
+
   private Output() {}
+
+  static boolean isInGradle() {
+    return GRADLE_CONSOLE != null;
+  }
+
+  static boolean isMuted() {
+    return isMuted;
+  }
+
+  /** Drops the standard output and error until the result is run. */
+  static Runnable mute() {
+    PrintStream out = System.out;
+    PrintStream err = System.err;
+    System.setOut(new PrintStream(new Muted(out), true));
+    System.setErr(new PrintStream(new Muted(err), true));
+    isMuted = true;
+    return () -> {
+      isMuted = false;
+      System.setOut(out);
+      System.setErr(err);
+    };
+  }
+
+  static void show(String text) {
+    System.out.println(text);
+    showInGradle(text);
+  }
+
+  static void showInGradle(String text) {
+    if (GRADLE_CONSOLE != null && !isMuted) {
+      GRADLE_CONSOLE.println(text);
+    }
+  }
 
   static void warn(String text) {
     System.getLogger(TestBroker.class.getName()).log(System.Logger.Level.WARNING, text);
-    if (GRADLE_CONSOLE != null) {
-      GRADLE_CONSOLE.println("barnabas: warning: " + text);
-    }
+    showInGradle("barnabas: warning: " + text);
   }
 
   /** Attaches the report of each broker to the failure of a test. */

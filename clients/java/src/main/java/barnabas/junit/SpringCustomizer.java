@@ -19,8 +19,10 @@ import org.springframework.core.env.ConfigurableEnvironment;
 import org.springframework.core.env.EnumerablePropertySource;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.core.env.MutablePropertySources;
+import org.springframework.test.annotation.DirtiesContext.HierarchyMode;
 import org.springframework.test.context.ContextCustomizer;
 import org.springframework.test.context.MergedContextConfiguration;
+import org.springframework.test.context.TestContextManager;
 import org.springframework.test.context.junit.jupiter.SpringExtension;
 import org.springframework.test.context.support.TestPropertySourceUtils;
 import org.springframework.util.ClassUtils;
@@ -30,8 +32,9 @@ import org.springframework.util.ClassUtils;
  * share a cached context.
  *
  * @param field the static field that has the broker, or null if the context starts and owns one
+ * @param rerun gives each rerun of an exploration a context of its own
  */
-record SpringCustomizer(Options options, Field field) implements ContextCustomizer {
+record SpringCustomizer(Options options, Field field, int rerun) implements ContextCustomizer {
   private static final String SERVERS = "spring.kafka.bootstrap-servers";
   private static final Pattern ADDRESS_KEY =
       Pattern.compile("(?i)spring\\.(kafka|cloud\\.stream\\.kafka)\\..*(bootstrap.?servers|binder\\.brokers)]?");
@@ -63,7 +66,12 @@ record SpringCustomizer(Options options, Field field) implements ContextCustomiz
     if (isEmbedded || fields.size() > 1) {
       return null; // only the test knows which broker the application should use
     }
-    return new SpringCustomizer(Options.of(classes), fields.isEmpty() ? null : fields.get(0));
+    return new SpringCustomizer(Options.of(classes), fields.isEmpty() ? null : fields.get(0), Exploration.rerun);
+  }
+
+  /** Closes the cached context of a test class, if it has one, as DirtiesContext does. */
+  static void discard(Class<?> type) {
+    new TestContextManager(type).getTestContext().markApplicationContextDirty(HierarchyMode.EXHAUSTIVE);
   }
 
   static TestBroker broker(ExtensionContext context) {

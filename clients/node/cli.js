@@ -1,0 +1,26 @@
+#!/usr/bin/env node
+// `npx barnabas`: runs the command of this package's bundle, with its arguments and exit code.
+"use strict";
+
+const { spawn } = require("node:child_process");
+const { constants } = require("node:os");
+const { findProgram, installHint, repairHint } = require("./program.js");
+
+async function main() {
+  const program = await findProgram();
+  const child = spawn(program, process.argv.slice(2), { stdio: "inherit" });
+  // A terminal sends Ctrl-C to the command too, and a second one would cut its shutdown short.
+  process.on("SIGINT", () => process.stdin.isTTY || child.kill("SIGINT"));
+  process.on("SIGTERM", () => child.kill("SIGTERM"));
+  process.on("SIGHUP", () => child.kill("SIGHUP"));
+  child.on("exit", (code, signal) => process.exit(signal ? 128 + constants.signals[signal] : code));
+  child.on("error", (error) => fail(`${error.message}; ${repairHint(program) || installHint()}`));
+}
+
+/** @param {string} message */
+function fail(message) {
+  console.error(`barnabas: ${message}`);
+  process.exit(1);
+}
+
+main().catch((error) => fail(error.message));
