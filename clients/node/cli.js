@@ -6,8 +6,8 @@ const { spawn } = require("node:child_process");
 const { constants } = require("node:os");
 const { findProgram, installHint, repairHint } = require("./program.js");
 
-async function main() {
-  const program = await findProgram();
+function main() {
+  const program = findProgram();
   const child = spawn(program, process.argv.slice(2), { stdio: "inherit" });
   // A terminal sends Ctrl-C to the command too, and a second one would cut its shutdown short.
   process.on("SIGINT", () => process.stdin.isTTY || child.kill("SIGINT"));
@@ -23,4 +23,8 @@ function fail(message) {
   process.exit(1);
 }
 
-main().catch((error) => fail(error.message));
+try {
+  main();
+} catch (error) {
+  fail(/** @type {Error} */ (error).message);
+}

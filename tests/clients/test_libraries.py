@@ -165,3 +165,22 @@ def test_fault_exploration_finds_a_duplicate_record_only_without_idempotence(clo
     assert "stored 2 times" in clone.shell(f"IDEMPOTENT=false {replay}", folder, code=1)
     output = clone.shell(f"IDEMPOTENT=true {explore}", folder)
     assert "drop_response:Produce: safe" in output, output
+
+
+def test_junit_reruns_each_kind_of_test_and_reports_those_that_cannot_be_repeated(clone, java, tmp_path):
+    folder = shutil.copytree(PROGRAMS.with_name("projects") / "reruns", tmp_path / "project")
+    shutil.copy(java / "pom.xml", folder)
+    output = clone.shell("mvn -B test -Dbarnabas.explore -Dbarnabas.explore.timeout=20", folder, code=1)
+    assert "Tests run: 6, Failures: 2, Errors: 0" in output, output
+    assert output.count("not explored: it sent no request that a fault") == 3
+    for text in "barnabas run --explore", "expected: <1> but was: <2>", "it did not finish within 20 s":
+        assert text in output, output
+    output = clone.shell("mvn -B test -Dbarnabas.explore -Dbarnabas.explore.kind=all", folder, code=1)
+    assert "barnabas.explore.kind is unknown" in output
+
+
+def test_npx_and_go_run_start_the_command_with_its_arguments_and_exit_code(clone, node, go):
+    arguments = "run -- sh -c 'echo \"$0\"; exit 7' 'a b'"
+    assert clone.shell(f"npx --no barnabas {arguments}", node, code=7) == "a b\n"
+    clone.shell("go build -o built barnabas.test/barnabastest/barnabas", go)
+    assert clone.shell(f"./built {arguments}", go, code=7) == "a b\n"

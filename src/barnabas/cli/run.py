@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import click
@@ -18,7 +19,7 @@ from barnabas.cli.output import print_notice, warn_once
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import exiting_at_stop_signals, run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
-from barnabas.testing.exploration import shared_trial
+from barnabas.testing.exploration import page, shared_trial
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain
 from barnabas.testing.exploration.findings import options as fault_options
@@ -44,12 +45,18 @@ _OF_EXPLORATION = (
     "explore_topic",
     "explore_client",
     "explore_jobs",
+    "explore_report",
 )
 _NOT_REPLAYED = ("arguments", "explore", *_OF_EXPLORATION)
 _OF_ANY_BROKER = (*_NOT_REPLAYED, "fault", "report")
 # A command that needs one of these fails without it. Without any other option, it may pass and prove nothing.
 _PROVISIONS = ("topics", "seed", "port", "container_listener", "console", "schema_registry")
 _REPORTS_MAX = 5
+_SPLIT_HINT = (
+    "the command started a broker of its own, and also used the one in KAFKA_BOOTSTRAP_SERVERS, which Spring "
+    "binds to kafka.bootstrap-servers. If it passes alone, unset that variable: "
+    "barnabas run -- env -u KAFKA_BOOTSTRAP_SERVERS COMMAND"
+)
 _CACHE_HINT = (
     "it must use a Kafka client with KAFKA_BOOTSTRAP_SERVERS or a library's broker, "
     "and cache no test results (go test -count=1, gradle --rerun)"
@@ -170,6 +177,7 @@ _CACHE_HINT = (
     metavar="N",
     help="Reruns at a time, for a command that shares no file, port or database with itself.",
 )
+@click.option("--explore-report", metavar="FILE", help="Write an HTML page with a timeline of each finding.")
 @click.option("--fault", metavar="FAULT", help="Inject one fault, as --explore prints it.")
 @click.argument("arguments", metavar="-- COMMAND [ARGS]...", nargs=-1, required=True, type=click.UNPROCESSED)
 def command(
@@ -188,6 +196,7 @@ def command(
     explore_topic: tuple[str, ...] = (),
     explore_client: tuple[str, ...] = (),
     explore_jobs: int = 1,
+    explore_report: str | None = None,
     fault: str | None = None,
     arguments: tuple[str, ...],
     **given: Any,
@@ -228,6 +237,7 @@ def command(
         scope = Scope(kinds=parse_kinds(explore_kinds), topics=explore_topic, clients=explore_client)
         if not explore_timeout > 0:
             raise ValueError("--explore-timeout must be a number")
+        report_path = None if explore_report is None else page.prepare(explore_report)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     is_judged = injected is not None and injected.kind != REQUESTS
@@ -245,6 +255,7 @@ def command(
                 accepted,
                 scope=scope,
                 jobs=explore_jobs,
+                report_path=report_path,
             )
     click.get_current_context().exit(code)
 
@@ -339,6 +350,8 @@ class _Runs:
             if code and self.wants_reports:
                 click.echo(self.report(kafka), err=True)
         _check_options_applied(self.trial, has_passed=not code)
+        if code and not fault and self.trial.guests and self.trial.is_used:
+            _warn(_SPLIT_HINT)
         if fault and fault.is_injected and not self.is_hit and not self.trial.lost:
             _warn(f"no request met the fault {fault.option}")
         return code, seconds
@@ -441,6 +454,7 @@ def _explore(
     *,
     scope: Scope,
     jobs: int,
+    report_path: Path | None,
 ) -> int:
     """Rerun the command with up to `budget` faults, and return an exit code.
 
@@ -452,9 +466,10 @@ def _explore(
         return shlex.join(["barnabas", "run", *_given_options(), "--fault", fault.option, "--", *arguments])
 
     def show(text: str) -> None:
+        shown.append(text)
         click.echo(f"explore: {text}", err=True)
 
-    seen, lost = runs.seen, runs.trial.lost
+    seen, lost, shown = runs.seen, runs.trial.lost, list[str]()
     plan = choose(seen, runs.histories, scope)
     with closing(_Reruns(runs, arguments, timeout_s)) as reruns, exiting_at_stop_signals():
         findings = search(
@@ -471,6 +486,7 @@ def _explore(
             jobs=jobs,
         )
     causes = findings.by_cause()
+    del shown[: None if findings.is_repeatable else -1]  # the page has the summary, and why it had to stop
     show(
         f"{findings.tried} fault(s) injected; {len(findings.broken)} broke the command, "
         f"for {len(causes)} cause(s); {len(findings.safe)} safe, {len(findings.unjudged)} not judged, "
@@ -495,6 +511,9 @@ def _explore(
     if findings.is_repeatable and not (findings.tried or findings.broken):
         hint = "choose other kinds or filters" if by_api(seen) and not plan.faults else _CACHE_HINT
         show(f"the command sent no request that a fault could hit; {hint}")
+    if report_path:
+        section = page.Section(shlex.join(arguments), shown, page.found(findings, replay))
+        page.write(report_path, [section.html()])
     return 0 if findings.is_repeatable and findings.tried and not findings.broken else EXIT_FAILURE
 
 

@@ -54,6 +54,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
             metavar="PATTERN",
             help=f"place faults only at {what}, or with a leading ! not there; may be repeated",
         )
+    add("--kafka-explore-report", metavar="FILE", help="write an HTML page with a timeline of each finding")
     add(
         "--kafka-fault",
         metavar="FAULT",
@@ -74,7 +75,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _fault_plugin(given: Any) -> object:
-    from barnabas.testing.exploration import fault, findings, planning, pytest_hooks  # noqa: PLC0415
+    from barnabas.testing.exploration import fault, findings, page, planning, pytest_hooks  # noqa: PLC0415
 
     if given.kafka_fault and given.kafka_explore:
         raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
@@ -92,10 +93,12 @@ def _fault_plugin(given: Any) -> object:
         accepted = [findings.check_acceptance(text) for text in given.kafka_explore_accept]
         option = "--kafka-explore-kinds"
         kinds = planning.parse_kinds(given.kafka_explore_kinds)
+        option = "--kafka-explore-report"
+        report_path = page.prepare(given.kafka_explore_report) if given.kafka_explore_report else None
     except ValueError as error:
         raise pytest.UsageError(f"{option}: {error}") from None
     scope = planning.Scope(kinds=kinds, topics=given.kafka_explore_topic, clients=given.kafka_explore_client)
-    return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope)
+    return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope, report_path)
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:

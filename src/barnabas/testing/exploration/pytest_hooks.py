@@ -20,6 +20,7 @@ from typing import Any, Final
 import pytest
 from _pytest.runner import runtestprotocol
 
+from barnabas.testing.exploration import page
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, options
 from barnabas.testing.exploration.history import History
@@ -299,9 +300,11 @@ class Explorer(Rerunner):
         timeout_s: float,
         accepted: Sequence[str] = (),
         scope: Scope | None = None,
+        report_path: Path | None = None,
     ) -> None:
         super().__init__(fixtures_of, timeout_s)
         self._budget, self._accepted, self._scope = budget, accepted, scope or Scope()
+        self._report_path = report_path
         self._tests: set[str] = set()
         self._results: dict[str, dict[str, Any]] = {}
 
@@ -352,7 +355,10 @@ class Explorer(Rerunner):
         ]
         if not plan.faults:
             notes.append("not explored: it sent no request that a fault of these kinds could hit")
+        found = page.found(findings, partial(_command, item)) if self._report_path else []
+        section = page.Section(item.nodeid, [page.totals(findings), *notes], found)
         vars(reports[1])["kafka_explore"] = {
+            "html": section.html() if self._report_path else "",
             "tried": findings.tried,
             "runs": findings.runs,
             "breaking": len(findings.broken),
@@ -382,6 +388,8 @@ class Explorer(Rerunner):
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_xdist_worker = hasattr(session.config, "workerinput")
+        if self._report_path and not is_xdist_worker:
+            page.write(self._report_path, [self._results[name]["html"] for name in sorted(self._results)])
         if not (session.exitstatus or is_xdist_worker) and self._why_inconclusive():
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 

@@ -112,7 +112,8 @@ def _marks(history: History, record: Record | None, label: str) -> dict[int, str
             if one.place == record.event.place and one.offset > record.offset
         ]
         for one in (*history.deliveries(record), *outputs, *commits[:1]):
-            marks.setdefault(one.number, f"{label}: {name}")
+            if not (label == "lost" and one.kind == "stored"):  # that is another record of its key
+                marks.setdefault(one.number, f"{label}: {name}")
     return marks
 
 
@@ -144,7 +145,7 @@ def _row(event: Event, first: Event, marks: dict[int, str], decisive: Collection
     return Row(
         text.format(
             place=f"{event.topic}-{event.partition}",
-            offsets=f"{event.offset} to {last}" if last > event.offset else f"at {event.offset}",
+            offsets=f"at {event.offset} to {last}" if last > event.offset else f"at {event.offset}",
             offset=event.offset,
             count=event.count,
             detail=event.detail,

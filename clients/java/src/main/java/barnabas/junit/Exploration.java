@@ -88,6 +88,13 @@ final class Exploration {
         });
   }
 
+  /** Called for a broker from a builder, whose test may have no extension to explore it. */
+  static void warnIfUnseen() {
+    if (rerun == 0 && !isInTestMethod && !System.getProperty(EXPLORE, "false").equalsIgnoreCase("false")) {
+      Output.warn("a broker from a builder is explored only if its test has @Barnabas and starts it in each run");
+    }
+  }
+
   private static boolean isOn(String value) {
     if (!value.matches("(?i)|true|false")) {
       throw new ExtensionConfigurationException(

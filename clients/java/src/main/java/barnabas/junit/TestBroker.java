@@ -347,6 +347,7 @@ public final class TestBroker extends Node implements AutoCloseable {
 
     /** Starts the broker and returns once it serves clients. */
     public TestBroker start() {
+      Exploration.warnIfUnseen();
       return start(null);
     }
 
