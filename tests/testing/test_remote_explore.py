@@ -1,4 +1,4 @@
-"""The `explore.*` methods of the test server, the HTML report, and a command that is split over two brokers."""
+"""The `explore.*` methods of the test server, the HTML report, and a command split over two brokers."""
 
 import re
 import sys
@@ -160,7 +160,10 @@ def test_pytest_writes_one_report_for_all_tests(tmp_path, workers):
     command = [sys.executable, "-m", "pytest", workers, *options.split(), "--kafka-explore-report=r.html"]
     assert run(*command, cwd=tmp_path).returncode == 1
     text = (tmp_path / "r.html").read_text()
-    assert re.findall(r"(?s)placed_once\[(\w+)\]\s+<span.*?>(\d) finding", text) == [("bug", "1"), ("fix", "0")]
+    assert re.findall(r"(?s)placed_once\[(\w+)\]\s+<span.*?>(\d) finding", text) == [
+        ("bug", "1"),
+        ("fix", "0"),
+    ]
 
 
 @pytest.mark.slow

@@ -98,7 +98,7 @@ def _fault_plugin(given: Any) -> object:
     except ValueError as error:
         raise pytest.UsageError(f"{option}: {error}") from None
     scope = planning.Scope(kinds=kinds, topics=given.kafka_explore_topic, clients=given.kafka_explore_client)
-    return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope, report_path)
+    return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope, report_path=report_path)
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:

@@ -300,6 +300,7 @@ class Explorer(Rerunner):
         timeout_s: float,
         accepted: Sequence[str] = (),
         scope: Scope | None = None,
+        *,
         report_path: Path | None = None,
     ) -> None:
         super().__init__(fixtures_of, timeout_s)

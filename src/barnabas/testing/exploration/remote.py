@@ -21,7 +21,14 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.testing import arguments
 from barnabas.testing.exploration import page
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, excerpt, explain, options
+from barnabas.testing.exploration.findings import (
+    ENDED_EARLY,
+    Outcome,
+    check_acceptance,
+    excerpt,
+    explain,
+    options,
+)
 from barnabas.testing.exploration.planning import Scope, choose, parse_kinds
 from barnabas.testing.exploration.request_plan import unplanned
 from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of

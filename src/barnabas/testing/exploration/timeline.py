@@ -1,4 +1,4 @@
-"""Lays out the histories of a finding in three lanes: input delivered, output stored or refused, and commits."""
+"""Lays out the histories of a finding in three lanes: input, output and commits."""
 
 from __future__ import annotations
 
