@@ -128,7 +128,9 @@ class _Test:
         accepted: Sequence[str],
         report: Callable[[page.Section], None] | None,
     ) -> str | None:
-        def finish(notes: list[str], failure: str | None = None, found: Sequence[page.Finding] = ()) -> Any:
+        def finish(
+            notes: list[str], failure: str | None = None, found: Sequence[page.Finding] = ()
+        ) -> str | None:
             self.lines += notes
             if report:
                 report(page.Section(self.name, notes, found))
@@ -272,7 +274,9 @@ class Explorations:
     @contextmanager
     def including(self, kafka: _Kafka) -> Iterator[None]:
         """Make a started broker part of the run that is under way."""
-        _, run = self._current()
+        if not (run := (test := self._test) and test.run):  # a thread that outlived its run
+            yield
+            return
         run.brokers.append(kafka)
         with run.trial.including(kafka):
             yield
