@@ -1,4 +1,4 @@
-"""The `explore.*` methods of the test server, the HTML report, and a command split over two brokers."""
+"""The `explore.*` methods of the test server, and the HTML report."""
 
 import re
 import sys
@@ -15,7 +15,6 @@ from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.timeline import COMMITS, INPUT, OUTPUT, timelines
 from barnabas.testing.processes import wait_while
 from tests.support.user_commands import run
-from tests.testing.test_run_explore import OWN_SERVER, SEND, USES_THE_VARIABLE, shell
 
 MARKUP = "<img src=x>"
 LOST_RESPONSE = {"kinds": "requests", "budget": 2}
@@ -142,16 +141,6 @@ def test_a_report_never_keeps_the_result_of_an_earlier_exploration(tmp_path):
 
 
 @pytest.mark.slow
-def test_run_writes_the_report(tmp_path):
-    (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
-    options = "--explore --explore-kinds requests --explore-budget 2 --explore-report r.html"
-    assert shell(tmp_path, f"barnabas run --topic orders {options} python app.py bug").returncode == 1
-    text = (tmp_path / "r.html").read_text()
-    for part in "2 fault(s) injected", "barnabas run --topic orders --fault drop_resp", "<mark>repeated":
-        assert part in text
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("workers", ["-n0", "-n1"])
 def test_pytest_writes_one_report_for_all_tests(tmp_path, workers):
     example = Path(__file__).parents[2] / "examples/test_explore.py"
@@ -164,17 +153,3 @@ def test_pytest_writes_one_report_for_all_tests(tmp_path, workers):
         ("bug", "1"),
         ("fix", "0"),
     ]
-
-
-@pytest.mark.slow
-def test_a_command_that_is_split_over_two_brokers_is_shown_the_variable_and_a_way_out(tmp_path):
-    (tmp_path / "app.py").write_text(f"""{SEND}{OWN_SERVER}
-producer = ck.Producer({{"bootstrap.servers": os.environ.get("KAFKA_BOOTSTRAP_SERVERS", servers)}})
-producer.produce("orders", "x")
-producer.flush()
-call("wait_for_records", broker=1, topic="orders", timeout=1)
-""")
-    done = shell(tmp_path, "barnabas run python app.py")
-    assert done.returncode == 1
-    way_out = re.search("unset that variable: (.*KAFKA_BOOTSTRAP_SERVERS) COMMAND", done.stdout)[1]
-    assert shell(tmp_path, f"{way_out} python app.py").returncode == 0

@@ -256,3 +256,27 @@ def test_the_explore_fault_and_override_options_exit_with_the_expected_code_and_
 ):
     done = shell(tmp_path, f"barnabas run {arguments}")
     assert (done.returncode, text in done.stdout) == (code, True), done.stdout
+
+
+@pytest.mark.slow
+def test_the_html_report_has_the_summary_the_replay_and_a_timeline(tmp_path):
+    (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
+    options = "--explore --explore-kinds requests --explore-budget 2 --explore-report r.html"
+    assert shell(tmp_path, f"barnabas run --topic orders {options} python app.py bug").returncode == 1
+    text = (tmp_path / "r.html").read_text()
+    for part in "2 fault(s) injected", "barnabas run --topic orders --fault drop_resp", "<mark>repeated":
+        assert part in text
+
+
+@pytest.mark.slow
+def test_a_command_that_is_split_over_two_brokers_is_shown_the_variable_and_a_way_out(tmp_path):
+    (tmp_path / "app.py").write_text(f"""{SEND}{OWN_SERVER}
+producer = ck.Producer({{"bootstrap.servers": os.environ.get("KAFKA_BOOTSTRAP_SERVERS", servers)}})
+producer.produce("orders", "x")
+producer.flush()
+call("wait_for_records", broker=1, topic="orders", timeout=1)
+""")
+    done = shell(tmp_path, "barnabas run python app.py")
+    assert done.returncode == 1
+    way_out = re.search("unset that variable: (.*KAFKA_BOOTSTRAP_SERVERS) COMMAND", done.stdout)[1]
+    assert shell(tmp_path, f"{way_out} python app.py").returncode == 0

@@ -166,11 +166,11 @@ final class Exploration {
 
   private static void explore(Rerun test, Map<String, Object> params) {
     TestServer server = TestServer.shared();
+    Output.show("explore: " + params.get("test"));
     JsonObject step = server.call("explore.start", params).getAsJsonObject();
     try {
       while (true) {
-        TestServer.stream(step.get("lines"))
-            .forEach(line -> Output.show("explore " + params.get("test") + ": " + line.getAsString()));
+        TestServer.stream(step.get("lines")).forEach(line -> Output.show("explore: " + line.getAsString()));
         if (step.get("is_done").getAsBoolean()) {
           break;
         }
