@@ -173,7 +173,7 @@ def test_junit_reruns_each_kind_of_test_and_reports_those_that_cannot_be_repeate
     output = clone.shell("mvn -B test -Dbarnabas.explore -Dbarnabas.explore.timeout=20", folder, code=1)
     assert "Tests run: 6, Failures: 2, Errors: 0" in output, output
     assert output.count("not explored: it sent no request that a fault") == 3
-    for text in "barnabas run --explore", "expected: <1> but was: <2>", "it did not finish within 20 s":
+    for text in "barnabas run --explore", "expected: <1> but was: <2>", "it did not finish within":
         assert text in output, output
     output = clone.shell("mvn -B test -Dbarnabas.explore -Dbarnabas.explore.kind=all", folder, code=1)
     assert "barnabas.explore.kind is unknown" in output

@@ -75,7 +75,7 @@ def test_a_test_that_cannot_be_repeated_or_starts_no_broker_is_pointed_to_run(co
 
 
 def test_a_run_is_ended_at_its_time_limit_and_a_new_exploration_replaces_one_under_way(control):
-    control.call("explore.start", {"test": "a"})
+    control.call("explore.start", {"test": "a", "timeout": 1e-9, "first_run": 600})
     assert control.call("explore.poll", {}) is None
     control.call("explore.start", {"test": "b", "timeout": 0.01})
     wait_while(lambda: not control.call("explore.poll", {}))

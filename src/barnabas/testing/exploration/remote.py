@@ -69,7 +69,7 @@ class _Test:
         steps: the responses for the library, or an error for it.
         endings: the library's failure and details of each run, or None to abandon the exploration.
         run: the one under way.
-        seen, brokers, seconds: of the latest run.
+        seen, brokers: of the latest run.
     """
 
     name: str
@@ -80,7 +80,6 @@ class _Test:
     run: _Run | None = None
     seen: Seen = field(default_factory=dict)
     brokers: int = 0
-    seconds: float = 0
 
     def work(self, job: Callable[[], str | None]) -> None:
         try:
@@ -97,7 +96,7 @@ class _Test:
             lines, self.lines = self.lines, []
             self.steps.put({"is_done": False, "lines": lines})
             ending = self.endings.get()
-            self.run, self.brokers, self.seconds = None, len(run.brokers), now_s() - run.began_s
+            self.run, self.brokers = None, len(run.brokers)
             for kafka in run.brokers:
                 trial.finish(kafka)
             is_hit, self.seen = trial.collect()
@@ -140,7 +139,7 @@ class _Test:
             return finish([f"not explored: {_NOT_REPEATABLE}"], f"{_NOT_REPEATABLE}\n{excerpt(base.details)}")
         if not self.brokers:
             return finish([f"not explored: its rerun started no broker. If it shares one, {_WAY_OUT}"])
-        seen, rerun = self.seen, partial(self.rerun, timeout_s + 2 * self.seconds)
+        seen, rerun = self.seen, partial(self.rerun, timeout_s)
         plan = choose(seen, base.histories, scope)
         findings = search(
             plan.faults,
@@ -200,6 +199,7 @@ class Explorations:
         accept: Sequence[str] = (),
         budget: int = 50,
         timeout: float = 60,
+        first_run: float = 0,
         report: str | None = None,
         fault: str | None = None,
     ) -> dict[str, Any]:
@@ -207,6 +207,7 @@ class Explorations:
         new = _Test(name=arguments.text("test", test), command=_texts("replay", replay) or [""])
         if not 0 < arguments.seconds("timeout", timeout) <= 86_400:
             raise ValueError("timeout must be positive and within a day")
+        limit_s = timeout + 2 * max(0, arguments.seconds("first_run", first_run))
         scope = Scope(
             kinds=parse_kinds(arguments.text("kinds", kinds)),
             topics=_texts("topics", topics),
@@ -218,7 +219,7 @@ class Explorations:
             if arguments.text("report", report) not in self._pages:
                 self._pages[report] = page.prepare(report), []
             write = partial(_add_section, *self._pages[report])
-        job = partial(new.explore, scope, arguments.integer("budget", budget, 1), timeout, accepted, write)
+        job = partial(new.explore, scope, arguments.integer("budget", budget, 1), limit_s, accepted, write)
         if fault is not None:
             job = partial(new.replay, Fault.parse(arguments.text("fault", fault)))
         with self._lock:

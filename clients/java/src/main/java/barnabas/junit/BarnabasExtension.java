@@ -73,6 +73,7 @@ final class BarnabasExtension
   }
 
   private static void prepareClass(ExtensionContext context) {
+    Exploration.startClock();
     Fields.injectStatic(context);
     if (ClassBroker.isNeeded(context)) {
       ClassBroker.of(context);
@@ -95,6 +96,7 @@ final class BarnabasExtension
 
   @Override
   public void beforeEach(ExtensionContext context) {
+    Exploration.startClock();
     injectInstanceFields(context);
     shared(context).forEach(broker -> broker.send("clear_report", Map.of()));
   }

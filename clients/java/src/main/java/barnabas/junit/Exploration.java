@@ -8,6 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.TestInstance;
@@ -36,9 +37,15 @@ final class Exploration {
   /** Whether a test method is running, as opposed to its set-up or tear-down. */
   static volatile boolean isInTestMethod;
 
+  private static final AtomicLong BEGAN_NS = new AtomicLong();
   private static int reruns;
 
   private Exploration() {}
+
+  /** Starts timing a test with its set-up, unless that has begun. Its time sets the limit of its reruns. */
+  static void startClock() {
+    BEGAN_NS.compareAndSet(0, System.nanoTime());
+  }
 
   /** Closes a rerun's Spring context when its class ends, which is before a static field's broker closes. */
   static void beforeAll(ExtensionContext context) {
@@ -50,6 +57,7 @@ final class Exploration {
 
   /** Explores a test that has passed, once all other extensions are done with it. */
   static void afterEach(ExtensionContext context) {
+    long beganNs = BEGAN_NS.getAndSet(0);
     String fault = context.getConfigurationParameter(FAULT).orElse(null);
     boolean explores = context.getConfigurationParameter(EXPLORE).filter(Exploration::isOn).isPresent();
     if (rerun != 0 || (fault == null && !explores)) {
@@ -68,6 +76,7 @@ final class Exploration {
     }
     Map<String, Object> params = params(context, annotations);
     params.put("fault", fault);
+    params.put("first_run", beganNs == 0 ? 0 : (System.nanoTime() - beganNs) / 1e9);
     Rerun test;
     try {
       test = new Rerun(context, fault == null);
