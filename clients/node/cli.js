@@ -7,8 +7,12 @@ const { constants } = require("node:os");
 const { findProgram, installHint, repairHint } = require("./program.js");
 
 function main() {
+  if (process.env.BARNABAS_NPX_PID === String(process.ppid)) {
+    throw new Error("this command would start itself; set BARNABAS_BIN to the path of Barnabas itself");
+  }
   const program = findProgram();
-  const child = spawn(program, process.argv.slice(2), { stdio: "inherit" });
+  const env = { ...process.env, BARNABAS_NPX_PID: String(process.pid) };
+  const child = spawn(program, process.argv.slice(2), { stdio: "inherit", env });
   // A terminal sends Ctrl-C to the command too, and a second one would cut its shutdown short.
   process.on("SIGINT", () => process.stdin.isTTY || child.kill("SIGINT"));
   process.on("SIGTERM", () => child.kill("SIGTERM"));

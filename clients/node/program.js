@@ -21,10 +21,20 @@ function platform() {
 function onPath() {
   const name = process.platform === "win32" ? "barnabas.exe" : "barnabas";
   const files = (process.env.PATH ?? "").split(path.delimiter).map((folder) => path.join(folder, name));
-  const found = files.filter((file) => fs.existsSync(file) && fs.statSync(file).isFile());
+  const found = files.filter(isExecutable);
   const program = found.find((file) => path.basename(fs.realpathSync(file)) !== "cli.js" && !isShim(file));
   if (found.length && !program) throw new Error(`there is no barnabas on the PATH; ${installHint()}`);
   return program ?? "barnabas";
+}
+
+/** @param {string} file */
+function isExecutable(file) {
+  try {
+    fs.accessSync(file, fs.constants.X_OK);
+    return fs.statSync(file).isFile();
+  } catch {
+    return false;
+  }
 }
 
 /** pnpm and Yarn install a script in place of a link. @param {string} file */
@@ -33,6 +43,7 @@ function isShim(file) {
 }
 
 function findProgram() {
+  if (process.env.BARNABAS_BIN === "barnabas") return onPath();
   if (process.env.BARNABAS_BIN) return process.env.BARNABAS_BIN;
   const sha256 = release.sha256[platform()];
   if (!sha256) return onPath();

@@ -179,8 +179,22 @@ def test_junit_reruns_each_kind_of_test_and_reports_those_that_cannot_be_repeate
     assert "barnabas.explore.kind is unknown" in output
 
 
+def test_junit_says_so_when_it_has_explored_nothing(clone, java, tmp_path):
+    folder = shutil.copytree(PROGRAMS.with_name("projects") / "reruns", tmp_path / "project")
+    shutil.copy(java / "pom.xml", folder)
+    one = "mvn -B test '-Dtest=RerunsTest#hasAFresh*'"
+    assert "no fault hit a request" in clone.shell(f"{one} -Dbarnabas.explore", folder, code=1)
+    output = clone.shell(f"{one} -Dbarnabas.explor -Dbarnabas.explore.kinds=all -Dbarnabas.version=1", folder)
+    assert sorted(re.findall(r"(\S+) has no effect", output)) == ["barnabas.explor", "barnabas.explore.kinds"]
+    output = clone.shell("mvn -B test -Dtest=RunsOnce -Dbarnabas.explore", folder, code=1)
+    assert "JUnit skipped the rerun" in output
+
+
 def test_npx_and_go_run_start_the_command_with_its_arguments_and_exit_code(clone, node, go):
     arguments = "run -- sh -c 'echo \"$0\"; exit 7' 'a b'"
-    assert clone.shell(f"npx --no barnabas {arguments}", node, code=7) == "a b\n"
+    for setting in "", "BARNABAS_BIN=barnabas":
+        assert clone.shell(f"{setting} npx --no -- barnabas {arguments}", node, code=7) == "a b\n"
+    itself = "BARNABAS_BIN=$PWD/node_modules/.bin/barnabas npx --no -- barnabas --version"
+    assert "would start itself" in clone.shell(itself, node, code=1)
     clone.shell("go build -o built barnabas.test/barnabastest/barnabas", go)
     assert clone.shell(f"./built {arguments}", go, code=7) == "a b\n"

@@ -70,6 +70,7 @@ class _Test:
         endings: the library's failure and details of each run, or None to abandon the exploration.
         run: the one under way.
         seen, brokers: of the latest run.
+        tried: how many faults hit a request.
     """
 
     name: str
@@ -80,11 +81,12 @@ class _Test:
     run: _Run | None = None
     seen: Seen = field(default_factory=dict)
     brokers: int = 0
+    tried: int = 0
 
     def work(self, job: Callable[[], str | None]) -> None:
         try:
             failure = job()
-            self.steps.put({"is_done": True, "lines": self.lines, "failure": failure})
+            self.steps.put({"is_done": True, "lines": self.lines, "failure": failure, "tried": self.tried})
         except Exception as error:
             self.steps.put(error)
 
@@ -154,6 +156,7 @@ class _Test:
             scope=scope,
             is_one_test=True,
         )
+        self.tried = findings.tried
         notes = [page.totals(findings), *findings.summary(plan, "the budget")]
         notes += [f"accepted: {fault.option}" for fault in findings.known]
         notes += [f"accepting {one} matched no finding" for one in findings.unneeded(accepted)]

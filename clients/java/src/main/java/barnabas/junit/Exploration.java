@@ -8,6 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.BeforeAll;
@@ -38,7 +39,9 @@ final class Exploration {
   static volatile boolean isInTestMethod;
 
   private static final AtomicLong BEGAN_NS = new AtomicLong();
+  private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
   private static int reruns;
+  private static boolean hasResult; // a fault has hit a request in this JVM, or an exploration has failed
 
   private Exploration() {}
 
@@ -60,7 +63,11 @@ final class Exploration {
     long beganNs = BEGAN_NS.getAndSet(0);
     String fault = context.getConfigurationParameter(FAULT).orElse(null);
     boolean explores = context.getConfigurationParameter(EXPLORE).filter(Exploration::isOn).isPresent();
-    if (rerun != 0 || (fault == null && !explores)) {
+    if (rerun != 0) {
+      return;
+    }
+    if (fault == null && !explores) {
+      warnIfMeant(context);
       return;
     }
     List<Class<?>> classes = Options.classes(context);
@@ -85,12 +92,16 @@ final class Exploration {
           "Exploration needs the test dependency org.junit.platform:junit-platform-launcher", e);
     }
     boolean keepsContext = keepsState(context);
+    ExtensionContext.Store root = context.getRoot().getStore(NAMESPACE);
     atEnd(
         context,
         () -> {
           if (context.getExecutionException().isEmpty()) {
             if (!keepsContext) {
               discardContext(classes); // frees its ports and its database
+            }
+            if (fault == null) {
+              root.put(EXPLORE, new Fields.Held(null, Exploration::requireResult));
             }
             explore(test, params);
           }
@@ -101,6 +112,27 @@ final class Exploration {
   static void warnIfUnseen() {
     if (rerun == 0 && !isInTestMethod && !System.getProperty(EXPLORE, "false").equalsIgnoreCase("false")) {
       Output.warn("a broker from a builder is explored only if its test has @Barnabas and starts it in each run");
+    }
+  }
+
+  /** Warns once of a property that looks like a request to explore. Other names may be the project's own. */
+  private static void warnIfMeant(ExtensionContext context) {
+    if (context.getConfigurationParameter(EXPLORE).isPresent() || HAS_WARNED.getAndSet(true)) {
+      return;
+    }
+    System.getProperties().stringPropertyNames().stream()
+        .filter(name -> name.matches("(?i)barnabas[._-](ex[pl]|fau).*"))
+        .forEach(name -> Output.warn("%s has no effect without -D%s or -D%s".formatted(name, EXPLORE, FAULT)));
+  }
+
+  /** Fails the run if it proved nothing, as pytest and `barnabas run` do. */
+  private static void requireResult() {
+    if (!hasResult) {
+      String text =
+          "The exploration fails because no fault hit a request. Check its kinds, topics and clients, "
+              + "and the lines that say \"not explored\".";
+      Output.showInGradle(text);
+      throw new AssertionError(text);
     }
   }
 
@@ -194,6 +226,7 @@ final class Exploration {
         Thread.currentThread().interrupt();
       }
     }
+    hasResult |= step.get("tried").getAsInt() > 0 || !step.get("failure").isJsonNull();
     if (!step.get("failure").isJsonNull()) {
       AssertionError failure = new AssertionError(step.get("failure").getAsString());
       failure.setStackTrace(new StackTraceElement[] {test.frame()});

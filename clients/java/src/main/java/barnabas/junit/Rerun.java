@@ -105,6 +105,11 @@ final class Rerun {
     TestExecutionListener listener =
         new TestExecutionListener() {
           @Override
+          public void executionSkipped(TestIdentifier test, String reason) {
+            failure.compareAndSet(null, new AssertionError("JUnit skipped the rerun: " + reason));
+          }
+
+          @Override
           public void executionFinished(TestIdentifier test, TestExecutionResult result) {
             result.getThrowable().ifPresent(error -> failure.compareAndSet(null, error));
           }
