@@ -69,9 +69,11 @@ final class BarnabasExtension
       }
     }
     prepareClass(context);
+    Exploration.beforeAll(context);
   }
 
   private static void prepareClass(ExtensionContext context) {
+    Exploration.startClock();
     Fields.injectStatic(context);
     if (ClassBroker.isNeeded(context)) {
       ClassBroker.of(context);
@@ -94,6 +96,7 @@ final class BarnabasExtension
 
   @Override
   public void beforeEach(ExtensionContext context) {
+    Exploration.startClock();
     injectInstanceFields(context);
     shared(context).forEach(broker -> broker.send("clear_report", Map.of()));
   }
@@ -111,6 +114,7 @@ final class BarnabasExtension
   public void beforeTestExecution(ExtensionContext context) {
     injectInstanceFields(context);
     checkOptionsApply(context);
+    Exploration.isInTestMethod = true;
   }
 
   private static void injectInstanceFields(ExtensionContext context) {
@@ -256,6 +260,10 @@ final class BarnabasExtension
   // Before the AfterEach methods, whose clients need a working broker to close.
   @Override
   public void afterTestExecution(ExtensionContext context) {
+    Exploration.isInTestMethod = false;
+    if (Exploration.rerun != 0) {
+      Thread.interrupted(); // a rerun that was ended early must still clean up
+    }
     shared(context).forEach(TestBroker::recover);
   }
 
@@ -268,10 +276,11 @@ final class BarnabasExtension
     if (context.getExecutionException().isPresent()) { // a failed BeforeEach skips afterTestExecution
       shared(context).forEach(TestBroker::recover);
     }
+    Exploration.afterEach(context);
   }
 
   private static Throwable withReports(ExtensionContext context, Throwable failure) {
-    if (!(failure instanceof TestAbortedException)) {
+    if (!(failure instanceof TestAbortedException) && !Output.isMuted()) {
       Set<TestBroker> brokers = new LinkedHashSet<>(Stream.ofNullable(own(context)).toList());
       brokers.addAll(shared(context));
       String method = context.getTestMethod().map(one -> "." + one.getName()).orElse("");
