@@ -47,7 +47,10 @@ def parse_kinds(text: str) -> tuple[str, ...]:
 
 
 def _admits(patterns: Collection[str], names: Collection[str]) -> bool:
-    """Whether a name passes the patterns, of which those that begin with `!` exclude. No name passes all."""
+    """Whether a name passes the patterns, of which those that begin with `!` exclude.
+
+    An empty list of names passes every filter.
+    """
     wanted = [one for one in patterns if not one.startswith("!")] or ["*"]
     return not names or any(
         any(fnmatchcase(name, one) for one in wanted)
