@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from barnabas.system.interruption import interrupted_when
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import Outcome, covering, explain
@@ -15,7 +16,6 @@ from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose
 from barnabas.testing.exploration.safety import clear
 from barnabas.testing.exploration.search import search
-from barnabas.testing.exploration.time_limit import interrupted_when
 from barnabas.testing.exploration.verdicts import judge
 from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
 

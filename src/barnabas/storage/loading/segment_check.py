@@ -344,7 +344,7 @@ def refuse_old_format(file: DiskFile, size: int, position: int) -> None:
             and zlib.crc32(file.read_at(position + _OLD_CRC_FROM, whole - _OLD_CRC_FROM)) == stored
         ):
             raise UnsupportedLogError(
-                f"{file.path} holds message format {magic} at byte {position}; this broker reads format 2 "
-                "(Kafka 0.11 and later): copy the topic into a new one with Apache Kafka, or let retention "
-                "delete the old records first"
+                f"{file.path} holds message format {magic}; this broker reads format 2 (Kafka 0.11 and "
+                f"later): copy the topic into a new one with Apache Kafka, or let retention delete the old "
+                f"records, at byte {position}, first"
             )

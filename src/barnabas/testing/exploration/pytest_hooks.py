@@ -20,6 +20,7 @@ from typing import Any, Final
 import pytest
 from _pytest.runner import runtestprotocol
 
+from barnabas.system.interruption import interrupted_when
 from barnabas.testing.exploration import page
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, options
@@ -27,7 +28,7 @@ from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope, choose
 from barnabas.testing.exploration.request_plan import unplanned
 from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of
-from barnabas.testing.exploration.time_limit import interrupted_when, time_limit
+from barnabas.testing.exploration.time_limit import time_limit
 from barnabas.testing.exploration.trial import Seen, Trial
 from barnabas.testing.exploration.watching import watcher
 from barnabas.testing.kinds import REQUESTS
