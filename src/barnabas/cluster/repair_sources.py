@@ -105,8 +105,9 @@ class ClusterReplicas(Replicas):
     def can_lead(self, state: PartitionImage, broker_id: int) -> bool:
         """Whether a broker is not shutting down, and has not reported its replica as lost."""
         broker = self._image.brokers.get(broker_id)
-        is_up = broker is not None and not broker.in_controlled_shutdown
-        return is_up and broker is not None and directory_of(state, broker_id) in (None, *broker.log_dirs)
+        if broker is None or broker.in_controlled_shutdown:
+            return False
+        return directory_of(state, broker_id) in (None, *broker.log_dirs)
 
     def successors(self, state: PartitionImage) -> list[int]:
         """Return the other replicas that could be elected, in that order."""
@@ -138,8 +139,11 @@ class ClusterReplicas(Replicas):
         is_dispensable = condition.is_open or (yield from self._leader_end(key)) >= committed  # R21
         if self._logs.conditions.get(key) is not condition:
             raise LogChangedError
-        known = {ErrorCode.NONE: is_dispensable or None, ErrorCode.CORRUPT_MESSAGE: False}
-        condition.is_intact = {one: fact for one in replies if (fact := known.get(replies[one])) is not None}
+        condition.is_intact = {
+            one: reply is ErrorCode.NONE
+            for one, reply in replies.items()
+            if reply is ErrorCode.CORRUPT_MESSAGE or (reply is ErrorCode.NONE and is_dispensable)
+        }
         advice = self._advice(key, condition, replies, is_dispensable)
         hole = next((one for one in condition.left if one.kind == LOG_START), None)
         if advice is None and hole and (log := self._logs.logs.get(key)):
