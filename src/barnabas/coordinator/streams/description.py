@@ -129,7 +129,8 @@ def partitions_by_endpoint(
     for member_id, member in group.members_with(updated).items():
         if member.endpoint is None:
             continue
-        entry = None if member is updated else group.endpoints.get(member_id)
+        is_written = member is group.members.get(member_id)
+        entry = group.endpoints.get(member_id) if is_written else None
         if entry is None:
             (host, port), tasks = member.endpoint, member.assigned
             found = m.StreamsGroupHeartbeatResponseEndpointToPartitions(
@@ -139,7 +140,7 @@ def partitions_by_endpoint(
             )
             alone = m.StreamsGroupHeartbeatResponse(partitions_by_user_endpoint=[found]).encode(0)
             entry = alone[_FIRST_ENDPOINT_AT:-1]
-            if member is not updated and len(entry) <= _CACHED_BYTES_MAX * (4 + sum(map(len, tasks))):
+            if is_written and len(entry) <= _CACHED_BYTES_MAX * (4 + sum(map(len, tasks))):
                 group.endpoints[member_id] = entry
         listed.append(entry)
     return listed

@@ -141,19 +141,24 @@ class _Heartbeat:
         self._move_member(*self._target(topology, epoch, offsets))
         groups.start_session(group.group_id, request.member_id, self._config.session_timeout_ms)
         _note_shutdown(group, request)
-        response, endpoints = self._response(topology, layout, api_version), None
-        if group.endpoints_epoch != request.endpoint_information_epoch:
-            endpoints = partitions_by_endpoint(group, self._member, topology, groups.context.image)
-        result = HeartbeatResult(response, layout.missing, endpoints)
+        response = self._response(topology, layout, api_version)
+        is_informed = group.endpoints_epoch == request.endpoint_information_epoch
+        result = HeartbeatResult(response, layout.missing, None if is_informed else [])
 
-        def keep_offsets() -> None:
-            if offsets is not None and request.member_id in group.members:
-                groups.keep_offsets(group, request.member_id, offsets)
+        def finish() -> None:
+            """Runs once the member is written, so that its endpoint is encoded once for all heartbeats."""
+            written = groups.group(request.group_id)
+            if offsets is not None:
+                groups.keep_offsets(written, request.member_id, offsets)
+            if result.endpoints is not None:
+                member = written.members[request.member_id]
+                result.endpoints.extend(
+                    partitions_by_endpoint(written, member, topology, groups.context.image)
+                )
 
-        keep_offsets()
-        return Outcome(
-            records=self._records, response=result, replayed=keep_offsets if self._is_joining else None
-        )
+        if not self._records:
+            finish()
+        return Outcome(records=self._records, response=result, replayed=finish if self._records else None)
 
     def _find_group(self) -> StreamsGroup:
         """Return the group. A new one is not among the shard's groups until its records are replayed."""

@@ -16,7 +16,7 @@ Versions
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from functools import partial
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_transactional_offsets
@@ -24,6 +24,7 @@ from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.produce import OFFSETS_TOPIC
+from barnabas.timing.steps import Steps, wait_for
 
 _FIRST_WITH_LOAD_IN_PROGRESS = 2
 _FIRST_WITH_TRANSACTION_ABORTABLE = 4
@@ -57,7 +58,10 @@ def handle(
     def fail(error: ApiError) -> None:
         respond(error_response(request, error, version))
 
-    def commit() -> None:
+    def commit() -> Steps[None]:
+        if code := (yield from _admit(context, request)):
+            fail(ApiError(_client_error(code, version)))
+            return
         context.services.groups.write(
             request.group_id,
             lambda shard, now_ms: commit_transactional_offsets(shard.offsets, request, version, now_ms),
@@ -65,7 +69,7 @@ def handle(
             fail,
         )
 
-    _Admission(context, request).ask(commit, fail)
+    context.run(request, commit())
     return None
 
 
@@ -83,54 +87,29 @@ def error_response(
     )
 
 
-class _Admission:
-    __slots__ = ("_context", "_partition", "_request")
+def _admit(context: RequestContext, request: messages.TxnOffsetCommitRequest) -> Steps[ErrorCode]:
+    """Have the coordinator add or verify the offsets partition, unless the transaction is open in it.
 
-    def __init__(self, context: RequestContext, request: messages.TxnOffsetCommitRequest) -> None:
-        self._context = context
-        self._request = request
-        self._partition = (OFFSETS_TOPIC, context.services.groups.partition_of(request.group_id))
-
-    def ask(self, admitted: Callable[[], None], refused: Callable[[ApiError], None]) -> None:
-        """Have the coordinator add or verify the offsets partition, unless the transaction is open in it.
-
-        Then calls `admitted()` or `refused(error)`, possibly before this returns. Verification can be
-        disabled by a setting.
-        """
-        context, request = self._context, self._request
-        services = context.services
-        adds = context.api_version >= _FIRST_WITH_IMPLICIT_ADD
-        if not (adds or services.settings.transaction_partition_verification_enable):
-            admitted()
-            return
-        offsets = services.replicas.partitions.by_name.get(self._partition)
-        if offsets is not None and offsets.log.producers.has_open_transaction(
-            request.producer_id, request.producer_epoch
-        ):
-            admitted()
-            return
-        producer = ProducerIdAndEpoch(producer_id=request.producer_id, producer_epoch=request.producer_epoch)
-        producers = None if offsets is None else offsets.log.producers
-        guard = (
-            producers.start_verification(request.producer_id, 0, request.producer_epoch, starts_at_zero=adds)
-            if producers
-            else None
-        )
-
-        def on_codes(codes: dict[tuple[str, int], ErrorCode]) -> None:
-            code = codes[self._partition]
-            if producers and not producers.end_verification(request.producer_id, guard) and not code:
-                code = (
-                    ErrorCode.COORDINATOR_NOT_AVAILABLE
-                )  # a marker came first; the client's retry asks again
-            if code is ErrorCode.NONE:
-                admitted()
-            else:
-                refused(ApiError(_client_error(code, context.api_version)))
-
-        services.transactions.admit(
-            request.transactional_id, producer, [self._partition], on_codes, adds=adds
-        )
+    One write of the coordinator can admit many requests. As steps, they then commit one at a time.
+    """
+    services, producer_id, epoch = context.services, request.producer_id, request.producer_epoch
+    adds = context.api_version >= _FIRST_WITH_IMPLICIT_ADD
+    if not (adds or services.settings.transaction_partition_verification_enable):
+        return ErrorCode.NONE
+    partition = OFFSETS_TOPIC, services.groups.partition_of(request.group_id)
+    offsets = services.replicas.partitions.by_name.get(partition)
+    producers = None if offsets is None else offsets.log.producers
+    if producers is not None and producers.has_open_transaction(producer_id, epoch):
+        return ErrorCode.NONE
+    guard = producers.start_verification(producer_id, 0, epoch, starts_at_zero=adds) if producers else None
+    producer = ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=epoch)
+    ask = partial(services.transactions.admit, request.transactional_id, producer, [partition], adds=adds)
+    try:
+        code: ErrorCode = (yield from wait_for(ask))[partition]
+    finally:
+        is_valid = not producers or producers.end_verification(producer_id, guard)
+    # If a marker came first, the client's retry asks again.
+    return code or (ErrorCode.NONE if is_valid else ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
 
 def _client_error(code: ErrorCode, version: int) -> ErrorCode:
