@@ -117,6 +117,18 @@ func (f Faults) RefuseOutput(t testing.TB, filters ...Filter) Rule {
 	return f.add(t, "refuse_output", Params{}, filters)
 }
 
+// RefuseAlone delivers only the first records of an input topic, refuses the last one's output once, and goes on.
+func (f Faults) RefuseAlone(t testing.TB, topic, input string, records int) Rule {
+	t.Helper()
+	return f.add(t, "refuse_alone", Params{"topic": topic, "input": input, "records": records}, nil)
+}
+
+// LateResponse stores the records of a produce request, but responds late.
+func (f Faults) LateResponse(t testing.TB, delay time.Duration, filters ...Filter) Rule {
+	t.Helper()
+	return f.add(t, "late_response", Params{"seconds": delay.Seconds()}, filters)
+}
+
 // TakePartitions treats a member that commits as replaced until it rejoins, once unless [Times] says otherwise.
 func (f Faults) TakePartitions(t testing.TB, filters ...Filter) Rule {
 	t.Helper()

@@ -227,6 +227,10 @@ export interface Faults {
   holdOutput(ms: number, filter?: Omit<Filter, "group">): Promise<Rule>;
   /** Fails produce requests with INVALID_RECORD, which no client retries. */
   refuseOutput(filter?: Omit<Filter, "group">): Promise<Rule>;
+  /** Delivers only the first records of `input`, by default 1, refuses the last one's output once, and goes on. */
+  refuseAlone(topic: string, input: string, options?: { records?: number }): Promise<Rule>;
+  /** Stores the records of a produce request, but responds late. */
+  lateResponse(ms: number, filter?: Omit<Filter, "group">): Promise<Rule>;
   /** Treats a member that commits as replaced until it rejoins, by default once. */
   takePartitions(filter?: Filter): Promise<Rule>;
   /** Delivers some records of a topic, by default 1, and withholds the rest until a group has rebalanced. */

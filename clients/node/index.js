@@ -145,6 +145,8 @@ function controls(callBroker, node) {
       rebalance: (group, options) => addRule("rebalance", { group }, options),
       holdOutput: (ms, filter) => addRule("hold_output", { seconds: ms / 1000 }, filter),
       refuseOutput: (filter) => addRule("refuse_output", {}, filter),
+      refuseAlone: (topic, input, options) => addRule("refuse_alone", { topic, input }, options),
+      lateResponse: (ms, filter) => addRule("late_response", { seconds: ms / 1000 }, filter),
       takePartitions: (filter) => addRule("take_partitions", {}, filter),
       rebalanceMidBatch: (topic, options) => addRule("rebalance_mid_batch", { topic }, options),
       addGaps: (topic, filter) => addRule("add_gaps", { topic }, filter),

@@ -131,6 +131,14 @@ def test_a_history_has_keys_and_hashes_unless_its_reader_is_older(broker, tmp_pa
     assert ("secret" in path.read_text(), '"records"' in path.read_text()) == (False, has_records)
 
 
+def test_the_records_of_a_lost_fetch_response_are_not_recorded_as_delivered(broker, tmp_path):
+    broker.produce("a", "order")
+    trial, events = Trial("", broker, Fault.parse("drop_response:Fetch"), path := tmp_path / "history"), []
+    with consumer_of(broker, "classic", events) as consumer:
+        poll_until(consumer, events, lambda: 0 in events)
+    assert (trial.finish(), len(History.parse(path.read_text()).of("delivered"))) == (True, 1)
+
+
 def test_a_star_is_a_random_part_and_no_other_text(broker):
     name = "words-910acbc3-7139-4f61-a9df-7700b8080080"
     broker.faults.add_tombstones("words-*")

@@ -38,6 +38,8 @@ test("faults for the application and its input", async (t) => {
   const { faults } = kafka;
   await faults.holdOutput(1500, { topic: "out" });
   await faults.refuseOutput({ times: 1 });
+  await faults.refuseAlone("out", "in", { records: 2 });
+  await faults.lateResponse(2500, { topic: "out" });
   await faults.takePartitions({ group: "other" });
   await faults.rebalanceMidBatch("out", { records: 3 });
   await faults.addGaps("gaps");
@@ -49,7 +51,8 @@ test("faults for the application and its input", async (t) => {
   assert.equal((await kafka.records("tombstones"))[0].value, null);
   const report = await kafka.report();
   assert.match(report, /a-2[^]*hold_output seconds=1.5 topic=out[^]*count=3/);
-  assert.equal(report.match(/hit\(s\)/g).length, 9);
+  assert.match(report, /input=in[^]*late_response seconds=2.5 topic=out/);
+  assert.equal(report.match(/hit\(s\)/g).length, 11);
   const consume = `consume tombstones --group g --from-beginning --exit-at-end -b ${kafka.bootstrapServers}`;
   spawnSync("barnabas", consume.split(" "));
   assert.deepEqual(await kafka.committedOffsets("g"), { tombstones: { 0: 2 } });

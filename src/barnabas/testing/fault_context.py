@@ -87,7 +87,8 @@ class FaultContext(RequestContext):
         elif size <= INSPECTED_BYTES_MAX or self.spec.key in RECORD_APIS:
             with suppress(OSError, DecodeError):  # the send path handles the same failure
                 response = self._decode(_joined(parts))[1]
-        self._record(response)
+        is_undelivered = self.spec.key == ApiKey.FETCH and self._kind and not self._kind.responds
+        self._record(DROPPED if is_undelivered else response)
         self._finish(partial(self._note_and_respond, parts, response))
 
     def _record(self, response: messages.Message | str | None) -> None:

@@ -160,6 +160,7 @@ class _Kafka:
         """Entered once the brokers run, before the seed, so that an exploration can change that input."""
         self._spread = counter()
         self._on_report: Callable[[str], None] | None = None
+        self._why_give_up: Callable[[], object] | None = None
         self.faults = Faults(lambda: self.brokers)
 
     def _take_node_id(self) -> int:
@@ -420,6 +421,8 @@ class _Kafka:
         """Poll until `obstacle` returns a false value, even through outages that another thread causes."""
 
         def attempt() -> object:
+            if self._why_give_up and (reason := self._why_give_up()):
+                raise TimeoutError(reason)
             try:
                 with self._client(outlasts_outage=False) as client:
                     return obstacle(client)

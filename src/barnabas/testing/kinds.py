@@ -114,6 +114,7 @@ class FaultKind:
     Attributes:
         errors: the APIs that it matches, each with its error; empty if `api` is an argument.
         times: the default of that filter.
+        responds: the client gets the response to a request that it lets the broker handle.
         changes_input: it also applies to the test's helper methods, and to exploration only on request.
         explored_as: its name among the kinds of exploration, if any.
         planned: where exploration places it, for the guide.
@@ -133,6 +134,7 @@ class FaultKind:
     filters: ClassVar[tuple[str, ...]] = FILTERS
     errors: ClassVar[Mapping[int, ErrorCode]] = {}
     times: ClassVar[int | None] = None
+    responds: ClassVar[bool] = True
     changes_input: ClassVar[bool] = False
     has_group_pattern: ClassVar[bool] = False
 
@@ -234,7 +236,7 @@ class DropRequest(_Retried):
 class DropResponse(_Retried):
     """Handle the request, then close the connection instead of responding."""
 
-    action = "drop_response"
+    action, responds = "drop_response", False
 
     def finish(self, context: FaultContext, _send: Callable[[], None]) -> None:
         context.drop()
@@ -243,7 +245,7 @@ class DropResponse(_Retried):
 class Restart(_Retried):
     """Handle the request, then restart the broker instead of responding. In a cluster, leaders move."""
 
-    action = "restart"
+    action, responds = "restart", False
 
     def finish(self, context: FaultContext, _send: Callable[[], None]) -> None:
         context.drop(restarts=True)

@@ -46,6 +46,8 @@ def history(text, suffix=""):
             start, end = map(int, words)
             events.append(replace(event, kind="assigned", connection=hash(topic)))
             event = replace(event, kind="delivered", group="", offset=start, end=end, count=end - start)
+        elif verb == "ended":
+            event = replace(event, group="")
         elif verb in ("commit", "sought"):
             event = replace(event, kind={"commit": "committed"}.get(verb, verb), offset=int(words[0]))
             event = replace(event, group="") if verb == "sought" else event
@@ -194,6 +196,31 @@ def test_advice_follows_from_the_history(fault, run, words):
     assert words in explain(found, Outcome(True, "failed"))
 
 
+JOIN, SYNC = "request detail=JoinGroup, joined", "request detail=SyncGroup"
+WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, {JOIN}"
+
+
+@pytest.mark.parametrize(
+    ("run", "expected"),
+    [
+        (f"{WAITS}, ended +15", "not judged: group billing waited for a lost member's session timeout"),
+        (f"{WAITS}, left +15, ended", "not judged"),
+        (f"{WAITS}, left, ended +15", "never_returns"),
+        (f"{WAITS}, {SYNC}, ended +15", "missing"),
+        (f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, ended +1", "missing"),
+        (f"seed a1 b2 a3, fault, {JOIN}, fault detail=JoinGroup, ended +15", "missing"),
+    ],
+)
+def test_a_consumer_is_not_blamed_while_the_broker_holds_its_join(run, expected):
+    assert ending("drop_request:SyncGroup", run, SERIAL, has_failed=True).startswith(expected)
+
+
+def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_failed():
+    base = f"{SERIAL}, read 0 3 >invoices @test, commit 3 >invoices @test"
+    (found,) = verdicts("drop_request:FindCoordinator", f"fault @test, {SERIAL}", base, has_failed=True)
+    assert "only the test's assertion failed" in found.sentence
+
+
 def test_a_client_that_asks_for_read_committed_and_gets_aborted_records_is_not_told_to_ask():
     run = "seed a1 b2 a3, fault, read 0 3 detail=read_committed, store -1 -1 -2 -3, commit 3"
     (found,) = verdicts(ABORTED, run, KEYLESS)
@@ -336,6 +363,28 @@ def test_faults_of_different_apis_share_a_run_only_if_it_is_clean(steps, failure
 
     found, ran = searched([DROP, COMMIT], outcome_of)
     assert (ran, len(found.safe)) == (expected, 2)
+
+
+def test_only_the_api_that_failed_a_shared_run_is_left_out_of_the_next():
+    sync = "drop_request:SyncGroup"
+    later = [f"{one},after=1" for one in (DROP, COMMIT, sync)]
+
+    def outcome_of(fault):
+        hits = "fault >invoices detail=Produce, fault detail=OffsetCommit"
+        return (f"{WAITS}, ended +15", "failed") if "Sync" in fault.option else (f"{hits}, {SERIAL}", None)
+
+    found, ran = searched([DROP, COMMIT, sync, *later], outcome_of)
+    assert ran == [f"{BOTH} + {sync}", DROP, COMMIT, sync, " + ".join(later[:2]), f"{later[2]} ended"]
+    assert (len(found.safe), len(found.unjudged)) == (4, 2)
+
+
+@pytest.mark.parametrize(("keys", "runs", "safe"), [("aba", 1, 1), ("---", 3, 0)])
+def test_output_without_keys_that_lands_in_one_partition_is_tried_again_and_is_not_safe(keys, runs, safe):
+    records = " ".join(key + value for key, value in zip(keys, "123", strict=True))
+    found, ran = searched(
+        ["add_partitions,topic=invoices"], lambda _: (f"fault, {START}, store {records}, commit 3", None)
+    )
+    assert (len(ran), len(found.safe), len(found.unjudged)) == (runs, safe, 1 - safe)
 
 
 def test_faults_run_alone_if_output_is_missing_from_their_shared_run():

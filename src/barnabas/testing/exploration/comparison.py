@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.history import NO_GROUP, History, Record
 from barnabas.testing.exploration.links import Link
+
+_JOIN_MS: Final = 2_000
+"""A client that leaves sooner after its JoinGroup has given up, and has not waited for the broker."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,6 +153,22 @@ class Comparison:
         """The groups that read the test's input, or write output."""
         groups = {group for topic in self.base.sources for group in self.base.readers[topic]}
         return sorted(groups.union(*self.base.outputs.values()))
+
+    @cached_property
+    def waiting_group(self) -> str | None:
+        """A group whose JoinGroup after the fault gets no response.
+
+        If a client comes back with a new member id, the broker waits for the old one's session timeout.
+        """
+        requests = [one for one in self.after_hit("request") if one.detail in ("JoinGroup", "SyncGroup")]
+        for group, last in {one.group: one for one in requests}.items():
+            later = (one for one in self.run.events[last.number + 1 :] if one.group in (group, ""))
+            end = next(
+                (one for one in later if one.kind in ("left", "ended") or one.detail == "JoinGroup"), None
+            )
+            if last.detail == "JoinGroup" and (not end or end.time_ms - last.time_ms > _JOIN_MS):
+                return group
+        return None
 
     def departure(self, group: str) -> Event | None:
         """Return the event with which a group left after the fault, if it never joined again."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache
-from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -78,8 +77,6 @@ def prepare(file: str) -> Path:
 
     Call it before the exploration, which may take minutes.
     """
-    if not find_spec("jinja2"):
-        raise ValueError("the report needs Jinja: install barnabas[web]")
     path = Path(file).absolute()
     try:
         path.parent.mkdir(parents=True, exist_ok=True)

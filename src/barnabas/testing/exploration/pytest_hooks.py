@@ -12,7 +12,7 @@ import shlex
 import sys
 import tempfile
 from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -129,13 +129,19 @@ class Rerunner(Injector):
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
-        """Fail the body of a rerun once its verdict is certain, unless its clients could outlive it."""
-        directory = self._directory
-        watching: AbstractContextManager[None] = nullcontext()
-        if directory and self._is_certain and "kafka_session_broker" not in self._fixtures_of(pyfuncitem):
-            is_over = watcher(lambda: [(one, one.name) for one in directory.iterdir()], self._is_certain)
-            watching = interrupted_when(is_over, partial(pytest.fail, ENDED_EARLY, False))
-        with watching:
+        """Fail the body of a rerun once its verdict is certain.
+
+        Where an interruption could leave its clients running, only the waits of its brokers time out early.
+        """
+        directory, fixtures = self._directory, self._fixtures_of(pyfuncitem)
+        with ExitStack() as stack:
+            if directory and self._is_certain:
+                is_over = watcher(lambda: [(one, one.name) for one in directory.iterdir()], self._is_certain)
+                for kafka in fixtures.values():
+                    kafka._why_give_up = lambda: is_over() and ENDED_EARLY
+                    stack.callback(setattr, kafka, "_why_give_up", None)
+                if "kafka_session_broker" not in fixtures:
+                    stack.enter_context(interrupted_when(is_over, partial(pytest.fail, ENDED_EARLY, False)))
             yield
 
     @property

@@ -16,12 +16,14 @@ class Clearance(NamedTuple):
     """The end of a run without a finding.
 
     Attributes:
-        has_stopped: it is safe because the application stopped, and a restart would go on.
+        has_stopped: the application stopped and a restart would go on, or it waits for the broker.
+        is_chance: the application chose at random, so another run may give a finding.
     """
 
     is_safe: bool
     reason: str
     has_stopped: bool = False
+    is_chance: bool = False
 
     def __str__(self) -> str:
         return f"{'safe' if self.is_safe else 'not judged'}: {self.reason}"
@@ -62,12 +64,23 @@ def _may_be_diverted_to(case: Comparison, topic: str) -> bool:
     return not case.redelivery and count(case.run) > count(case.base)
 
 
+def _clear_keys(case: Comparison, topic: str) -> Clearance:
+    name = case.name(topic)
+    if not any(records[1:] for records in keyed_output(case.run, case.base, topic).values()):
+        return Clearance(False, f"no key is known to be in {name} twice")
+    if all(one.key for one in case.run.records[topic]):
+        return Clearance(True, "each key stays in one partition")
+    return Clearance(
+        False, f"{name} has records without a key, which may be together by chance", is_chance=True
+    )
+
+
 def _clear(case: Comparison) -> Clearance:
     fault, base, topic = case.fault, case.base, case.fault.topic
+    if case.has_failed and (group := case.waiting_group):
+        return Clearance(False, f"group {case.name(group)} waited for a lost member's session timeout", True)
     if "split_key" in fault.spec.checks and not base.is_input(topic):
-        if any(records[1:] for records in keyed_output(case.run, base, topic).values()):
-            return Clearance(True, "each key stays in one partition")
-        return Clearance(False, f"no key is known to be in {case.name(topic)} twice")
+        return _clear_keys(case, topic)
     if fault.input and not case.link(topic).shows_order:
         return Clearance(False, "the values differ at each attempt, so their order is unknown")
     is_unread = case.is_unread(case.services)

@@ -27,7 +27,9 @@ IsCertain = Callable[[Sequence[History]], bool]
 """Given the histories of a run that has gone quiet, says whether it may be ended."""
 
 _SHARED_FAILURES_MAX: Final = 2
-"""After this many shared runs that were not clean, sharing costs more time than it saves."""
+"""After this many shared runs that failed although no fault does alone, sharing saves no time."""
+
+_CHANCES_MAX: Final = 3
 
 _STAYED_AWAY_MS: Final = 5_000
 
@@ -97,6 +99,7 @@ class _Search:
         seen: the cause and subject of each verdict that a complete run gave.
         confirmed: the same, of those that were confirmed.
         stays_stopped: the faults after which a complete run failed, and the application did not restart.
+        unshared: the APIs whose faults run alone, because one of them has failed the test.
     """
 
     run_test: Callable[[Fault | None, IsCertain | None], Outcome]
@@ -110,6 +113,7 @@ class _Search:
     seen: set[tuple[str, str]] = field(default_factory=set)
     confirmed: set[tuple[str, str]] = field(default_factory=set)
     stays_stopped: set[str] = field(default_factory=set)
+    unshared: set[str] = field(default_factory=set)
     shared_failures: int = 0
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -121,6 +125,16 @@ class _Search:
         if fault and may_end and (self.seen or self.stays_stopped):
             return self.run_test(fault, lambda histories: self._is_certain(fault, histories))
         return self.run_test(fault, None)
+
+    def _sample(self, fault: Fault) -> Outcome:
+        """Run the test with a fault, and again if only chance may have prevented a finding."""
+        for _ in range(_CHANCES_MAX):
+            outcome = self.run(fault, may_end=True)
+            if verdicts_of(fault, outcome, self.baselines):
+                break
+            if not clearance_of(fault, outcome, self.baselines).is_chance:
+                break
+        return outcome
 
     def _is_certain(self, fault: Fault, histories: Sequence[History]) -> bool:
         if len(histories) < len(self.baselines):
@@ -134,15 +148,21 @@ class _Search:
                 and not (one.is_from_test or covering(self.accepted, fault, one))
                 for one in verdicts
             )
-        is_known = _stopper(fault) in self.stays_stopped and fault.may_stop_application
+        is_known = _stopper(fault) in self.stays_stopped
         return is_known and clear(fault, histories, self.baselines, has_failed=True).has_stopped
 
     def examine(self, faults: list[Fault]) -> list[_Result]:
-        cleared = self._share(faults) if faults[1:] and self.shared_failures < _SHARED_FAILURES_MAX else {}
-        return [cleared.get(fault) or self._attempt(fault) for fault in faults]
+        sharing = [one for one in faults if self.unshared.isdisjoint(one.arguments[:1])]
+        cleared = self._share(sharing) if sharing[1:] and self.shared_failures < _SHARED_FAILURES_MAX else {}
+        results = [(cleared or {}).get(fault) or self._attempt(fault) for fault in faults]
+        if cleared is None:
+            failed = [one.fault for one in results if one.verdicts or one.outcome.failure is not None]
+            self.shared_failures += set(sharing).isdisjoint(failed)
+            self.unshared |= {one.arguments[0] for one in failed}
+        return results
 
-    def _share(self, faults: list[Fault]) -> dict[Fault, _Result]:
-        """Run faults together, and return those that are safe.
+    def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
+        """Run faults together, and return those that are safe, or None if the run fails.
 
         One fault could hide another: a redelivery repairs a loss, and a delay lets a test miss duplicates.
         """
@@ -154,8 +174,7 @@ class _Search:
             or verdicts_of(together, outcome, self.baselines)
             or not clearance_of(together, outcome, self.baselines).is_safe
         ):
-            self.shared_failures += 1
-            return {}
+            return None
         if not all(cases) or any(
             case.redelivery or case.surplus or case.missing for each in cases for case in each
         ):
@@ -172,7 +191,7 @@ class _Search:
     def _attempt(self, fault: Fault) -> _Result:
         if self._would_repeat(fault):
             return _Result(fault)
-        first = self.run(fault, may_end=True)
+        first = self._sample(fault)
         verdicts = verdicts_of(fault, first, self.baselines)
         if self._hit_seeding(fault, first):
             return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
@@ -221,7 +240,7 @@ class _Search:
 
     def _confirm(self, fault: Fault, first: Outcome, verdicts: list[Verdict]) -> list[Verdict]:
         """Return the verdicts that a second run repeats, also when compared with a new run without faults."""
-        last = self.run(fault, may_end=True) if first.is_hit else first
+        last = self._sample(fault) if first.is_hit else first
         if not (again := _identities(verdicts) & _identities(verdicts_of(fault, last, self.baselines))):
             return []
         if (control := self.run(None)).failure is not None:

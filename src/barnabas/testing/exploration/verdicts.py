@@ -100,7 +100,10 @@ def _failed_test(case: Comparison) -> Iterator[Verdict]:
     """Explain a failed test by the topic whose count differs, or else by what the application was sent."""
     run, base, again, hit = case.run, case.base, case.redelivery, case.run.of("fault")[0]
     is_retried = case.fault.kind == REQUESTS
-    offsets = [{one.place: one.offset for one in each.end.commits} for each in (run, base)]
+    offsets = [
+        {one.place: one.offset for one in each.end.commits if one.group not in base.verifiers}
+        for each in (run, base)
+    ]
     is_same = bool(base.end.visible or offsets[1]) and not (case.surplus or case.missing)
     is_same &= offsets[0] == offsets[1] and not case.is_unread(case.services)
     same = " Output and commits equal those without the fault, so only the test's assertion failed." * is_same
@@ -130,7 +133,7 @@ def _failed_test(case: Comparison) -> Iterator[Verdict]:
 def _compare(case: Comparison) -> list[Verdict]:
     fault, base, spec = case.fault, case.base, case.fault.spec
     found = [verdict for name in spec.checks for verdict in _RULES[name](case)]
-    if not case.has_failed or spec.failure_counts == "never":
+    if not case.has_failed or spec.failure_counts == "never" or case.waiting_group:
         return found
     if spec.failure_counts == "always":
         others = _odd_input(case, spec.unusual) if issubclass(spec, OddInput) else _failed_test(case)

@@ -19,15 +19,15 @@ def watcher(files: Callable[[], Iterable[tuple[Path, str]]], is_certain: IsCerta
     Args:
         files: returns each history file with its fixture.
     """
-    size, due_s = 0, float("inf")
+    size, due_s, result = 0, float("inf"), False
 
     def is_over() -> bool:
-        nonlocal size, due_s
+        nonlocal size, due_s, result
         if size != (size := sum(path.stat().st_size for path, _ in files())):
-            due_s = now_s() + _QUIET_S
-        if now_s() < due_s:
-            return False
-        due_s = float("inf")
-        return is_certain([History.parse(path.read_text(), fixture) for path, fixture in files()])
+            due_s, result = now_s() + _QUIET_S, False
+        if now_s() >= due_s:
+            due_s = float("inf")
+            result = is_certain([History.parse(path.read_text(), fixture) for path, fixture in files()])
+        return result
 
     return is_over

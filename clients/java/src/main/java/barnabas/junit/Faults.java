@@ -103,6 +103,16 @@ public final class Faults {
     return add("refuse_output");
   }
 
+  /** Delivers only the first records of an input topic, refuses the last one's output once, and goes on. */
+  public Rule refuseAlone(String topic, String input, int records) {
+    return forTopic(topic).with("input", input).with("records", records).add("refuse_alone");
+  }
+
+  /** Stores the records of a produce request, but responds late. */
+  public Rule lateResponse(Duration delay) {
+    return with("seconds", seconds(delay)).add("late_response");
+  }
+
   /** Treats a member that commits as replaced until it rejoins, once unless {@link #times} is set. */
   public Rule takePartitions() {
     return add("take_partitions");

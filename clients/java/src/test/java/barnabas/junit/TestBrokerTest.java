@@ -53,6 +53,8 @@ class TestBrokerTest {
     Faults faults = kafka.faults();
     faults.forTopic("out").holdOutput(Duration.ofMillis(1500));
     faults.times(1).refuseOutput();
+    faults.refuseAlone("out", "in", 2);
+    faults.forTopic("out").lateResponse(Duration.ofMillis(2500));
     faults.forGroup("other").takePartitions();
     faults.rebalanceMidBatch("out", 3);
     faults.addGaps("gaps");
@@ -63,7 +65,8 @@ class TestBrokerTest {
     kafka.produce("tombstones", "x");
     assertEquals(Arrays.asList(null, "x"), kafka.values("tombstones"));
     assertContains(kafka.report(), "a-2", "hold_output seconds=1.5 topic=out", "count=3");
-    assertEquals(9, kafka.report().lines().filter(line -> line.contains("hit(s)")).count());
+    assertContains(kafka.report(), "input=in", "late_response seconds=2.5 topic=out");
+    assertEquals(11, kafka.report().lines().filter(line -> line.contains("hit(s)")).count());
     assertEquals(Map.of(), kafka.committedOffsets("g"));
     String consume = "consume tombstones --group g --from-beginning --exit-at-end -b ";
     new ProcessBuilder(("barnabas " + consume + kafka.bootstrapServers()).split(" ")).start().waitFor();
