@@ -1,25 +1,14 @@
-"""Builds the services of the bug collection, and explores their tests as a user would."""
+"""Explores the tests of the bug collection's services as a user would."""
 
-import functools
 import re
-import shutil
 import sys
 from dataclasses import dataclass
-from pathlib import Path
 
 import pytest
 
 from harness import toolchain
+from harness.bug_collection import MODES, TOPICS, command, write_python_test
 from tests.support.user_commands import run, run_pytest
-
-FOLDER = Path(__file__).parent
-TOPICS = [f"--topic={name}" for name in ("orders", "invoices", "latest", "dead-letters")]
-MODES = ("restarted", "once")
-KEYED = (
-    "serial", "live", "keyed_filter", "batching", "keyed_aggregate", "inbox", "retrying", "pool",
-    "publishing", "outbox",
-)  # fmt: skip
-"""The designs of the Python service whose output has the keys of its input."""
 
 MISSED = {
     "Commits, then writes only to a database": "sink commits_first",
@@ -59,43 +48,8 @@ class Exploration:
         return int(re.search(r"(\d+) fault.s. injected", self.output)[1])
 
 
-def spring_classpath():
-    jars = toolchain._jars("spring-jars", FOLDER / "spring/pom.xml")
-    return ":".join(map(str, sorted(jars.glob("*.jar"))))
-
-
-def java(folder, classpath, main):
-    classes = toolchain.compiled_java(FOLDER / folder, classpath)
-    quiet = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
-    return [toolchain.java_command(), *toolchain.JVM_FLAGS, quiet, "-cp", f"{classes}:{classpath()}", main]
-
-
-@functools.cache
-def command(language):
-    match language:
-        case "go":
-            return [str(toolchain.built_go(FOLDER / "go"))]
-        case "sarama":
-            return [str(toolchain.built_go(FOLDER / "sarama"))]
-        case "node":
-            return ["node", str(toolchain.installed_node(FOLDER / "node", "kafkajs"))]
-        case "spring":
-            return java("spring", spring_classpath, "SpringBilling")
-    return java("streams", toolchain.streams_classpath, "StreamsBilling")
-
-
-def python_files(service):
-    """Return the module of a Python service, and that of its test."""
-    names = ("ledger", "keyed_path") if service.split()[0] in KEYED else ("billing", "happy_path")
-    return [FOLDER / f"python/{name}.py" for name in names]
-
-
 def pytest_on(directory, service, *arguments):
-    """Run the Python service's test. `service` is the value of its SERVICE variable."""
-    module, test = python_files(service)
-    shutil.copy(module, directory)
-    test = test.read_text().replace('os.environ["SERVICE"]', repr(service))
-    (directory / "test_billing.py").write_text(test)
+    write_python_test(directory, service)
     done = run_pytest(directory, *arguments)
     return Exploration(done.returncode, done.stdout)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from barnabas.testing import KafkaBroker
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.trial import Trial
-from tests.bugs.programs import FOLDER, command, python_files
+from harness.bug_collection import FOLDER, command, python_files
 from tests.support.user_commands import run
 
 RECORDING = FOLDER / "histories.json.gz"

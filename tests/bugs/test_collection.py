@@ -6,7 +6,8 @@ import shlex
 import pytest
 
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, parse_kinds
-from tests.bugs.programs import FOLDER, MISSED, cases, explore, explored, pytest_on
+from harness.bug_collection import FOLDER
+from tests.bugs.programs import MISSED, cases, explore, explored, pytest_on
 
 pytestmark = pytest.mark.timeout(1800)
 

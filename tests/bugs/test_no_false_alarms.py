@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.bugs.programs import KEYED, MISSED, cases, check_quiet, explored, pytest_on
+from harness.bug_collection import KEYED
+from tests.bugs.programs import MISSED, cases, check_quiet, explored, pytest_on
 
 pytestmark = pytest.mark.timeout(3600)
 

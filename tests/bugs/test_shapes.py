@@ -7,7 +7,8 @@ import sys
 
 import pytest
 
-from tests.bugs.programs import FOLDER, Exploration
+from harness.bug_collection import FOLDER
+from tests.bugs.programs import Exploration
 from tests.support.user_commands import run, run_pytest
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]

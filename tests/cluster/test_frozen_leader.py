@@ -9,9 +9,9 @@ import pytest
 
 from barnabas.protocol import messages as m
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.releases import release_program
 from tests.cluster.client_processes import JavaClients
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History, ViolationError
-from tests.support.releases import release_program
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -15,12 +15,12 @@ from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.kafka import ApacheKafka
+from harness.releases import release_program
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.cluster import requests
 from tests.cluster.stage import values_of
 from tests.damage.faults import SCRUB
-from tests.support.releases import release_program
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 

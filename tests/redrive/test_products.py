@@ -12,9 +12,9 @@ import pytest
 from barnabas.client.groups import committed_with_metadata
 from barnabas.testing import KafkaBroker
 from harness import jvm, toolchain
+from harness.bug_collection import spring_classpath
 from harness.console import Visitor
 from harness.waiting import wait_until
-from tests.bugs.programs import spring_classpath
 from tests.redrive.letters import client, contents, redrive, run, write
 
 pytestmark = [pytest.mark.slow, pytest.mark.java, pytest.mark.timeout(600)]

@@ -11,7 +11,7 @@ import pytest
 from barnabas.system.interruption import interrupted_when
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import Outcome, covering, explain
+from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, covering, explain
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose
 from barnabas.testing.exploration.safety import clear
@@ -376,6 +376,18 @@ def test_only_the_api_that_failed_a_shared_run_is_left_out_of_the_next():
     found, ran = searched([DROP, COMMIT, sync, *later], outcome_of)
     assert ran == [f"{BOTH} + {sync}", DROP, COMMIT, sync, " + ".join(later[:2]), f"{later[2]} ended"]
     assert (len(found.safe), len(found.unjudged)) == (4, 2)
+
+
+def test_a_rerun_that_is_ended_is_judged_without_the_events_of_its_shutdown():
+    def run(_, is_certain=None):
+        if is_certain and is_certain([history(WAITS)]):
+            return Outcome(True, ENDED_EARLY, histories=[history(f"{WAITS}, left +1, ended")])
+        return Outcome(True, "failed", histories=[history(f"{WAITS}, ended +15")])
+
+    faults = [Fault.parse(f"drop_request:SyncGroup,after={one}") for one in (0, 1)]
+    options = {"name": str, "replay": str, "show": lambda _: None, "baselines": [history(SERIAL)]}
+    found = search(faults, 9, run=run, run_until=run, **options)
+    assert (found.runs, ["session timeout" in one for one in found.unjudged.values()]) == (2, [True, True])
 
 
 @pytest.mark.parametrize(("keys", "runs", "safe"), [("aba", 1, 1), ("---", 3, 0)])

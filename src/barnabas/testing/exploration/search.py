@@ -16,7 +16,15 @@ from typing import Final
 
 from barnabas.testing.exploration.comparison import Verdict, comparisons
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import Findings, Outcome, covering, excerpt, explain, headline
+from barnabas.testing.exploration.findings import (
+    ENDED_EARLY,
+    Findings,
+    Outcome,
+    covering,
+    excerpt,
+    explain,
+    headline,
+)
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope
 from barnabas.testing.exploration.safety import Clearance, clear
@@ -27,7 +35,7 @@ IsCertain = Callable[[Sequence[History]], bool]
 """Given the histories of a run that has gone quiet, says whether it may be ended."""
 
 _SHARED_FAILURES_MAX: Final = 2
-"""After this many shared runs that failed although no fault does alone, sharing saves no time."""
+"""After this many shared runs that were not clean although each fault's own run is, sharing saves no time."""
 
 _CHANCES_MAX: Final = 3
 
@@ -99,7 +107,7 @@ class _Search:
         seen: the cause and subject of each verdict that a complete run gave.
         confirmed: the same, of those that were confirmed.
         stays_stopped: the faults after which a complete run failed, and the application did not restart.
-        unshared: the APIs whose faults run alone, because one of them has failed the test.
+        unshared: the APIs whose faults run alone, because the run of one was not clean.
     """
 
     run_test: Callable[[Fault | None, IsCertain | None], Outcome]
@@ -122,9 +130,19 @@ class _Search:
             self.findings.runs += 1
         if fault and not fault.is_injected:
             return replace(self.run_test(None, None), is_hit=True)
-        if fault and may_end and (self.seen or self.stays_stopped):
-            return self.run_test(fault, lambda histories: self._is_certain(fault, histories))
-        return self.run_test(fault, None)
+        if not (fault and may_end and (self.seen or self.stays_stopped)):
+            return self.run_test(fault, None)
+        judged: list[History] = []
+
+        def is_certain(histories: Sequence[History]) -> bool:
+            if result := self._is_certain(fault, histories):
+                judged[:] = histories
+            return result
+
+        outcome = self.run_test(fault, is_certain)
+        # What the clients do when they are stopped is no effect of the fault.
+        is_ended = judged and ENDED_EARLY in (outcome.failure or "")
+        return replace(outcome, histories=judged) if is_ended else outcome
 
     def _sample(self, fault: Fault) -> Outcome:
         """Run the test with a fault, and again if only chance may have prevented a finding."""
@@ -156,29 +174,34 @@ class _Search:
         cleared = self._share(sharing) if sharing[1:] and self.shared_failures < _SHARED_FAILURES_MAX else {}
         results = [(cleared or {}).get(fault) or self._attempt(fault) for fault in faults]
         if cleared is None:
-            failed = [one.fault for one in results if one.verdicts or one.outcome.failure is not None]
+            failed = [
+                one.fault
+                for one in results
+                if one.outcome.is_hit and not self._is_clean(one.fault, one.outcome)
+            ]
             self.shared_failures += set(sharing).isdisjoint(failed)
             self.unshared |= {one.arguments[0] for one in failed}
         return results
 
-    def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
-        """Run faults together, and return those that are safe, or None if the run fails.
+    def _is_clean(self, fault: Fault, outcome: Outcome) -> bool:
+        """Whether nothing in a run could hide another fault's effect.
 
-        One fault could hide another: a redelivery repairs a loss, and a delay lets a test miss duplicates.
+        A redelivery repairs a loss, and a delay lets a test miss duplicates.
         """
+        cases = comparisons(fault, outcome.histories, self.baselines, has_failed=False)
+        return (
+            outcome.failure is None
+            and all(cases)
+            and not any(case.redelivery or case.surplus or case.missing for each in cases for case in each)
+            and not verdicts_of(fault, outcome, self.baselines)
+            and clearance_of(fault, outcome, self.baselines).is_safe
+        )
+
+    def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
+        """Run faults together, and return those that are safe, or None if the run is not clean."""
         together = replace(faults[0], others=tuple(faults[1:]))
-        outcome = self.run(together)
-        cases = comparisons(together, outcome.histories, self.baselines, has_failed=False)
-        if (
-            outcome.failure is not None
-            or verdicts_of(together, outcome, self.baselines)
-            or not clearance_of(together, outcome, self.baselines).is_safe
-        ):
+        if not self._is_clean(together, outcome := self.run(together)):
             return None
-        if not all(cases) or any(
-            case.redelivery or case.surplus or case.missing for each in cases for case in each
-        ):
-            return {}
         hits = {
             hit.detail
             for history in outcome.histories

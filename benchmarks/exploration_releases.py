@@ -1,0 +1,85 @@
+"""Times a default exploration of services in tests/bugs, with this checkout and with an earlier release.
+
+    python -m benchmarks.exploration_releases [--release COMMIT] [--jobs 4] [--mode restarted] [LANGUAGE ...]
+
+Each language has a correct service and one with a bug. An exploration mostly waits, so several run at once.
+Neither side uses the C extension.
+"""
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+from benchmarks.tables import table, verdict
+from harness import bug_collection, toolchain
+from harness.releases import release_program
+
+SERVICES = {
+    "spring": ("correct", "skips_failures"),
+    "node": ("correct", "output_queued"),
+    "python": ("plain correct", "plain ignores_delivery"),
+    "go": ("correct", "commits_first"),
+}
+TARGET = 0.5
+
+
+class Result(NamedTuple):
+    seconds: float
+    reruns: str
+    causes: str
+
+
+def explore(source: Path, language: str, service: str) -> Result:
+    variables = {"PYTHONPATH": str(source), "BARNABAS_PURE": "1", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    with tempfile.TemporaryDirectory() as folder:
+        if language == "python":
+            bug_collection.write_python_test(Path(folder), service)
+            command = ["pytest", "-p", "barnabas.testing.pytest_plugin", "--basetemp=tmp", "--kafka-explore"]
+        else:
+            program = [*bug_collection.command(language), *service.split()]
+            command = ["barnabas", "run", "--explore", *bug_collection.TOPICS, "--", *program]
+        began_s = time.monotonic()
+        output = subprocess.run(
+            [sys.executable, "-m", *command], cwd=folder, env=os.environ | variables, text=True,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
+        ).stdout  # fmt: skip
+        seconds = time.monotonic() - began_s
+    if not (reruns := re.search(r"in (\d+) rerun", output)):
+        sys.exit(f"{language} {service} was not explored:\n{output[-4000:]}")
+    return Result(seconds, reruns[1], " ".join(sorted(set(re.findall(r"(?m) \[(\w+)\]$", output)))))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--release", default="b98008d3")
+    parser.add_argument("--jobs", type=int, default=4)
+    parser.add_argument("--mode", choices=bug_collection.MODES, default="restarted")
+    parser.add_argument("languages", nargs="*", default=list(SERVICES))
+    given = parser.parse_args()
+    cases = [(one, f"{service} {given.mode}") for one in given.languages for service in SERVICES[one]]
+    for language in set(given.languages) - {"python"}:
+        bug_collection.command(language)
+    with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(given.jobs) as pool:
+        release_program(given.release, Path(folder))
+        sources = Path(folder, given.release, "src"), toolchain.TESTS.parent / "src"
+        subprocess.run([sys.executable, "-m", "compileall", "-q", *sources], check=True)
+        started = [[pool.submit(explore, source, *case) for source in sources] for case in cases]
+        pairs = [(old.result(), new.result()) for old, new in started]
+    lines = [("Service", "Seconds", "Ratio", "Reruns", "Causes")]
+    for case, (old, new) in zip(cases, pairs, strict=True):
+        times = f"{old.seconds:.0f} to {new.seconds:.0f}", f"{new.seconds / old.seconds:.2f}"
+        causes = new.causes if old.causes == new.causes else f"{old.causes} to {new.causes}"
+        lines.append((" ".join(case), *times, f"{old.reruns} to {new.reruns}", causes))
+    total = sum(new.seconds for _, new in pairs) / sum(old.seconds for old, _ in pairs)
+    print(table(lines), f"In total {total:.2f}; {verdict(total, TARGET)}", sep="\n\n")
+
+
+if __name__ == "__main__":
+    main()
