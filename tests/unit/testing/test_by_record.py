@@ -384,7 +384,7 @@ def test_a_rerun_that_is_ended_is_judged_without_the_events_of_its_shutdown():
             return Outcome(True, ENDED_EARLY, histories=[history(f"{WAITS}, left +1, ended")])
         return Outcome(True, "failed", histories=[history(f"{WAITS}, ended +15")])
 
-    faults = [Fault.parse(f"drop_request:SyncGroup,after={one}") for one in (0, 1)]
+    faults = [Fault.parse(f"{one}:SyncGroup") for one in ("drop_request", "drop_response")]
     options = {"name": str, "replay": str, "show": lambda _: None, "baselines": [history(SERIAL)]}
     found = search(faults, 9, run=run, run_until=run, **options)
     assert (found.runs, ["session timeout" in one for one in found.unjudged.values()]) == (2, [True, True])

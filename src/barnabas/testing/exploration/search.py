@@ -67,7 +67,8 @@ def _identities(verdicts: Sequence[Verdict]) -> set[object]:
 
 def _stopper(fault: Fault) -> str:
     """Name what the application meets. It may stop for good at one error, and come back after another."""
-    return (*fault.spec.variant_of, fault.method)[0]
+    api = fault.arguments[:1] if fault.kind == REQUESTS else ()
+    return (*api, *fault.spec.variant_of, fault.method)[0]
 
 
 def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
