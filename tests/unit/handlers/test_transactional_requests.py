@@ -179,6 +179,22 @@ def test_txn_offset_commit_takes_effect_when_the_transaction_commits(peer, produ
     assert fetched(peer, require_stable=True) == (7, 0)
 
 
+@pytest.mark.parametrize("end_version", [4, 5])
+def test_offsets_are_refused_if_their_transaction_ends_between_admission_and_write(
+    peer, producer, services, monkeypatch, end_version
+):
+    admit, other = type(services.transactions).admit, Producer(Peer(services))
+    other.id, other.epoch = producer.id, producer.epoch
+
+    def admit_and_end(*arguments, **options):
+        admit(*arguments, **options)
+        assert other.end(commit=True, version=end_version) == 0
+
+    monkeypatch.setattr(type(services.transactions), "admit", admit_and_end)
+    assert producer.commit_offset(5, 7).partitions[0].error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+    assert fetched(peer, require_stable=True) == (-1, 0)
+
+
 def test_offsets_of_an_aborted_transaction_are_dropped(peer, producer):
     producer.commit_offset(5, 7)
     assert producer.end(commit=False) == 0

@@ -5,13 +5,15 @@ import sys
 import threading
 from collections import Counter
 from dataclasses import replace
+from itertools import count
 
 import pytest
 
 from barnabas.system.interruption import interrupted_when
 from barnabas.testing.events import Event
+from barnabas.testing.exploration import watching
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, covering, explain
+from barnabas.testing.exploration.findings import Outcome, covering, explain
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose
 from barnabas.testing.exploration.safety import clear
@@ -207,12 +209,26 @@ WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, {JOIN}"
         (f"{WAITS}, left +15, ended", "not judged"),
         (f"{WAITS}, left, ended +15", "never_returns"),
         (f"{WAITS}, {SYNC}, ended +15", "missing"),
+        (f"{WAITS}, read 0 3, store a1 a1 b2 a3, commit 3, ended +15", "duplicates"),
         (f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, ended +1", "missing"),
         (f"seed a1 b2 a3, fault, {JOIN}, fault detail=JoinGroup, ended +15", "missing"),
     ],
 )
 def test_a_consumer_is_not_blamed_while_the_broker_holds_its_join(run, expected):
     assert ending("drop_request:SyncGroup", run, SERIAL, has_failed=True).startswith(expected)
+
+
+def test_a_consumer_that_dies_of_its_input_is_blamed_although_its_restart_waits_to_join():
+    assert ending(POISON, f"{START}, fault, {JOIN}, ended +15", SERIAL, has_failed=True) == "poison"
+
+
+def test_a_watcher_judges_a_quiet_run_each_second_and_ends_it_only_once(tmp_path, monkeypatch):
+    (path := tmp_path / "history").write_text('{"kind": "joined"}\n')
+    monkeypatch.setattr(watching, "now_s", count().__next__)
+    judged = []
+    is_over = watching.watcher(lambda: [(path, "")], lambda each: judged.extend(each) or len(judged) > 1)
+    assert [is_over() for _ in range(5)] == [False, True, False, False, False]
+    assert [[one.kind for one in each.events] for each in judged] == [["joined", "ended"]] * 2
 
 
 def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_failed():
@@ -378,11 +394,12 @@ def test_only_the_api_that_failed_a_shared_run_is_left_out_of_the_next():
     assert (len(found.safe), len(found.unjudged)) == (4, 2)
 
 
-def test_a_rerun_that_is_ended_is_judged_without_the_events_of_its_shutdown():
+def test_a_known_stall_is_ended_after_a_heartbeat_interval_and_judged_without_the_shutdown():
     def run(_, is_certain=None):
-        if is_certain and is_certain([history(WAITS)]):
-            return Outcome(True, ENDED_EARLY, histories=[history(f"{WAITS}, left +1, ended")])
-        return Outcome(True, "failed", histories=[history(f"{WAITS}, ended +15")])
+        if not is_certain:
+            return Outcome(True, "failed", histories=[history(f"{WAITS}, ended +15")])
+        assert [is_certain([history(f"{WAITS}, ended +{one}")]) for one in (3, 6)] == [False, True]
+        return Outcome(True, "its cleanup failed", histories=[history(f"{WAITS}, {SYNC}, left, ended")])
 
     faults = [Fault.parse(f"{one}:SyncGroup") for one in ("drop_request", "drop_response")]
     options = {"name": str, "replay": str, "show": lambda _: None, "baselines": [history(SERIAL)]}

@@ -16,7 +16,7 @@ Versions
 
 from __future__ import annotations
 
-from functools import partial
+from collections.abc import Callable
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_transactional_offsets
@@ -103,9 +103,17 @@ def _admit(context: RequestContext, request: messages.TxnOffsetCommitRequest) ->
         return ErrorCode.NONE
     guard = producers.start_verification(producer_id, 0, epoch, starts_at_zero=adds) if producers else None
     producer = ProducerIdAndEpoch(producer_id=producer_id, producer_epoch=epoch)
-    ask = partial(services.transactions.admit, request.transactional_id, producer, [partition], adds=adds)
+
+    def ask(resume: Callable[[ErrorCode], None]) -> None:
+        def on_codes(codes: dict[tuple[str, int], ErrorCode]) -> None:
+            if guard:  # from now on, a marker of this epoch is not the previous transaction's
+                guard.starts_at_zero = False
+            resume(codes[partition])
+
+        services.transactions.admit(request.transactional_id, producer, [partition], on_codes, adds=adds)
+
     try:
-        code: ErrorCode = (yield from wait_for(ask))[partition]
+        code: ErrorCode = yield from wait_for(ask)
     finally:
         is_valid = not producers or producers.end_verification(producer_id, guard)
     # If a marker came first, the client's retry asks again.

@@ -11,6 +11,7 @@ from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.history import NO_GROUP, History, Record
 from barnabas.testing.exploration.links import Link
+from barnabas.testing.kinds import REQUESTS
 
 _JOIN_MS: Final = 2_000
 """A client that leaves sooner after its JoinGroup has given up, and has not waited for the broker."""
@@ -156,17 +157,19 @@ class Comparison:
 
     @cached_property
     def waiting_group(self) -> str | None:
-        """A group whose JoinGroup after the fault gets no response.
+        """A group whose JoinGroup gets no response after a fault in a request, unless output is duplicated.
 
         If a client comes back with a new member id, the broker waits for the old one's session timeout.
         """
+        if self.fault.kind != REQUESTS or self.surplus:
+            return None
         requests = [one for one in self.after_hit("request") if one.detail in ("JoinGroup", "SyncGroup")]
         for group, last in {one.group: one for one in requests}.items():
             later = (one for one in self.run.events[last.number + 1 :] if one.group in (group, ""))
             end = next(
                 (one for one in later if one.kind in ("left", "ended") or one.detail == "JoinGroup"), None
             )
-            if last.detail == "JoinGroup" and (not end or end.time_ms - last.time_ms > _JOIN_MS):
+            if last.detail == "JoinGroup" and end and end.time_ms - last.time_ms > _JOIN_MS:
                 return group
         return None
 

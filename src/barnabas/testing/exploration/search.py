@@ -16,15 +16,7 @@ from typing import Final
 
 from barnabas.testing.exploration.comparison import Verdict, comparisons
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import (
-    ENDED_EARLY,
-    Findings,
-    Outcome,
-    covering,
-    excerpt,
-    explain,
-    headline,
-)
+from barnabas.testing.exploration.findings import Findings, Outcome, covering, excerpt, explain, headline
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope
 from barnabas.testing.exploration.safety import Clearance, clear
@@ -142,8 +134,7 @@ class _Search:
 
         outcome = self.run_test(fault, is_certain)
         # What the clients do when they are stopped is no effect of the fault.
-        is_ended = judged and ENDED_EARLY in (outcome.failure or "")
-        return replace(outcome, histories=judged) if is_ended else outcome
+        return replace(outcome, histories=judged) if judged and outcome.failure is not None else outcome
 
     def _sample(self, fault: Fault) -> Outcome:
         """Run the test with a fault, and again if only chance may have prevented a finding."""
@@ -167,7 +158,9 @@ class _Search:
                 and not (one.is_from_test or covering(self.accepted, fault, one))
                 for one in verdicts
             )
-        is_known = _stopper(fault) in self.stays_stopped
+        # A rebalance that waits for another member's heartbeat looks like a stall at first.
+        is_settled = fault.kind != REQUESTS or all(map(_has_waited, histories))
+        is_known = is_settled and _stopper(fault) in self.stays_stopped
         return is_known and clear(fault, histories, self.baselines, has_failed=True).has_stopped
 
     def examine(self, faults: list[Fault]) -> list[_Result]:
