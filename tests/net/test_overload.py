@@ -75,6 +75,21 @@ def test_a_cheap_request_overtakes_the_costly_ones_of_other_connections(pipeline
     assert loop.served.index(b"..") == 1
 
 
+def test_a_cheap_request_is_not_charged_for_the_costly_ones_that_are_served_after_it():
+    with Loop() as loop:
+        other, *peers = loop.connect(21)
+        for peer in peers:
+            send(peer, b"!!")
+        loop.run_until(lambda: len(loop.served) == 1)
+        overtaken_by = []
+        for count in range(1, 6):
+            before = len(loop.served)
+            send(other, b"..")
+            loop.run_until(lambda count=count: loop.served.count(b"..") == count)
+            overtaken_by.append(loop.served.index(b"..", before) - before)
+    assert overtaken_by == [0] * 5
+
+
 def test_requests_that_are_known_to_be_cheap_are_still_served_in_batches(monkeypatch):
     with Loop() as loop:
         other, *peers = loop.connect(11)

@@ -280,6 +280,9 @@ class Reactor:
         if others is not None:
             self._handle_others(others)
         if self._backlog.waiting:
+            if self._is_long():
+                self._note_latest_cost()
+            self._latest = None  # the backlog's time is not its cost
             self._offer_turns()
         self._is_overdue = not self._is_overdue and self._is_long()
         if self._is_overdue:
