@@ -386,13 +386,12 @@ class MetadataLog:
     def write_large_snapshot(self, image: MetadataImage) -> Steps[None]:
         """Like `write_snapshot`, but a worker thread encodes a copy of the image while appends continue."""
         frozen = copy(image)
-        # A topic that changes is replaced; everything else may change in place.
+        # A topic or an entity's quotas are replaced when they change; everything else may change in place.
         frozen.topics = dict(image.topics)
         frozen.configs = {resource: dict(values) for resource, values in image.configs.items()}
         frozen.features, frozen.security = dict(image.features), copy(image.security)
-        for name in ("acls", "scram_credentials", "delegation_tokens"):
+        for name in ("acls", "scram_credentials", "delegation_tokens", "quotas"):
             setattr(frozen.security, name, dict(getattr(image.security, name)))
-        frozen.security.quotas = {entity: dict(values) for entity, values in image.security.quotas.items()}
         frozen.brokers, frozen.controllers = dict(image.brokers), dict(image.controllers)
         snapshot_id, encode = self._prepare_snapshot(frozen)
         covered_bytes = self._bytes_since_snapshot

@@ -142,10 +142,10 @@ class SecurityRecords:
     def _replay_quota(self, message: Any) -> None:
         self.quotas_revision = object()
         entity = quota_entity(message.entity)
-        if not message.remove:
-            self.quotas.setdefault(entity, {})[message.key] = message.value
-            return
-        values = self.quotas.get(entity, {})
-        values.pop(message.key, None)
-        if not values:
+        values = self.quotas.get(entity, {}) | {message.key: message.value}
+        if message.remove:
+            del values[message.key]
+        if values:
+            self.quotas[entity] = values
+        else:
             self.quotas.pop(entity, None)

@@ -280,9 +280,6 @@ class Reactor:
         if others is not None:
             self._handle_others(others)
         if self._backlog.waiting:
-            if self._is_long():
-                self._note_latest_cost()
-            self._latest = None  # the backlog's time is not its cost
             self._offer_turns()
         self._is_overdue = not self._is_overdue and self._is_long()
         if self._is_overdue:
@@ -407,6 +404,9 @@ class Reactor:
 
     def _offer_turns(self) -> None:
         """Serve the backlog. A long iteration skips it, but never twice in a row, or it could starve."""
+        if self._is_long():
+            self._note_latest_cost()
+        self._latest = None  # the backlog's time is not its cost
         if self._is_overdue:
             self._serve_backlog(STEP_US)
         elif self._is_long() and not self._was_skipped:

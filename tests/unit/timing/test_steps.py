@@ -4,6 +4,7 @@ import pytest
 
 from barnabas.base.limits import STEP_US
 from barnabas.controller.topic_changes import TopicCreation
+from barnabas.protocol import messages
 from barnabas.timing.steps import StepRunner, in_thread, map_in_steps, wait_for
 from tests.support.broker_node import Node
 from tests.support.consumer_members import Members
@@ -70,6 +71,15 @@ def test_topic_changes_made_while_a_snapshot_is_encoded_are_correct_after_a_rest
     controller.abandon()
     topics = node.start().image.topics
     assert {name: list(topic.partitions) for name, topic in topics.items()} == {"new": list(range(300))}
+
+
+def test_a_quota_change_leaves_the_values_that_a_snapshot_is_encoding_as_they_were():
+    security, copies = Node().start().image.security, []
+    entity = [messages.ClientQuotaRecordEntityData(entity_type="user", entity_name="ann")]
+    for key, remove in ("a", False), ("b", False), ("a", True), ("c", True), ("b", True):
+        security.replay(messages.ClientQuotaRecord(entity=entity, key=key, value=1, remove=remove))
+        copies.append([*security.quotas.values()])
+    assert copies == [[{"a": 1}], [{"a": 1, "b": 1}], [{"b": 1}], [{"b": 1}], []]
 
 
 @pytest.mark.parametrize("table", ["acls", "scram_credentials", "delegation_tokens", "quotas"])
