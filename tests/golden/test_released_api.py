@@ -38,7 +38,9 @@ def check_calls(function, released):
             signature.bind(*positional, **{name: None for name, _, _ in given if name not in positional})
 
 
-@pytest.mark.parametrize("release", ["d6a6e17", "e4a9968", "7977f995", "aee2a7b4", "feb5ee0e", "b98008d3"])
+@pytest.mark.parametrize(
+    "release", ["d6a6e17", "e4a9968", "7977f995", "aee2a7b4", "feb5ee0e", "b98008d3", "4ddc44d9"]
+)
 def test_released_names_resolve_and_take_their_arguments(release):
     broken = []
     record = RECORDS / f"{release}.json.xz"
