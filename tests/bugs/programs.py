@@ -11,7 +11,7 @@ from harness.bug_collection import MODES, TOPICS, command, write_python_test
 from tests.support.user_commands import run, run_pytest
 
 MISSED = {
-    "Commits, then writes only to a database": "sink commits_first",
+    "Commits, then writes only to a database without a proxy": "sink commits_first",
     "Commits part of an aggregate that is only in memory, and is not restarted": (
         "aggregating total_in_memory"
     ),
@@ -36,6 +36,7 @@ class Exploration:
             r"\] (\S+).*: BROKE IT(?:\n| for the same cause:) .* \[(\w+)\]$", self.output, re.MULTILINE
         )
         kinds = [re.match(r"(?:add_)?(\w+)", fault)[1] for fault, _ in found]
+        kinds = ["take_partitions" if kind == "redeliver" else kind for kind in kinds]
         assert len(found) == self.output.count("BROKE IT"), self.output
         return list(zip(kinds, [cause for _, cause in found], strict=True))
 

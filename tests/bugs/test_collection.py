@@ -78,8 +78,8 @@ def with_bugs(*, are_default):
 
 
 def test_the_guide_lists_what_the_collection_finds_and_misses():
-    page = (ROOT / "docs/guides/testing-exploration.md").read_text()
-    section = page.partition("## What it finds")[2].partition("\n## ")[0]
+    page = (ROOT / "docs/reference/exploration-results.md").read_text()
+    section = page.partition("## Services with output in Kafka")[2].partition("\n## ")[0]
     rows = [
         [cell.strip(" `") for cell in line.split("|")[1:-1]] for line in re.findall(r"(?m)^\| .*", section)
     ]
@@ -115,12 +115,12 @@ def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
         assert re.sub(r"^ +[\d.]+ s ", "", line).strip() in found.output, found.output
     replay = shlex.split(re.search(r"Replay: pytest (.*)", found.output)[1])
     replayed = pytest_on(tmp_path, "plain ignores_delivery once", *replay)
-    assert (replayed.code, "are stored nowhere. [lost]" in replayed.output) == (1, True), replayed.output
+    assert (replayed.code, "records of invoices. [lost]" in replayed.output) == (1, True), replayed.output
 
 
 def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
     found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
-    assert (found.code, "safe: the input of the missing output is not committed" in found.output) == (
+    assert (found.code, "safe: nothing is lost (the input of the missing output" in found.output) == (
         0,
         True,
     ), found.output
@@ -129,7 +129,8 @@ def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
 def check_found(directory, language, service, kinds):
     """Explore until the fault that shows the bug has had its turn, and return the number of reruns."""
     bug = service.split()[-2]
-    order = [one for one in parse_kinds(kinds) if one != "refuse_alone"]  # their output has no keys
+    unplanned = ("refuse_alone", "calls", "crash", "deploy", "backlog")  # no keys, and no declared service
+    order = [one for one in parse_kinds(kinds) if one not in unplanned]
     position = order.index(FOUND_BY[bug][0]) + 1 + len(order) * (bug in BY_A_SECOND_FAULT)
     found = explored(directory, language, service, kinds, position)
     assert (found.code, FOUND_BY[bug] in found.findings) == (1, True), found.output

@@ -179,7 +179,7 @@ def test_barnabas_run_judges_and_replays_on_a_broker_that_the_command_starts(tmp
     assert "kinds left out (--explore-kinds): aborted, tombstones, poison, gaps, partitions" in done.stdout
     replay = shlex.split(re.search("Replay: barnabas run (.*)", done.stdout)[1])
     done = run(*barnabas, *replay, cwd=tmp_path)
-    assert (done.returncode, "[early_commit]" in done.stdout, "The test passed." in done.stdout) == (
+    assert (done.returncode, "[early_commit]" in done.stdout, "A crash here loses" in done.stdout) == (
         1,
         True,
         True,

@@ -10,8 +10,8 @@ from confluent_kafka import Producer
 from barnabas.testing.control import Control
 from barnabas.testing.events import Event
 from barnabas.testing.exploration import page
-from barnabas.testing.exploration.comparison import Verdict
 from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.properties.result import Verdict
 from barnabas.testing.exploration.timeline import COMMITS, INPUT, OUTPUT, timelines
 from barnabas.testing.processes import wait_while
 from tests.support.user_commands import run

@@ -1,19 +1,28 @@
-"""Writes the table of kinds in the exploration guide: `python -m tools.generate.fault_kinds`."""
+"""Writes the table of kinds in the exploration's reference: `python -m tools.generate.fault_kinds`."""
 
 import re
 
+from barnabas.testing.exploration.placement import PLACEMENTS
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, KINDS
-from barnabas.testing.kinds import ACTIONS
+from barnabas.testing.kinds import ALL_KINDS
 from tools.generate.output import ROOT, write_or_check
 
-PAGE = ROOT / "docs/guides/testing-exploration.md"
-HEADING = "| Kind | Default | Faults |\n|---|---|---|\n"
+PAGE = ROOT / "docs/reference/exploration.md"
+HEADING = "| Kind | Default | Fault | Where |\n|---|---|---|---|\n"
 
 
 def render() -> str:
-    """Return the guide with its table up to date."""
-    planned = {kind.explored_as: kind.planned for kind in ACTIONS.values()}
-    rows = (f"| `{one}` | {'Yes' if one in DEFAULT_KINDS else 'No'} | {planned[one]} |\n" for one in KINDS)
+    """Return the page with its table up to date."""
+    rows = []
+    for kind in KINDS:
+        methods: dict[str, list[str]] = {}
+        for method, placement in PLACEMENTS.items():
+            if ALL_KINDS[method].explored_as == kind:
+                methods.setdefault(placement.description, []).append(f"`{method}`")
+        default = "Yes" if kind in DEFAULT_KINDS else "No"
+        rows += (
+            f"| `{kind}` | {default} | {', '.join(names)} | {where} |\n" for where, names in methods.items()
+        )
     return re.sub(re.escape(HEADING) + r"(\|.*\n)*", HEADING + "".join(rows), PAGE.read_text())
 
 

@@ -22,6 +22,9 @@ _MATCH = (
     click.Option(["--client-id"], help="Only requests from this client."),
     click.Option(["--group"], help="Only requests for this group."),
     click.Option(["--after"], type=int, help="Let this many matching requests pass first."),
+    click.Option(
+        ["--from-record"], type=int, help="Begin at the request that stores or commits this record."
+    ),
     click.Option(["--times"], type=int, help="Stop after this many hits on a broker."),
     click.Option(["--probability"], type=float, help="Hit this share of the requests, from 0 to 1."),
     click.Option(["--seed"], type=int, help="Seed for --probability.  [default: 0]"),

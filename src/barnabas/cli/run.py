@@ -25,14 +25,17 @@ from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_ac
 from barnabas.testing.exploration.findings import options as fault_options
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose, parse_kinds
-from barnabas.testing.exploration.request_plan import by_api, unplanned
-from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of
+from barnabas.testing.exploration.request_plan import by_api
+from barnabas.testing.exploration.roles import GivenRoles, parse_roles
+from barnabas.testing.exploration.search import IsCertain, assess_outcome, for_replay, search
+from barnabas.testing.exploration.settling import reaches_zero_lag
+from barnabas.testing.exploration.summary import Summary, totals
 from barnabas.testing.exploration.trial import Seen
 from barnabas.testing.exploration.watching import watcher
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
-from barnabas.testing.kinds import REQUESTS
 from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS
 from barnabas.testing.processes import StartupError, now_s
+from barnabas.testing.proxy import split_address
 from barnabas.testing.seed import command_topics
 
 Kafka = KafkaBroker | KafkaCluster
@@ -48,7 +51,7 @@ _OF_EXPLORATION = (
     "explore_report",
 )
 _NOT_REPLAYED = ("arguments", "explore", *_OF_EXPLORATION)
-_OF_ANY_BROKER = (*_NOT_REPLAYED, "fault", "report")
+_OF_ANY_BROKER = (*_NOT_REPLAYED, "fault", "report", "explore_role")
 # A command that needs one of these fails without it. Without any other option, it may pass and prove nothing.
 _PROVISIONS = ("topics", "seed", "port", "container_listener", "console", "schema_registry")
 _REPORTS_MAX = 5
@@ -122,6 +125,21 @@ _CACHE_HINT = (
 )
 @click.option("--console", is_flag=True, help="Serve the web console, and print its address.")
 @click.option("--schema-registry", is_flag=True, help="Serve a schema registry at SCHEMA_REGISTRY_URL.")
+@click.option(
+    "--service",
+    "services",
+    multiple=True,
+    metavar="COMMAND",
+    help="Start the service under test first, and stop it at the end. May be repeated.",
+)
+@click.option(
+    "--proxy",
+    "proxies",
+    multiple=True,
+    metavar="VARIABLE",
+    help="Put a proxy before the database or HTTP server in this environment variable. With --service, only "
+    "the service gets the proxy. May be repeated.",
+)
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")
 @click.option(
     "--explore",
@@ -170,6 +188,13 @@ _CACHE_HINT = (
     help="Place faults only at this client id, or with a leading ! not there. May be repeated.",
 )
 @click.option(
+    "--explore-role",
+    multiple=True,
+    metavar="ROLE=PATTERN",
+    help="Say which groups or client ids are the service or the test, or which topics are input, output or "
+    "internal. May be repeated.",
+)
+@click.option(
     "--explore-jobs",
     type=click.IntRange(1, 64),
     default=1,
@@ -188,7 +213,10 @@ def command(
     report: bool,
     broker_overrides: tuple[tuple[str, str], ...] = (),
     controller_overrides: tuple[tuple[str, str], ...] = (),
+    services: tuple[str, ...] = (),
+    proxies: tuple[str, ...] = (),
     explore: bool = False,
+    explore_role: tuple[str, ...] = (),
     explore_budget: int = 50,
     explore_timeout: float = 60,
     explore_accept: tuple[str, ...] = (),
@@ -218,12 +246,7 @@ def command(
       barnabas run --port 9092 --seed seed.toml -- mvn verify
       barnabas run --explore -- go test -count=1 ./...
     """
-    if explore and fault:
-        raise click.UsageError("--fault cannot be combined with --explore")
-    if not explore and any(map(_is_given, _OF_EXPLORATION)):
-        raise click.UsageError("the --explore-* options need --explore")
-    if explore_jobs > 1 and (given.get("port") or ":" in (given.get("container_listener") or "")):
-        raise click.UsageError("--explore-jobs cannot be combined with a fixed port")
+    _check_combinations(click.get_current_context().params)
     try:
         declared = command_topics(parse_topics(topics), os.environ, brokers, _warn)
         options = {key: value for key, value in given.items() if value is not None}
@@ -234,30 +257,57 @@ def command(
         make()
         injected = None if fault is None else Fault.parse(fault)
         accepted = [check_acceptance(text) for text in explore_accept]
-        scope = Scope(kinds=parse_kinds(explore_kinds), topics=explore_topic, clients=explore_client)
+        kinds, roles = parse_kinds(explore_kinds), parse_roles(explore_role)
+        scope = Scope(kinds=kinds, topics=explore_topic, clients=explore_client, roles=roles)
         if not explore_timeout > 0:
             raise ValueError("--explore-timeout must be a number")
         report_path = None if explore_report is None else page.prepare(explore_report)
     except ValueError as error:
         raise click.UsageError(str(error)) from None
-    is_judged = injected is not None and injected.kind != REQUESTS
+    is_judged = injected is not None and injected.needs_comparison
     runs = _Runs(make=make, options=options, wants_reports=report, wants_histories=explore or is_judged)
+    runs.services, runs.proxies = [_service_command(text) for text in services], proxies
     if injected and is_judged:
-        code = _replay(runs, arguments, injected)
+        code = _replay(runs, arguments, injected, roles)
     else:
         code, seconds = runs.in_foreground(arguments, injected)
         if explore and not code:
+            limits = explore_budget, explore_timeout + 2 * seconds
             code = _explore(
-                runs,
-                arguments,
-                explore_budget,
-                explore_timeout + 2 * seconds,
-                accepted,
-                scope=scope,
-                jobs=explore_jobs,
-                report_path=report_path,
+                runs, arguments, *limits, accepted, scope=scope, jobs=explore_jobs, report_path=report_path
             )
     click.get_current_context().exit(code)
+
+
+def _check_combinations(given: Mapping[str, Any]) -> None:
+    explore, fault = given.get("explore"), given.get("fault")
+    if explore and fault:
+        raise click.UsageError("--fault cannot be combined with --explore")
+    if not explore and (any(map(_is_given, _OF_EXPLORATION)) or (given.get("explore_role") and not fault)):
+        raise click.UsageError("the --explore-* options need --explore")
+    if given.get("explore_jobs", 1) > 1 and (
+        given.get("port") or ":" in (given.get("container_listener") or "")
+    ):
+        raise click.UsageError("--explore-jobs cannot be combined with a fixed port")
+    for name in given.get("proxies", ()):
+        if name not in os.environ:
+            raise click.UsageError(
+                f"--proxy takes the name of an environment variable, and {name} is not set"
+            )
+        try:
+            split_address(os.environ[name])
+        except ValueError as error:
+            raise click.UsageError(f"--proxy {name}: {error}") from None
+
+
+def _service_command(text: str) -> list[str]:
+    try:
+        words = shlex.split(text.replace("\\", "\\\\") if os.name == "nt" else text)
+    except ValueError as error:
+        raise click.UsageError(f"--service: {error}") from None
+    if not words:
+        raise click.UsageError("--service needs a command")
+    return words
 
 
 def _warn(text: str) -> None:
@@ -305,6 +355,9 @@ class _Runs:
     options: Mapping[str, Any]
     wants_reports: bool
     wants_histories: bool
+    services: Sequence[Sequence[str]] = ()
+    proxies: Sequence[str] = ()
+    waits_for_lag: bool = True
     trial: shared_trial.SharedTrial = field(init=False)
     is_hit: bool = False
     seen: Seen = field(default_factory=dict)
@@ -322,6 +375,7 @@ class _Runs:
                 fault,
                 wants_reports=self.wants_reports,
                 wants_histories=self.wants_histories,
+                waits_for_lag=self.waits_for_lag,
             )
             return self.trial.including(started)
 
@@ -336,7 +390,14 @@ class _Runs:
             for warning in warned:
                 self.warn(str(warning.message))
             directory = kafka.brokers[0].data_dir.parent
-            yield kafka, self._variables(kafka) | {shared_trial.VARIABLE: str(directory)}
+            variables = self._variables(kafka)
+            proxied = variables | {name: kafka.proxy(os.environ[name], name) for name in self.proxies}
+            try:
+                for service in self.services:
+                    kafka.service(service, proxied)
+            except StartupError as error:
+                raise CommandFailed(str(error)) from None
+            yield kafka, (variables if self.services else proxied) | {shared_trial.VARIABLE: str(directory)}
 
     def in_foreground(self, arguments: Sequence[str], fault: Fault | None) -> tuple[int, float]:
         """Run the command with the terminal; return its exit code and the seconds that it took."""
@@ -346,8 +407,10 @@ class _Runs:
             began_s = now_s()
             code = run_in_foreground(arguments, variables)
             seconds = now_s() - began_s
+            if fault or not code:
+                kafka.settle()
             self.collect(kafka)
-            if code and self.wants_reports:
+            if code and (self.wants_reports or self.services):
                 click.echo(self.report(kafka), err=True)
         _check_options_applied(self.trial, has_passed=not code)
         if code and not fault and self.trial.guests and self.trial.is_used:
@@ -358,12 +421,16 @@ class _Runs:
 
     def collect(self, kafka: Kafka) -> None:
         """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
+        for service in kafka._services:
+            service.stop()
         self.trial.finish(kafka)
         self.is_hit, self.seen = self.trial.collect()
         self.histories = self.trial.histories()
 
     def report(self, kafka: Kafka) -> str:
-        """Return the reports of the brokers that the command used."""
+        """Return the reports of the brokers that the command used, or else only the services' output."""
+        if not self.wants_reports:
+            return "\n".join(service._report() for service in kafka._services)
         reports = [kafka.report()] if self.trial.is_used or not self.trial.guests else []
         reports += [
             f"Of a broker that the command started:\n{text}" for text in self.trial.reports[-_REPORTS_MAX:]
@@ -377,9 +444,7 @@ class _Runs:
     def _variables(self, kafka: Kafka) -> dict[str, str]:
         properties = kafka.brokers[0].data_dir.with_name("client.properties")
         properties.write_text(kafka.login().java_properties, "utf-8")
-        variables = {
-            f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in kafka.confluent_config.items()
-        } | {
+        variables = kafka._variables() | {
             "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
             "BARNABAS_COMMAND_CONFIG": str(properties),
             "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),
@@ -390,12 +455,10 @@ class _Runs:
             variables["BARNABAS_CONTROLLER_ADDRESS"] = kafka.controller_address
         if self.options.get("console"):
             variables["BARNABAS_CONSOLE_URL"] = kafka.console_url
-        if self.options.get("schema_registry"):
-            variables["SCHEMA_REGISTRY_URL"] = kafka.schema_registry_url
         return variables
 
 
-def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault) -> int:
+def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault, roles: GivenRoles) -> int:
     """Run the command without a fault and with it, and return an exit code, which is not 0 for a finding."""
     print_notice("first a run without the fault, to compare with")
     if code := runs.in_foreground(arguments, None)[0]:
@@ -404,13 +467,12 @@ def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault) -> int:
     print_notice(f"now with {fault.option}")
     code = runs.in_foreground(arguments, fault)[0]
     outcome = Outcome(runs.is_hit, f"exit code {code}" if code else None, histories=runs.histories)
-    verdicts = [one for one in verdicts_of(fault, outcome, baselines) if one.sentence]
+    found = assess_outcome(fault, outcome, baselines, roles)
+    verdicts = [verdict for verdict in found.verdicts if verdict.sentence]
     for verdict in verdicts:
         click.echo(explain(verdict, outcome), err=True)
     if code and not verdicts and fault.may_stop_application:
-        print_notice(
-            f"exploration does not report this failure; it is {clearance_of(fault, outcome, baselines)}"
-        )
+        print_notice(f"exploration does not report this failure; it is {found.clearance}")
     return code or (EXIT_FAILURE if verdicts else 0)
 
 
@@ -437,8 +499,10 @@ class _Reruns:
                 return ENDED_EARLY if self._is_closed or (is_over and is_over()) else None
 
             failure, output = run_unattended(self._arguments, variables, self._timeout_s, why_end)
+            if failure != ENDED_EARLY:
+                kafka.settle()
             runs.collect(kafka)
-            report = runs.report(kafka) if failure and runs.wants_reports else ""
+            report = runs.report(kafka) if failure else ""
         # A Python test that the time limit kills cannot say that the fault hit.
         is_hit = runs.is_hit or bool(failure and runs.trial.lost)
         details = "\n".join(filter(None, [output.rstrip(), f"({failure})"]))
@@ -470,6 +534,7 @@ def _explore(
         click.echo(f"explore: {text}", err=True)
 
     seen, lost, shown = runs.seen, runs.trial.lost, list[str]()
+    runs.waits_for_lag = reaches_zero_lag(runs.histories)
     plan = choose(seen, runs.histories, scope)
     with closing(_Reruns(runs, arguments, timeout_s)) as reruns, exiting_at_stop_signals():
         findings = search(
@@ -485,29 +550,19 @@ def _explore(
             scope=scope,
             jobs=jobs,
         )
-    causes = findings.by_cause()
     del shown[: None if findings.is_repeatable else -1]  # the page has the summary, and why it had to stop
-    show(
-        f"{findings.tried} fault(s) injected; {len(findings.broken)} broke the command, "
-        f"for {len(causes)} cause(s); {len(findings.safe)} safe, {len(findings.unjudged)} not judged, "
-        f"in {findings.runs} rerun(s)"
-    )
-    for fault, *others in causes:
-        click.echo(f"  {findings.headline(fault)}\n    {replay(fault)}", err=True)
+    show(totals(findings, "the command"))
+    for fault, *others in findings.by_cause():
+        click.echo(
+            f"  {findings.headline(fault)}\n    {replay(for_replay(fault, findings.broken[fault]))}", err=True
+        )
         if others:
             click.echo(f"    The same cause shows with: {fault_options(others)}", err=True)
-    if findings.known:
-        show(f"{len(findings.known)} accepted fault(s) also broke it")
-    for text in findings.unneeded(accepted):
-        show(f"--explore-accept {text} matched no finding")
-    for text in findings.summary(plan, "--explore-budget"):
+    summary = Summary(findings, plan, seen, scope, "--explore-{}", "--explore-role ")
+    for text in (*summary.notes(accepted), *summary.gaps()):
         show(text)
     if lost:
         show(f"not explored: {lost} broker(s) that ended without giving their request counts")
-    if REQUESTS in scope.kinds and (apis := unplanned(seen)):
-        show(f"not explored: requests that get no faults: {', '.join(apis)}")
-    if scope.left_out:
-        show(f"kinds left out (--explore-kinds): {', '.join(scope.left_out)}")
     if findings.is_repeatable and not (findings.tried or findings.broken):
         hint = "choose other kinds or filters" if by_api(seen) and not plan.faults else _CACHE_HINT
         show(f"the command sent no request that a fault could hit; {hint}")

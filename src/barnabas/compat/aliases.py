@@ -137,6 +137,8 @@ MODULES: dict[str, str] = {
     "web.partition_families": ".web.metrics.partitions",
     "web.transaction_catalogue": ".web.metrics.transactions",
     "web.transaction_families": ".web.metrics.transactions",
+    "testing.exploration.comparison": ".compat.comparison",
+    "testing.exploration.links": ".compat.links",
     "testing.shared_trial": ".testing.exploration.shared_trial",
     "testing.time_limit": ".testing.exploration.time_limit",
 }
@@ -376,8 +378,27 @@ NAMES: dict[str, dict[str, str]] = {
         ".system.signals": "signal",
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
-    "testing.exploration": {".testing.exploration.pytest_hooks": "Explorer Injector"},
-    "testing.exploration.history": {".testing.name_patterns": "matches"},
+    "testing.exploration": {
+        ".testing.exploration.pytest_hooks": "Explorer Injector",
+        ".compat.exploration": "comparison consumer_rules links output_rules safety",
+    },
+    "testing.exploration.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
+    "compat.links": {".compat.exploration": "keyed_output"},
+    "testing.exploration.consumer_rules": {
+        ".compat.exploration": "last_offset never_returns quits skipped uncommitted"
+    },
+    "testing.exploration.output_rules": {
+        ".compat.exploration": "aborted ahead commits dropped reordered resent "
+        "split_key transactions unnoticed"
+    },
+    "testing.exploration.page": {".testing.exploration.summary": "totals"},
+    "testing.exploration.safety": {
+        ".compat.exploration": "clear",
+        ".testing.exploration.verdicts": "Clearance",
+    },
+    "testing.exploration.search": {".compat.exploration": "clearance_of verdicts_of"},
+    "testing.exploration.verdicts": {".compat.exploration": "judge", ".testing.events": "OLD_TIMESTAMPS"},
+    "testing.kinds": {".compat.exploration": "Placement Site"},
     "testing.fault_plan": {
         ".testing.exploration.fault": "Fault",
         ".testing.exploration.findings": "check_acceptance",
@@ -505,7 +526,24 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         "TransactionCoordinator": {"": "has_followed_logs=has_aborted_lost"}
     },
     "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
-    "testing.exploration.findings": {"Findings": {".compat.testing": "gaps"}},
+    "testing.exploration.findings": {
+        "Findings": {".compat.testing": "gaps", ".compat.exploration": "summary"}
+    },
+    "testing.exploration.history": {
+        "History": {
+            ".compat.exploration": "committed_outputs input_count inputs is_input outputs readers "
+            "seeds sources verifiers"
+        }
+    },
+    "testing.kinds": {
+        "FaultKind": {".compat.exploration": "aims_at checks failure_counts plan planned redelivers roles"}
+    },
+    "compat.comparison": {
+        "Comparison": {
+            "ledger": "after_hit committed=commit_text departure group=group_text hit is_finished is_unread "
+            "missing name named=record_text place=partition_text redelivery surplus"
+        }
+    },
     "testing.processes": {"NodeProcess": {".compat.testing": "send_signal"}},
     "client.cluster": {"Retry": {"": "patience=backoff"}},
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},

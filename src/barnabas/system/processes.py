@@ -82,6 +82,17 @@ def ask_to_stop(process: "Popen[bytes]") -> None:
         process.kill()
 
 
+def stop_group(process: "Popen[bytes]", *, is_kill: bool) -> None:
+    """Send SIGTERM or SIGKILL to a process of OWN_GROUP and its descendants; on Windows, to it alone."""
+    if sys.platform != "win32":
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(process.pid, signal.SIGKILL if is_kill else signal.SIGTERM)
+    elif is_kill:
+        process.kill()
+    else:
+        ask_to_stop(process)
+
+
 def forward_signal(process: "Popen[bytes]", number: int) -> None:
     """Pass a signal on to a child in this process's group, unless the terminal has sent it to both."""
     if sys.platform == "win32":

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from barnabas.testing.node import Node
     from barnabas.testing.node_settings import Login
     from barnabas.testing.processes import StartupError, shutdown
+    from barnabas.testing.service import Service
 
 __all__ = [
     "ClientError",
@@ -26,6 +27,7 @@ __all__ = [
     "Node",
     "RegistryError",
     "Rule",
+    "Service",
     "StartupError",
     "shutdown",
 ]

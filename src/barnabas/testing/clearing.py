@@ -91,6 +91,15 @@ def _delete_group(client: Cluster, name: str) -> str | None:
     return None
 
 
+def evict(client: Cluster, name: str, member_id: str) -> None:
+    """Remove a member from its group, if it is still there."""
+    group = groups.describe_group(client, name)
+    for member in group.members:
+        if member.member_id == member_id:
+            request = _leave_request(group, member)
+            client.request_broker(group.coordinator, request.api_key, request)
+
+
 def _leave_request(group: groups.GroupInfo, member: groups.GroupMember) -> Any:
     if group.kind in ("share", "streams"):
         request = m.ShareGroupHeartbeatRequest if group.kind == "share" else m.StreamsGroupHeartbeatRequest

@@ -22,6 +22,7 @@ from barnabas.testing.json_rpc import UnknownMethodError
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.node import Node
 from barnabas.testing.node_settings import Login
+from barnabas.testing.service import Service
 
 if TYPE_CHECKING:
     from barnabas.testing.exploration.remote import Explorations
@@ -46,7 +47,9 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 def _methods(name: str) -> set[str]:
     """Return all JSON-RPC method names; the slow-to-import `schemas.*` only if `name` is none of the rest."""
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
-    known |= _public(Faults, "faults.") | _public(Rule, "rule.") | set(_EXPLORE)
+    known |= (
+        _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.") | set(_EXPLORE)
+    )
     if name not in known:
         from barnabas.testing.schemas import Schemas  # noqa: PLC0415
 
@@ -98,12 +101,15 @@ def _invoke(name: str, member: Any, params: dict[str, Any]) -> object:
 class _Started:
     kafka: KafkaBroker | KafkaCluster
     rules: dict[int, Rule] = field(default_factory=dict)
+    services: dict[int, Service] = field(default_factory=dict)
 
     def owner(self, method: str, params: dict[str, Any]) -> object:
         """Return the object that a JSON-RPC method belongs to, and pop the parameters that select it."""
         part, _, name = method.rpartition(".")
         if part == "rule":
             return _take("rule", params, self.rules)
+        if part == "service":
+            return _take("service", params, self.services)
         nodes = {node.node_id: node for node in self.kafka.brokers}
         of_node = part == "faults" or (not part and (name in _NODE_FIELDS or hasattr(Node, name)))
         if "node_id" in params and not of_node:
@@ -194,6 +200,9 @@ class Control:
             case Rule():
                 started.rules[handle := next(self._handles)] = value
                 return {"rule": handle}
+            case Service():
+                started.services[handle := next(self._handles)] = value
+                return {"service": handle}
             case ConsumedRecord():
                 return self._to_json(value._asdict(), started)
             case Node() | Login():

@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.testing import arguments
-from barnabas.testing.kinds import ACTIONS, REQUIRED, FaultKind
+from barnabas.testing.kinds import ALL_KINDS, METHODS, REQUIRED, CallFault, FaultKind
 from barnabas.testing.name_patterns import matches
 from barnabas.testing.node_settings import HOST
 from barnabas.testing.processes import wait_while
 
 if TYPE_CHECKING:
+    from barnabas.testing.calls import Calls
     from barnabas.testing.node import Node
 
 
@@ -37,10 +38,21 @@ class Match(InputMatch, total=False):
         after: let this many matching requests pass first.
         times: stop after this many hits; unlimited by default.
         probability, seed: hit this share of the requests; the same seed makes the same choices.
+        from_record: begin at the request that stores or commits this record, counted from 1 over all
+            partitions. Only for `hold_output`, `refuse_output` and `take_partitions`.
     """
 
     topic: str
     group: str
+    from_record: int
+
+
+class CallMatch(TypedDict, total=False):
+    """Which calls a rule applies to. `target` is the name of a proxy; see `Match` for the others."""
+
+    target: str
+    after: int
+    times: int
 
 
 def widen_existing(client: Cluster, topic: str, count: int) -> dict[str, int]:
@@ -66,7 +78,7 @@ def _lacking_partitions(client: Cluster, totals: Mapping[str, int]) -> list[str]
 class Rule:
     """An installed fault. It lasts until it is removed, its `with` block ends, or the broker exits."""
 
-    def __init__(self, installed: Sequence[tuple[Node, dict[str, Any]]]) -> None:
+    def __init__(self, installed: Sequence[tuple[Node | Calls, dict[str, Any]]]) -> None:
         self._installed = installed
 
     @property
@@ -95,13 +107,17 @@ class Faults:
     Every method raises ValueError for an unknown API or error, or an invalid argument.
     """
 
-    def __init__(self, nodes: Callable[[], Sequence[Node]]) -> None:
-        self._nodes = nodes
+    def __init__(self, nodes: Callable[[], Sequence[Node]], calls: Calls | None = None) -> None:
+        self._nodes, self._calls = nodes, calls
 
     def _add(self, action: str, /, **fields: Any) -> Rule:
         for name, value in fields.items():
             if not isinstance(value, str | int | float | None):
                 arguments.wrong_type(name, "a string or a number", value)
+        if issubclass(ALL_KINDS[action], CallFault):
+            if self._calls is None:
+                raise ValueError(f"{action} is not a fault of one broker; use the faults of its cluster")
+            return Rule([(self._calls, self._calls.add_rule({"action": action, **fields}))])
         running = [node for node in self._nodes() if node.is_running]
         if not running:
             raise RuntimeError("no broker is running")
@@ -127,6 +143,11 @@ class Faults:
         def add_aborted(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
         def add_tombstones(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
         def add_poison(self, topic: str, **match: Unpack[InputMatch]) -> Rule: ...
+        def redeliver(self, topic: str, records: int = 1, *, group: str | None = None) -> Rule: ...
+        def hold_calls(self, seconds: float = 2, **match: Unpack[CallMatch]) -> Rule: ...
+        def fail_call(self, **match: Unpack[CallMatch]) -> Rule: ...
+        def fail_calls(self, seconds: float = 6, **match: Unpack[CallMatch]) -> Rule: ...
+        def drop_call_response(self, **match: Unpack[CallMatch]) -> Rule: ...
         # fmt: on
 
     def add_partitions(self, topic: str, count: int = 2) -> Rule:
@@ -149,6 +170,8 @@ class Faults:
         """Remove all rules, except the fault of an exploration."""
         installed = [(node, state) for node in self._nodes() for state in list(node._rules.values())]
         Rule([(node, state) for node, state in installed if "is_kept" not in state]).remove()
+        if self._calls:
+            self._calls.clear_rules()
 
 
 def _method(kind: type[FaultKind]) -> Callable[..., Rule]:
@@ -172,5 +195,5 @@ def _method(kind: type[FaultKind]) -> Callable[..., Rule]:
     return method
 
 
-for _action in ACTIONS.keys() - vars(Faults).keys():
-    setattr(Faults, _action, _method(ACTIONS[_action]))
+for _action in METHODS.keys() - vars(Faults).keys():
+    setattr(Faults, _action, _method(METHODS[_action]))

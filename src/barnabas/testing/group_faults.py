@@ -13,8 +13,11 @@ from barnabas.testing.traffic import keep, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.metadata.image import MetadataImage
+    from barnabas.net.contracts import ClientConnection
+    from barnabas.testing.injection import Incoming
     from barnabas.testing.rules import FaultRule
 
+_ANY_GROUP: Final = ""
 _MEMBERS_MAX: Final = 10_000
 _WITHHELD_MS_MAX: Final = 10_000
 """Far above the default heartbeat.interval.ms. It ends a wait for a group that never sends one."""
@@ -22,8 +25,11 @@ _WITHHELD_MS_MAX: Final = 10_000
 _ELSEWHERE_WITHHELD_MS: Final = 4_000
 """A broker that is not the coordinator sees no heartbeat, so it waits for one default interval."""
 
+_WORKING_MS: Final = 1_000
+"""A consumer that has not committed gets this long for the records that it is to be sent again."""
+
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
-_COMMITS: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT)
+COMMITS: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT)
 
 
 def is_joining_or_leaving(key: int, request: Any) -> bool:
@@ -42,14 +48,23 @@ class Replacements:
 
     def rule_for(self, key: int, request: Any) -> FaultRule | None:
         """Follow a request, and return the rule that replaced its sender, if any."""
-        if key not in (*_COMMITS, *_WITH_EPOCHS, ApiKey.HEARTBEAT, ApiKey.JOIN_GROUP):
+        if key not in (*COMMITS, *_WITH_EPOCHS, ApiKey.HEARTBEAT, ApiKey.JOIN_GROUP):
             return None
         member = request.group_id, request.member_id
-        if key not in _COMMITS:
+        if key not in COMMITS:
             keep(self._has_epochs, member, key in _WITH_EPOCHS, _MEMBERS_MAX)
         if is_joining_or_leaving(key, request):
             self._members.pop(member, None)
         return self._members.get(member)
+
+    def take_predecessors(self, key: int, request: Any) -> list[str]:
+        """Return the replaced members for which a JoinGroup without a member id would have to wait."""
+        if key != ApiKey.JOIN_GROUP or request.member_id or request.group_instance_id:
+            return []
+        replaced = [member for group, member in self._members if group == request.group_id]
+        for member in replaced:
+            del self._members[request.group_id, member]
+        return replaced
 
     def error(self, key: int, request: Any) -> ErrorCode:
         if key in _WITH_EPOCHS:
@@ -57,6 +72,24 @@ class Replacements:
         if key == ApiKey.OFFSET_COMMIT and self._has_epochs.get((request.group_id, request.member_id)):
             return ErrorCode.UNKNOWN_MEMBER_ID
         return ErrorCode.ILLEGAL_GENERATION
+
+
+class ServiceMembers:
+    """The group members of declared services, each with its latest connection."""
+
+    def __init__(self) -> None:
+        self._connections: dict[tuple[str, str], ClientConnection] = {}
+
+    def note(self, incoming: Incoming) -> None:
+        request = incoming.request
+        if incoming.is_from_service and getattr(request, "member_id", None) and hasattr(request, "group_id"):
+            keep(self._connections, (request.group_id, request.member_id), incoming.connection, _MEMBERS_MAX)
+
+    def take_disconnected(self) -> list[tuple[str, str]]:
+        gone = [member for member, connection in self._connections.items() if not connection.is_open]
+        for member in gone:
+            del self._connections[member]
+        return gone
 
 
 class Withholding:
@@ -115,6 +148,10 @@ class BatchCut(Withholding):
         self._readers: dict[str, None] = {}
         self._rebalanced: str | None = None
 
+    @property
+    def _has_delivered(self) -> bool:
+        return self._cut_ms is not None
+
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
         """Follow a request; return whether it is a fetch to cut, or the heartbeat to rebalance at."""
         if self.is_over or key == ApiKey.FETCH:
@@ -130,14 +167,45 @@ class BatchCut(Withholding):
             return False
         self.limit_ms = _WITHHELD_MS_MAX
         if is_joining_or_leaving(key, request):
-            self.is_over = request.group_id == self._rebalanced
+            self.is_over = self._rebalanced in (request.group_id, _ANY_GROUP)
             return False
         topics = [topic for name, topic in image.topics.items() if self._rule.covers(name)]
         is_read_elsewhere = bool(topics) and not any(
             one.leader == node_id for topic in topics for one in topic.partitions.values()
         )
-        if self._rebalanced is not None or (self._cut_ms is None and not is_read_elsewhere):
+        if self._rebalanced is not None or not (self._has_delivered or is_read_elsewhere):
             return False
         self._rebalanced = request.group_id
+        self._rule.hits += 1
+        return True
+
+
+class Replay(BatchCut):
+    """A `BatchCut` that is due at the first commit after a delivery, or else at a later heartbeat."""
+
+    _first_heartbeat_ms: int | None = None
+
+    @property
+    def _has_delivered(self) -> bool:
+        return self.last_key is not None or self._cut_ms is not None
+
+    def is_too_early(self, incoming: Incoming) -> bool:
+        key, request = incoming.key, incoming.request
+        if key in COMMITS:  # a commit at assignment, as Spring makes, has no records to deliver again
+            offsets = (one.committed_offset for topic in request.topics for one in topic.partitions)
+            is_own = request.member_id and any(map(self._rule.covers, incoming.topics))
+            return not (is_own and (self._has_delivered or any(offset > 0 for offset in offsets)))
+        if key not in (ApiKey.HEARTBEAT, *_WITH_EPOCHS) or is_joining_or_leaving(key, request):
+            return False
+        self._first_heartbeat_ms = self._first_heartbeat_ms or incoming.now_ms
+        if self._has_delivered and self._cut_ms is None:
+            return True
+        return incoming.now_ms < (self._cut_ms or self._first_heartbeat_ms) + _WORKING_MS
+
+    def interrupts_output(self) -> bool:
+        """Follow a Produce request of the service, and return whether it is the first after a delivery."""
+        if self.is_over or self._rebalanced is not None or not self._has_delivered:
+            return False
+        self._rebalanced = _ANY_GROUP
         self._rule.hits += 1
         return True

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property, partial
@@ -14,6 +15,8 @@ from barnabas.base.errors import ApiError, DecodeError, ErrorCode, ProtocolError
 from barnabas.base.limits import REFUSED_ENTRIES_MAX
 from barnabas.config.settings import Settings
 from barnabas.coordinator.classic.group import ClassicGroup
+from barnabas.coordinator.groups import member_requests
+from barnabas.coordinator.model.group import GroupClient
 from barnabas.fetch.response import failed_partition
 from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.metering import MeteredContext
@@ -21,6 +24,7 @@ from barnabas.handlers.request import RequestContext
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.protocol.record_batch import parse_header
 from barnabas.server.broker import Broker
 from barnabas.testing import odd_input
 from barnabas.testing.events import Event, Kind
@@ -32,10 +36,10 @@ from barnabas.testing.fault_context import (
     MeteredFaultContext,
     topic_list,
 )
-from barnabas.testing.group_faults import Replacements
+from barnabas.testing.group_faults import Replacements, ServiceMembers
 from barnabas.testing.kinds import AddPartitions, Restart
 from barnabas.testing.log_cleanup import pending_cleanup
-from barnabas.testing.node_settings import INTERNAL_LISTENER
+from barnabas.testing.node_settings import INTERNAL_LISTENER, SERVICE_LISTENER
 from barnabas.testing.recording import Completion, Recorder
 from barnabas.testing.rules import FaultRule, check_number
 from barnabas.testing.traffic import RecentTraffic, groups_in, topic_of, topics_in
@@ -148,6 +152,31 @@ class Incoming:
     def now_ms(self) -> int:
         return self.services.clock.monotonic_ms()
 
+    @property
+    def is_from_service(self) -> bool:
+        return self.connection.listener_name == SERVICE_LISTENER
+
+    @cached_property
+    def end_offsets(self) -> dict[tuple[str, int], int]:
+        """By existing partition, the offset after the records that a request would store or commit."""
+        found, image = {}, self.services.image
+        if self.key != ApiKey.PRODUCE:
+            for topic in self.request.topics:
+                known = image.topics.get(topic_of(topic, image))
+                for commit in topic.partitions:
+                    if known and commit.partition_index in known.partitions:
+                        found[known.name, commit.partition_index] = commit.committed_offset
+            return found
+        for topic in self.request.topic_data:
+            for data in topic.partition_data:
+                place = topic_of(topic, image), data.index
+                if hosted := self.services.replicas.partitions.by_name.get(place):
+                    with suppress(DecodeError):
+                        found[place] = (
+                            hosted.log.log_end_offset + parse_header(data.records or b"").records_count
+                        )
+        return found
+
     @cached_property
     def groups(self) -> set[str]:
         return groups_in(self.request)
@@ -195,6 +224,7 @@ class FaultDispatcher(Dispatcher):
         self._last_id = 0
         self._requests: Counter[int] = Counter()
         self.replacements = Replacements()
+        self._service_members = ServiceMembers()
         self._recorder: Recorder | None = None
 
     def inherit(self, previous: FaultDispatcher) -> None:
@@ -202,6 +232,7 @@ class FaultDispatcher(Dispatcher):
         self.recent, self._requests = previous.recent, previous._requests
         self._rules, self._last_id = previous._rules, previous._last_id
         self.replacements, self._recorder = previous.replacements, previous._recorder
+        self._service_members = previous._service_members
 
     def record(self, history: Mapping[str, Any] | None) -> None:
         """Write a history from now on, given the arguments of a `Recorder`. None stops."""
@@ -223,7 +254,7 @@ class FaultDispatcher(Dispatcher):
         keys = {messages.BY_KEY[key].name: key for key in ROUTES} if requests else {}
         self._requests.update({keys[name]: count for name, count in requests.items()})
         for state in rules:
-            rule = FaultRule(**{name: state[name] for name in FaultRule.__annotations__})
+            rule = FaultRule(**{name: state[name] for name in FaultRule.__annotations__ if name in state})
             rule.resume(state["hits"], state["matched"])
             self._rules[state["id"]] = rule
         self._last_id = max(self._rules, default=0)
@@ -251,6 +282,8 @@ class FaultDispatcher(Dispatcher):
                 self._requests.clear()
             case [("history", dict() | None as history)]:
                 self.record(history)
+            case [("disconnected_members", True)]:
+                return {"members": self._service_members.take_disconnected()}
             case [("traffic", True)]:
                 return self.recent.state(self.services.image)
             case [("clear_traffic", True)]:
@@ -277,6 +310,8 @@ class FaultDispatcher(Dispatcher):
             rule = FaultRule(**fields)
         except TypeError as error:
             raise ValueError(str(error).partition("() ")[2]) from None
+        if not rule.errors:
+            raise ValueError(f"{rule.action} is not a fault of a broker")
         if isinstance(rule.kind, Restart) and self.restart is None:
             raise ValueError("restart needs a broker of `barnabas run` or barnabas.testing")
         self._last_id += 1
@@ -330,7 +365,7 @@ class FaultDispatcher(Dispatcher):
         self._note_batches("held", incoming.connection, incoming.header, incoming.request)
         if incoming.request.acks == 0:  # its producer has moved on, and may disconnect
             incoming.connection.outlive_peer()
-        self._release(incoming, rule, end_ms)
+        self.postpone(incoming, rule, end_ms, partial(self.serve, incoming, None))
 
     def insert(self, incoming: Incoming, rule: FaultRule) -> None:
         odd_input.insert(self.services, incoming.connection, rule, incoming.request, self._write)
@@ -353,16 +388,21 @@ class FaultDispatcher(Dispatcher):
     def _is_installed(self, rule: FaultRule | None) -> bool:
         return any(one is rule for one in self._rules.values())
 
-    def _release(self, incoming: Incoming, rule: FaultRule, end_ms: int) -> None:
+    def postpone(self, incoming: Incoming, rule: FaultRule, end_ms: int, handle: Callable[[], None]) -> None:
+        """Handle a request at `end_ms` or when its rule ends, unless its client has disconnected."""
         connection, wait_ms = incoming.connection, end_ms - incoming.now_ms
         if wait_ms > 0 and connection.is_open and self._is_installed(rule):
-            self.reactor.call_later(min(wait_ms, _RECHECK_MS), partial(self._release, incoming, rule, end_ms))
+            self.reactor.call_later(
+                min(wait_ms, _RECHECK_MS), partial(self.postpone, incoming, rule, end_ms, handle)
+            )
             return
         try:
             if connection.is_open:
-                self.serve(incoming, None)
+                handle()
             elif incoming.completion:
-                incoming.completion("the producer disconnected")
+                incoming.completion(
+                    f"the {'producer' if incoming.key == ApiKey.PRODUCE else 'client'} disconnected"
+                )
         except ProtocolError as error:
             connection.close(str(error))
 
@@ -449,8 +489,13 @@ class FaultDispatcher(Dispatcher):
         elif key == ApiKey.FETCH:
             self.recent.note_fetch(header.client_id, request, image, connection)
         event = self._recorder and self._recorder.note_request(
-            self.services, header, request, self._requests[key] - 1
+            self.services, header, request, self._requests[key] - 1, is_service=incoming.is_from_service
         )
+        self._service_members.note(incoming)
+        if replaced := self.replacements.take_predecessors(key, request):
+            self.services.groups.write(
+                request.group_id, partial(_evict, request.group_id, replaced), _ignore, _ignore
+            )
         if self._is_installed(replaced_by := self.replacements.rule_for(key, request)):
             return replaced_by
         rule = next((rule for rule in rules if rule.kind.fires(incoming)), None)
@@ -508,6 +553,12 @@ def _rebalance(group_id: str, shard: GroupShard, now_ms: int) -> Any:
     if not isinstance(group, ClassicGroup) or group.state_name != "Stable":
         raise ApiError(ErrorCode.REBALANCE_IN_PROGRESS)
     return shard.classic.prepare_rebalance(group, "forced by a fault rule", now_ms)
+
+
+def _evict(group_id: str, member_ids: Sequence[str], shard: GroupShard, now_ms: int) -> Any:
+    members = [messages.LeaveGroupRequestMemberIdentity(member_id=member_id) for member_id in member_ids]
+    request = messages.LeaveGroupRequest(group_id=group_id, members=members)
+    return member_requests.leave(shard, GroupClient(client_id="", host=""), request, 5, now_ms)
 
 
 def _ignore(_result: object) -> None:

@@ -7,7 +7,7 @@ import os
 import re
 import threading
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
 from functools import cached_property, partial
@@ -28,6 +28,8 @@ from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
 from barnabas.testing.arguments import Data, Headers
+from barnabas.testing.calls import Calls
+from barnabas.testing.events import Event
 from barnabas.testing.exploration import shared_trial
 from barnabas.testing.faults import Faults
 from barnabas.testing.name_patterns import matches
@@ -39,6 +41,7 @@ from barnabas.testing.node_settings import (
     PASSWORD,
     RESERVED,
     RESERVED_PER_NODE,
+    SERVICE_LISTENER,
     USERNAME,
     Login,
     Security,
@@ -46,9 +49,12 @@ from barnabas.testing.node_settings import (
     changed_settings,
 )
 from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, in_thread, now_s, sleep, wait_while
+from barnabas.testing.proxy import Proxy
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
+from barnabas.testing.service import Service
 
 if TYPE_CHECKING:
+    from barnabas.testing.exploration.trial import Trial
     from barnabas.testing.schemas import Schemas
 
 _CONTROLLER_ID: Final = 1000
@@ -161,7 +167,11 @@ class _Kafka:
         self._spread = counter()
         self._on_report: Callable[[str], None] | None = None
         self._why_give_up: Callable[[], object] | None = None
-        self.faults = Faults(lambda: self.brokers)
+        self._recording: Trial | None = None
+        self._calls = Calls()
+        self._proxies: list[Proxy] = []
+        self._services: list[Service] = []
+        self.faults = Faults(lambda: self.brokers, self._calls)
 
     def _take_node_id(self) -> int:
         given = str(self._config.pop("node.id", self._config.pop("broker.id", 1)))
@@ -212,6 +222,8 @@ class _Kafka:
                 warnings.warn(text, stacklevel=3)
             for trial in self._trials:
                 cleanup.enter_context(trial(self))
+            cleanup.callback(self._end_services_and_proxies)
+            cleanup.callback(self.settle)
             self._apply_seed()
             self._cleanup = cleanup.pop_all()
         return self
@@ -287,7 +299,13 @@ class _Kafka:
     ) -> dict[str, str]:
         secured = self._security.prepare(root, self._passwords, *(self._container or ())[:1])
         shared = {**self._defaults, **defaults, **secured, **self._config}
-        shared["listener.security.protocol.map"] = f"{INTERNAL_LISTENER}:PLAINTEXT"
+        protocol = self._security.protocol
+        shared["listener.security.protocol.map"] = (
+            f"{INTERNAL_LISTENER}:PLAINTEXT,{SERVICE_LISTENER}:{protocol}"
+        )
+        prefix = f"listener.name.{protocol.lower()}."
+        for key in [key for key in shared if key.startswith(prefix)]:
+            shared[f"listener.name.{SERVICE_LISTENER.lower()}.{key.removeprefix(prefix)}"] = shared[key]
         for number in range(self._size):
             node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
             self._nodes.append(node)
@@ -296,10 +314,11 @@ class _Kafka:
                 host, port = self._container
                 node._container = host, _reserve_port(cleanup, port and port + number, "0.0.0.0")
             internal = f"{INTERNAL_LISTENER}://{HOST}:{node._internal_port}"
+            for_services = f"{SERVICE_LISTENER}://{HOST}:{node._service_port}"
             node._config = {
                 **shared,
                 **self._own_configs.get(node.node_id, {}),
-                "listeners": f"{self._security.protocol}://{HOST}:{node.port},{internal}",
+                "listeners": f"{protocol}://{HOST}:{node.port},{internal},{for_services}",
             }
             node._console_port = _reserve_port(cleanup) if self._has_console else 0
             node._registry_port = _reserve_port(cleanup) if self._has_registry else 0
@@ -616,9 +635,83 @@ class _Kafka:
         """As `wait_until_consumed`, without blocking the event loop."""
         await in_thread(partial(self.wait_until_consumed, group, *topics, timeout=timeout))
 
+    def proxy(self, address: str, name: str | None = None) -> str:
+        """Put a TCP proxy before a database or another server, and return the address for the service.
+
+        Args:
+            address: HOST:PORT, or a URL. The result is the same text with the proxy's host and port.
+            name: for reports and the `target` filter of faults; proxy-1, proxy-2 and so on by default.
+        """
+        self.brokers  # noqa: B018 - raises if not started
+        name = f"proxy-{len(self._proxies) + 1}" if name is None else arguments.text("name", name)
+        self._proxies.append(proxy := Proxy(arguments.text("address", address), name, self._calls))
+        return proxy.address
+
+    def service(
+        self,
+        command: Sequence[str | os.PathLike[str]],
+        env: Mapping[str, object] | None = None,
+        cwd: str | os.PathLike[str] | None = None,
+    ) -> Service:
+        """Start the service under test as a process, which runs until the broker closes.
+
+        It gets a listener of its own: in KAFKA_BOOTSTRAP_SERVERS, and wherever `command` or `env` has
+        `bootstrap_servers`. Raises StartupError if the command cannot be run.
+        """
+        self._services.append(service := Service(self, command, env, cwd))
+        return service
+
+    def _end_services_and_proxies(self, services_kept: int = 0, proxies_kept: int = 0) -> None:
+        while len(self._services) > services_kept:
+            self._services.pop().stop()
+        while len(self._proxies) > proxies_kept:
+            self._proxies.pop().close()
+
+    def _variables(self) -> dict[str, str]:
+        """Return the environment variables with which a program finds the broker."""
+        variables = {
+            f"KAFKA_{key.upper().replace('.', '_')}": text for key, text in self.confluent_config.items()
+        }
+        if self._has_registry:
+            variables["SCHEMA_REGISTRY_URL"] = self.schema_registry_url
+        return variables
+
+    @property
+    def is_explored(self) -> bool:
+        """Whether an exploration is recording this broker."""
+        return self._recording is not None
+
+    def declare_service(self, groups: Sequence[str]) -> None:
+        """Tell an exploration that a service in this process has these groups, and outlives the test."""
+        names = [arguments.text("each of groups", group) for group in arguments.items("groups", groups)]
+        for group in names or [""]:
+            self._note(Event(kind="declared", group=group))
+
+    def _note(self, event: Event) -> None:
+        if journal := self._calls.journal:
+            journal.write(event)
+
+    def settle(self) -> None:
+        """End the test's body. While exploring, wait until a declared service has no lag, or is stuck."""
+        if self._recording:
+            self._recording.settle()
+
+    def begin_call(self, target: str, request: str) -> dict[str, object]:
+        """Report a call that passes no proxy. Return its `call` number and the `action` that faults order."""
+        data = arguments.text("request", request).encode(errors="replace")
+        call = self._calls.begin(arguments.text("target", target), data, is_write=True)
+        return {"call": call.id, "action": call.outcome}
+
+    def end_call(self, call: int, has_succeeded: bool = True) -> None:
+        """Report the end of a call of `begin_call` whose action was not `fail`."""
+        self._calls.end(
+            arguments.integer("call", call), has_succeeded=arguments.flag("has_succeeded", has_succeeded)
+        )
+
     def report(self) -> str:
         """Describe topics, group lag, fault rules, recent errors and the latest fetches."""
         text = inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
+        text = "\n".join([text, *(service._report() for service in self._services)])
         if self._on_report:
             self._on_report(text)
         return text

@@ -1,22 +1,22 @@
 """The one table of the kinds of faults.
 
-A class has a fault's arguments and description, its injection in the broker, and where exploration plans it
-and how it judges it. `Faults`, the test server, `barnabas faults`, the options of exploration and the table
-in its guide derive from `ACTIONS`. An instance is the state of one rule in one broker.
+A class has a fault's arguments and description, and injects it. `Faults`, the test server, `barnabas faults`
+and the libraries of other languages derive from the table. An instance is the state of one rule in one
+broker. Where exploration places a fault is in `exploration/placement.py`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from functools import cached_property
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal
 
 from barnabas.base.errors import ErrorCode
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.control_records import ControlType
 from barnabas.testing import odd_batches
-from barnabas.testing.group_faults import BatchCut, Withholding, is_joining_or_leaving
+from barnabas.testing.group_faults import COMMITS, BatchCut, Replay, Withholding, is_joining_or_leaving
 from barnabas.testing.recording import keys_in
 
 if TYPE_CHECKING:
@@ -30,9 +30,11 @@ REQUIRED: Final = ...
 REQUESTS: Final = "requests"
 """The kind of exploration that consists of the faults that clients retry."""
 
-_SHORT_HOLD_S: Final = 2
-_LONG_HOLD_S: Final = 6
-"""It outlasts the default auto.commit.interval.ms."""
+_FIRST_REFUSAL_MS: Final = 200
+"""A service that does not wait for its output then always commits first, and so has one cause in each run."""
+
+_STOPPING_MS: Final = 1_000
+"""How long a request or call stays in flight after its service was sent a signal."""
 
 _ALONE_MS_MAX: Final = 5_000
 """It ends the wait for a service that collects records, and for a cluster's other broker to refuse."""
@@ -69,45 +71,6 @@ _API, _TOPIC = Argument("api"), Argument("topic")
 _SECONDS: Final = Argument("seconds", float, bounds=(0, 86_400))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Site:
-    """A place for faults, as the run without a fault shows it.
-
-    Attributes:
-        role: `output` of groups that commit, or any other topic that is `written`, unless that may be the
-            test's `supply` of a service; `input` that the test wrote; or the `group` that reads `topic`,
-            which may be the test's own `verifier`.
-        requests: the numbers of the topic's Produce requests, or of the group's commits of records.
-        records: how many the group was sent; of output, the position of the input to deliver alone, or 0.
-        input: of output, the topic whose keys it has.
-        commits_promptly: the groups commit as they go, not on a timer of seconds.
-        joins_first: the group had its partitions before their first record was written.
-    """
-
-    role: Literal["output", "written", "supply", "input", "group", "verifier"]
-    topic: str
-    group: str = ""
-    requests: range = range(1)
-    records: int = 0
-    input: str = ""
-    commits_promptly: bool = False
-    joins_first: bool = False
-
-    @property
-    def last(self) -> int:
-        return max(self.requests, default=0)
-
-
-class Placement(NamedTuple):
-    """One planned fault at a site: its number, if it takes one, and its filters. None is the site's topic."""
-
-    number: int | None = None
-    after: int = 0
-    is_lasting: bool = False
-    topic: str | None = None
-    input: str = ""
-
-
 class FaultKind:
     """What a fault does unless its class says otherwise. A subclass's docstring is its help.
 
@@ -117,13 +80,10 @@ class FaultKind:
         responds: the client gets the response to a request that it lets the broker handle.
         changes_input: it also applies to the test's helper methods, and to exploration only on request.
         explored_as: its name among the kinds of exploration, if any.
-        planned: where exploration places it, for the guide.
-        roles: of the sites that get it.
-        checks: the names of the rules in `exploration/verdicts.py` that judge a run.
-        failure_counts: when a failed test is a finding in itself. `finished`: all input is committed.
-        aims_at: the causes after which its other faults at the same site would only repeat a finding.
+        is_retried: clients retry after it, so the application should never notice.
+        only_delays: nothing fails, unless the application or the test loses patience.
+        signal: what a declared service is sent when it hits.
         variant_of: the faults whose acceptances also cover it.
-        redelivers: a run shows nothing unless records are delivered again.
         is_once: exploration injects it into one request, unless it says `times=all`.
         file: where `barnabas run` names it for other processes, which must not find a fault that their
             release cannot read.
@@ -139,13 +99,10 @@ class FaultKind:
     has_group_pattern: ClassVar[bool] = False
 
     explored_as: ClassVar[str] = ""
-    planned: ClassVar[str] = ""
-    roles: ClassVar[tuple[str, ...]] = ()
-    checks: ClassVar[tuple[str, ...]] = ()
-    failure_counts: ClassVar[Literal["always", "finished", "never"]] = "finished"
-    aims_at: ClassVar[tuple[str, ...]] = ()
+    is_retried: ClassVar[bool] = False
+    only_delays: ClassVar[bool] = False
+    signal: ClassVar[Literal["", "SIGTERM", "SIGKILL"]] = ""
     variant_of: ClassVar[tuple[str, ...]] = ()
-    redelivers: ClassVar[bool] = False
     is_once: ClassVar[bool] = False
     file: ClassVar[str] = "fault-3"
 
@@ -156,14 +113,10 @@ class FaultKind:
     def duration_ms(self) -> int:
         return round((self.rule.seconds or 0) * 1000)
 
-    @classmethod
-    def plan(cls, _site: Site) -> list[Placement]:
-        """Return its faults at a site, the most revealing first."""
-        return [Placement()]
-
     def fires(self, incoming: Incoming) -> bool:
         """Follow a request of one of its APIs, and return whether `inject` gets it."""
-        return self.rule.fires(incoming.header.client_id, incoming.topics, incoming.groups)
+        is_due = self.rule.has_reached_record(incoming) and self.rule.is_aimed_at(incoming)
+        return self.rule.fires(incoming.header.client_id, incoming.topics, incoming.groups, is_due=is_due)
 
     def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
         """Handle a request, by default with its error, or else in the ordinary way."""
@@ -219,9 +172,7 @@ class _Retried(FaultKind):
     """A fault that clients retry, which `exploration/request_plan.py` places by API."""
 
     arguments: ClassVar[tuple[Argument, ...]] = (_API,)
-    explored_as, failure_counts, is_once, file = REQUESTS, "always", True, "fault-2"
-    checks = ("skipped", "never_returns", "dropped")
-    planned = "[Faults that clients retry](#faults-in-requests)."
+    explored_as, is_retried, is_once, file = REQUESTS, True, True, "fault-2"
 
 
 class DropRequest(_Retried):
@@ -274,28 +225,16 @@ class Rebalance(_Retried):
 
 
 _BUT_GROUP: Final = tuple(name for name in FILTERS if name != "group")
-_OF_ANY_STOP: Final = ("reordered", "transactions", "last_offset")
 
 
 class HoldOutput(FaultKind):
     """From the first produce request on, store none for this long. A commit meanwhile comes too early."""
 
     action = explored_as = "hold_output"
-    arguments, filters = (replace(_SECONDS, default=_SHORT_HOLD_S),), _BUT_GROUP
+    arguments, filters = (replace(_SECONDS, default=2),), (*_BUT_GROUP, "from_record")
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    roles, checks, file = ("output",), ("commits", *_OF_ANY_STOP), "fault-2"
-    # A hold only makes the application slow, which a test with a short wait does not survive.
-    failure_counts, aims_at = "never", ("early_commit", "commit_ahead")
-    planned = (
-        "Each output topic is held for 2 seconds at its first and last request. Unless its consumer commits "
-        "as it goes, both are also tried for 6 seconds, which outlasts an automatic commit."
-    )
+    only_delays, file = True, "fault-2"
     _end_ms: int | None = None
-
-    @classmethod
-    def plan(cls, site: Site) -> list[Placement]:
-        seconds = _SHORT_HOLD_S if site.commits_promptly else _LONG_HOLD_S
-        return [Placement(_SHORT_HOLD_S), Placement(seconds), Placement(seconds, site.last)]
 
     def fires(self, incoming: Incoming) -> bool:
         return (self._end_ms is None or incoming.now_ms < self._end_ms) and super().fires(incoming)
@@ -309,42 +248,38 @@ class RefuseOutput(FaultKind):
     """Fail produce requests with INVALID_RECORD, which no client retries."""
 
     action = explored_as = "refuse_output"
-    filters, errors = _BUT_GROUP, {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD}
-    roles, is_once, file = ("output", "written"), True, "fault-2"
-    checks = ("commits", "unnoticed", "skipped", *_OF_ANY_STOP)
-    aims_at = ("early_commit", "commit_ahead", "lost", "dropped_on_retry")
-    planned = (
-        "The first, the last and every request to each output topic is refused, and the first and last to "
-        "any other topic that the application writes."
-    )
+    filters, errors = (*_BUT_GROUP, "from_record"), {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD}
+    is_once, file = True, "fault-2"
 
-    @classmethod
-    def plan(cls, site: Site) -> list[Placement]:
-        return [Placement(), Placement(is_lasting=site.role == "output"), Placement(after=site.last)]
+    def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        _refuse(broker, incoming, self.rule)
+
+
+def _refuse(broker: FaultDispatcher, incoming: Incoming, rule: FaultRule) -> None:
+    refuse = partial(broker.fail, incoming, rule, rule.errors[incoming.key])
+    if rule.hits == 1 and incoming.request.acks:
+        broker.postpone(incoming, rule, incoming.now_ms + _FIRST_REFUSAL_MS, refuse)
+    else:
+        refuse()
+
+
+def _replace_member(broker: FaultDispatcher, incoming: Incoming, rule: FaultRule) -> None:
+    broker.replacements.add(incoming.request, rule)
+    broker.fail(incoming, rule, broker.replacements.error(incoming.key, incoming.request), True)
 
 
 class TakePartitions(FaultKind):
     """Treat a member that commits as replaced until it rejoins, so that it reads records again. Once."""
 
     action = explored_as = "take_partitions"
-    errors = dict.fromkeys((ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT), ErrorCode.ILLEGAL_GENERATION)
-    times, has_group_pattern, roles, file = 1, True, ("group",), "fault-2"
-    checks = ("skipped", "quits", "dropped", *_OF_ANY_STOP)
-    aims_at, redelivers = ("duplicates", "redelivery"), True
-    planned = "The first, second and last commit of each group is refused, so that records come again."
-
-    @classmethod
-    def plan(cls, site: Site) -> list[Placement]:
-        # Groups whose names differ only in a random part are told apart by their topic.
-        topic = site.topic if "*" in site.group else ""
-        return [Placement(after=one, topic=topic) for one in (*site.requests[:2], *site.requests[-1:])]
+    filters, errors = (*FILTERS, "from_record"), dict.fromkeys(COMMITS, ErrorCode.ILLEGAL_GENERATION)
+    times, has_group_pattern, file = 1, True, "fault-2"
 
     def fires(self, incoming: Incoming) -> bool:
         return bool(incoming.request.member_id) and super().fires(incoming)
 
     def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
-        broker.replacements.add(incoming.request, self.rule)
-        broker.fail(incoming, self.rule, broker.replacements.error(incoming.key, incoming.request), True)
+        _replace_member(broker, incoming, self.rule)
 
 
 class _Withholds(FaultKind):
@@ -363,19 +298,10 @@ class RebalanceMidBatch(_Withholds):
 
     action = explored_as = "rebalance_mid_batch"
     arguments = (_TOPIC, Argument("records", int, 1, "How many to deliver first."))
-    filters, has_group_pattern, roles, file = ("group",), True, ("group", "verifier"), "fault-2"
+    filters, has_group_pattern, file = ("group",), True, "fault-2"
     errors = Rebalance.errors | dict.fromkeys(
         (ApiKey.FETCH, ApiKey.JOIN_GROUP, ApiKey.OFFSET_FETCH), ErrorCode.NONE
     )
-    checks, aims_at = ("skipped", "never_returns", "dropped", *_OF_ANY_STOP), ("skipped", "never_returns")
-    planned = (
-        "Each group is rebalanced after half of its input, and before its first record if it joined before "
-        "that was written. The rest waits, so the test cannot end before a heartbeat."
-    )
-
-    @classmethod
-    def plan(cls, site: Site) -> list[Placement]:
-        return [Placement(site.records // 2), *([Placement(0)] if site.joins_first else [])]
 
     @cached_property
     def withholding(self) -> BatchCut:
@@ -391,21 +317,68 @@ class RebalanceMidBatch(_Withholds):
         (broker.serve if incoming.key == ApiKey.FETCH else broker.rebalance)(incoming, self.rule)
 
 
+class Redeliver(RebalanceMidBatch):
+    """Deliver some records of a topic, refuse their commit, and withhold the rest until they come again."""
+
+    action, explored_as, file = "redeliver", TakePartitions.explored_as, "fault-4"
+    variant_of: ClassVar[tuple[str, ...]] = (TakePartitions.action,)
+    errors = RebalanceMidBatch.errors | TakePartitions.errors
+
+    @cached_property
+    def withholding(self) -> Replay:
+        return Replay(self.rule)
+
+    def fires(self, incoming: Incoming) -> bool:
+        return not self.withholding.is_too_early(incoming) and super().fires(incoming)
+
+    def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        if incoming.key == ApiKey.FETCH:
+            broker.serve(incoming, self.rule)
+        else:
+            self.interrupt(broker, incoming)
+
+    def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        """Handle the first commit after the delivery, or a heartbeat if that comes first."""
+        _replace_member(broker, incoming, self.rule)
+
+
+class Crash(Redeliver):
+    """Deliver some records, and kill the declared service at their commit."""
+
+    action = explored_as = "crash"
+    signal, variant_of = "SIGKILL", ()
+
+    def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        broker.postpone(incoming, self.rule, incoming.now_ms + _STOPPING_MS, partial(broker.drop, incoming))
+
+
+class Deploy(Redeliver):
+    """Deliver some records, and ask the declared service to stop at their first output or commit."""
+
+    action = explored_as = "deploy"
+    signal, variant_of = "SIGTERM", ()
+    errors = Redeliver.errors | {ApiKey.PRODUCE: ErrorCode.NONE}
+
+    def fires(self, incoming: Incoming) -> bool:
+        if incoming.key == ApiKey.PRODUCE:
+            return incoming.is_from_service and self.withholding.interrupts_output()
+        return super().fires(incoming)
+
+    def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        end_ms = incoming.now_ms + _STOPPING_MS
+        if incoming.key == ApiKey.PRODUCE:
+            broker.hold(incoming, self.rule, end_ms)
+        else:
+            broker.postpone(incoming, self.rule, end_ms, partial(broker.serve, incoming, None))
+
+
 class RefuseAlone(_Withholds):
     """Deliver only the first records of an input topic, refuse the output of the last once, and go on."""
 
     action = explored_as = "refuse_alone"
     arguments = (_TOPIC, Argument("input"), Argument("records", int, 1, "How many to deliver.", (1, 2**31)))
     filters, errors = (), {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD, ApiKey.FETCH: ErrorCode.NONE}
-    roles, checks, variant_of = ("output",), ("commits", "reordered"), ("refuse_output",)
-    planned = (
-        "Where output has the keys of its input, the first record whose key comes again is delivered without "
-        "those after it. Its output is refused once, and then the rest is released."
-    )
-
-    @classmethod
-    def plan(cls, site: Site) -> list[Placement]:
-        return [Placement(site.records, input=site.input)] if site.input else []
+    variant_of = ("refuse_output",)
 
     @cached_property
     def withholding(self) -> Withholding:
@@ -422,6 +395,12 @@ class RefuseAlone(_Withholds):
             rule.hits, withholding.is_over = 1, True
         return not is_earlier
 
+    def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        if incoming.key == ApiKey.FETCH:
+            broker.serve(incoming, self.rule)
+        else:
+            _refuse(broker, incoming, self.rule)
+
 
 class LateResponse(Delay):
     """Store the records of a produce request, but respond only after this long."""
@@ -429,10 +408,7 @@ class LateResponse(Delay):
     action = explored_as = "late_response"
     arguments, filters = (replace(_SECONDS, default=6),), _BUT_GROUP
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    roles, checks = ("output", "written", "supply"), ("resent", "dropped", "reordered")
-    failure_counts = "never"
-    is_once, variant_of = True, ("drop_response",)
-    planned = "The first request to each topic that the application writes gets its response 6 seconds late."
+    only_delays, is_once, variant_of = True, True, ("drop_response",)
 
 
 class OddInput(FaultKind):
@@ -445,8 +421,7 @@ class OddInput(FaultKind):
     arguments: ClassVar[tuple[Argument, ...]] = (_TOPIC,)
     filters: ClassVar[tuple[str, ...]] = _BUT_GROUP
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    roles: ClassVar[tuple[str, ...]] = ("input",)
-    changes_input, failure_counts, file = True, "always", "fault-2"
+    changes_input, file = True, "fault-2"
     unusual: ClassVar[str]
     inserted: ClassVar[str] = ""
 
@@ -461,9 +436,8 @@ class OddInput(FaultKind):
 class AddAborted(OddInput):
     """Put an aborted copy of a record before and within each batch that is written to a topic."""
 
-    action, explored_as, checks = "add_aborted", "aborted", ("aborted",)
+    action, explored_as = "add_aborted", "aborted"
     unusual, inserted = "aborted transactions", "an aborted copy of the next record"
-    planned = "Each input topic gets aborted copies of its records."
 
     def batches(self, model: Record, now_ms: int) -> Iterator[bytes]:
         yield from odd_batches.transaction([model], ControlType.ABORT, now_ms)
@@ -474,7 +448,6 @@ class AddTombstones(OddInput):
 
     action, explored_as = "add_tombstones", "tombstones"
     unusual = inserted = "a tombstone"
-    planned = "Each input topic gets records with a null value."
 
     def batches(self, model: Record, _now_ms: int) -> Iterator[bytes]:
         yield odd_batches.batch_of(replace(model, value=None))
@@ -485,7 +458,6 @@ class AddPoison(OddInput):
 
     action, explored_as = "add_poison", "poison"
     unusual, inserted = "a value that cannot be decoded", "a poison value"
-    planned = "Each input topic gets values that cannot be decoded."
 
     def batches(self, model: Record, _now_ms: int) -> Iterator[bytes]:
         value = bytes(model.value or b"")
@@ -498,7 +470,6 @@ class AddGaps(OddInput):
     """Leave offsets unused before and within each batch that is written to a topic."""
 
     action, explored_as, unusual, inserted = "add_gaps", "gaps", "gaps in its offsets", "a gap"
-    planned = "Each input topic gets gaps in its offsets."
 
     def batches(self, _model: Record, now_ms: int) -> Iterator[bytes]:
         # Markers are the usual cause of gaps, and every client skips them.
@@ -510,31 +481,92 @@ class AddPartitions(OddInput):
 
     action, explored_as, unusual = "add_partitions", "partitions", "more partitions"
     arguments, filters = (_TOPIC, Argument("count", int, 2, "How many more.", (1, 1000))), ()
-    roles, checks = ("input", "output", "written"), ("uncommitted", "split_key")
-    planned = "Each input topic, and each topic that the application writes, gets two more partitions."
 
-    @classmethod
-    def plan(cls, site: Site) -> list[Placement]:
-        # A topic gets its number at its first write, which is too late. Kafka Streams checks its own topics.
-        is_fixed = "#" in site.topic or site.topic.endswith(("-repartition", "-changelog"))
-        return [] if is_fixed else [Placement()]
+
+class CallFault(FaultKind):
+    """A fault in the service's calls to a database or another server, which `calls.Calls` injects.
+
+    Attributes:
+        outcome: what becomes of a call that it hits.
+    """
+
+    filters: ClassVar[tuple[str, ...]] = ("target", "after", "times")
+    explored_as, file = "calls", "fault-4"
+    outcome: ClassVar[Literal["pass", "fail", "drop_response"]] = "pass"
+
+
+class FailCalls(CallFault):
+    """From the first call through a proxy on, fail each for this long, as in an outage of its server."""
+
+    action, outcome = "fail_calls", "fail"
+    arguments, filters = (replace(_SECONDS, default=6),), ("target", "after")
+
+
+class HoldCalls(CallFault):
+    """From the first call through a proxy on, forward none for this long."""
+
+    action, only_delays = "hold_calls", True
+    arguments, filters = (replace(_SECONDS, default=2),), ("target", "after")
+
+
+class DropCallResponse(CallFault):
+    """Forward a call through a proxy, then close its connection instead of returning the response. Once."""
+
+    action, outcome, times = "drop_call_response", "drop_response", 1
+
+
+class FailCall(CallFault):
+    """Close the connection of a call through a proxy without forwarding it. Once."""
+
+    action, outcome, times = "fail_call", "fail", 1
+
+
+class CrashAtCall(CallFault):
+    """Kill the declared service when a server has handled its call."""
+
+    action, explored_as, signal = "crash_at_call", Crash.explored_as, "SIGKILL"
+    outcome, times = "drop_response", 1
+
+
+class DeployAtCall(CallFault):
+    """Ask the declared service to stop while a call is held."""
+
+    action, explored_as, signal, times = "deploy_at_call", Deploy.explored_as, "SIGTERM", 1
+
+    @property
+    def duration_ms(self) -> int:
+        return _STOPPING_MS
+
+
+class Backlog(FaultKind):
+    """After the test's body, write copies of a topic's records. `exploration/settling.py` injects it."""
+
+    action = explored_as = "backlog"
+    arguments = (_TOPIC, Argument("records", int, 600, "How many.", (1, 100_000)))
+    filters, only_delays, file = (), True, "fault-4"
 
 
 class NoFault(FaultKind):
-    """Judge a run as it is. Only exploration has this kind."""
+    """Judge a run as it is."""
 
     action, explored_as, filters = "none", HoldOutput.explored_as, ()
-    aims_at = HoldOutput.aims_at
-    checks, failure_counts, variant_of = ("ahead",), "never", ("hold_output", "refuse_output")
+    only_delays, variant_of = True, ("hold_output", "refuse_output")
 
 
-ACTIONS: Final[Mapping[str, type[FaultKind]]] = {
-    kind.action: kind
-    for kind in (
-        HoldOutput, RefuseOutput, TakePartitions, RebalanceMidBatch, RefuseAlone, LateResponse,
-        DropRequest, DropResponse, Restart, Error, Rebalance,
-        AddAborted, AddTombstones, AddPoison, AddGaps, AddPartitions,
-        Delay, Throttle, DiskFull,
-    )
-}  # fmt: skip
-"""Each fault by the name of its method, in the order in which exploration tries them."""
+def _by_action(*kinds: type[FaultKind]) -> dict[str, type[FaultKind]]:
+    return {kind.action: kind for kind in kinds}
+
+
+ACTIONS: Final = _by_action(
+    HoldOutput, RefuseOutput, TakePartitions, Redeliver, RebalanceMidBatch, RefuseAlone, LateResponse,
+    DropRequest, DropResponse, Restart, Error, Rebalance,
+    AddAborted, AddTombstones, AddPoison, AddGaps, AddPartitions,
+    Delay, Throttle, DiskFull,
+)  # fmt: skip
+"""The faults that a broker injects, by the name of their method."""
+
+METHODS: Final = ACTIONS | _by_action(HoldCalls, FailCall, FailCalls, DropCallResponse)
+"""The faults that a test can set."""
+
+ALL_KINDS: Final = METHODS | _by_action(Crash, CrashAtCall, Deploy, DeployAtCall, Backlog, NoFault)
+"""Those, and the ones that only exploration has."""

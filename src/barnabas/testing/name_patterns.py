@@ -3,8 +3,11 @@
 import re
 from typing import Final
 
+DECLARED_SERVICE: Final = "@service"
+"""In a fault's `only`, stands for every request of a declared service."""
+
 _RANDOM_PART: Final = re.compile(
-    r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|(?=[a-f]*\d)[0-9a-f]{6,}"
+    r"[0-9a-f]{8}(?:[-_][0-9a-f]{4}){3}[-_][0-9a-f]{12}|(?=[a-f]*\d)[0-9a-f]{6,}|\d{5}(?![0-9a-f])"
 )
 
 
@@ -18,4 +21,6 @@ def matches(pattern: str | None, name: str) -> bool:
 
     If `*` were any text, a fault for `orders-*` would also hit the topic `orders-*-out`.
     """
-    return pattern is None or pattern in (name, pattern_of(name))
+    if pattern is None or pattern == name:
+        return True
+    return "*" in pattern and pattern_of(pattern) == pattern_of(name)

@@ -65,6 +65,7 @@ class Node:
     ) -> None:
         self.node_id = node_id
         self.port, self._internal_port = _reserve_port(cleanup, port), _reserve_port(cleanup)
+        self._service_port = _reserve_port(cleanup)
         self.data_dir = root / str(node_id)
         self.log_dirs = [self.data_dir]
         self.faults = Faults(lambda: [self])

@@ -15,6 +15,9 @@ HOST: Final = "127.0.0.1"
 INTERNAL_LISTENER: Final = "BARNABAS_TESTING"
 """Plaintext and free of faults, for replication and for the test's helper methods."""
 
+SERVICE_LISTENER: Final = "BARNABAS_SERVICE"
+"""A copy of the client listener, by which the broker recognises a declared service."""
+
 USERNAME: Final = "test"
 PASSWORD: Final = "test-secret"
 PROTOCOLS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")

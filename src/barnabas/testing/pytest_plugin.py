@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -54,6 +54,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
             metavar="PATTERN",
             help=f"place faults only at {what}, or with a leading ! not there; may be repeated",
         )
+    add(
+        "--kafka-explore-role",
+        action="append",
+        default=[],
+        metavar="ROLE=PATTERN",
+        help="say which groups or client ids are the service or the test, or which topics are input, output "
+        "or internal; may be repeated",
+    )
     add("--kafka-explore-report", metavar="FILE", help="write an HTML page with a timeline of each finding")
     add(
         "--kafka-fault",
@@ -75,20 +83,22 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _fault_plugin(given: Any) -> object:
-    from barnabas.testing.exploration import fault, findings, page, planning, pytest_hooks  # noqa: PLC0415
+    from barnabas.testing.exploration import fault, findings, page, planning, pytest_hooks, roles  # noqa: PLC0415
 
     if given.kafka_fault and given.kafka_explore:
         raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
     budget, timeout_s = given.kafka_explore_budget, given.kafka_explore_timeout
     if budget < 1 or not 0 < timeout_s <= 86_400:
         raise pytest.UsageError("--kafka-explore-budget must be positive, and the timeout within a day")
-    option = "--kafka-fault"
+    option = "--kafka-explore-role"
     try:
+        given_roles = roles.parse_roles(given.kafka_explore_role)
+        option = "--kafka-fault"
         if given.kafka_fault:
             replayed = fault.Fault.parse(given.kafka_fault)
-            if replayed.kind == "requests":
+            if not replayed.needs_comparison:
                 return pytest_hooks.Injector(_used_by, replayed)
-            return pytest_hooks.Replayer(_used_by, replayed, timeout_s)
+            return pytest_hooks.Replayer(_used_by, replayed, timeout_s, given_roles)
         option = "--kafka-explore-accept"
         accepted = [findings.check_acceptance(text) for text in given.kafka_explore_accept]
         option = "--kafka-explore-kinds"
@@ -97,7 +107,9 @@ def _fault_plugin(given: Any) -> object:
         report_path = page.prepare(given.kafka_explore_report) if given.kafka_explore_report else None
     except ValueError as error:
         raise pytest.UsageError(f"{option}: {error}") from None
-    scope = planning.Scope(kinds=kinds, topics=given.kafka_explore_topic, clients=given.kafka_explore_client)
+    scope = planning.Scope(
+        kinds=kinds, topics=given.kafka_explore_topic, clients=given.kafka_explore_client, roles=given_roles
+    )
     return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope, report_path=report_path)
 
 
@@ -181,7 +193,27 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         shared.clear_report()
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+    """End a fixture's services and proxies with that fixture, while the servers that it needs still run."""
+    endings = _endings(request.config)
+    yield
+    for ending in endings:
+        fixturedef.addfinalizer(ending)
+
+
+def _endings(config: pytest.Config) -> list[Callable[[], None]]:
+    """Return the functions that end the services and proxies that are started from now on."""
+    return [
+        partial(kafka._end_services_and_proxies, len(kafka._services), len(kafka._proxies))
+        for kafka in _in_use(config).values()
+    ]
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
+    for ending in _endings(item.config):
+        item.addfinalizer(ending)
     if list(_used_by(item)) == ["kafka_session_broker"] and item.get_closest_marker("barnabas"):
         pytest.fail("a marker cannot change kafka_session_broker; override kafka_session_options", False)
     if "kafka_session_broker" in _used_by(item):

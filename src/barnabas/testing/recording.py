@@ -23,6 +23,7 @@ from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
 from barnabas.system.file_calls import open_for_append
 from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, Event
+from barnabas.testing.node_settings import SERVICE_LISTENER
 from barnabas.testing.traffic import RecentTraffic, groups_in, keep, structs, topic_of, topics_in
 
 if TYPE_CHECKING:
@@ -106,7 +107,15 @@ class Recorder:
         line = json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n"
         self._size_bytes += os.write(self._file, line)
 
-    def note_request(self, services: Services, header: RequestHeader, request: Any, number: int) -> Event:
+    def note_request(
+        self,
+        services: Services,
+        header: RequestHeader,
+        request: Any,
+        number: int,
+        *,
+        is_service: bool = False,
+    ) -> Event:
         """Record a request with its number within its API, and return that event."""
         event = Event(
             kind="request",
@@ -116,6 +125,7 @@ class Recorder:
             partition=self._position,
             offset=number,
             detail=messages.BY_KEY[header.api_key].name,
+            is_service=is_service,
         )
         if event.detail not in POLLING or not number or (event.detail, event.group) not in self._polled:
             self.write(event)
@@ -149,6 +159,7 @@ class Recorder:
                         else "",
                         records=tuple(map(_fingerprint, records)),
                         producer="idempotent" if batch.has_producer_id else "" if request.acks else "acks=0",
+                        is_service=connection.listener_name == SERVICE_LISTENER,
                     )
 
     def follow(
@@ -161,7 +172,10 @@ class Recorder:
     ) -> Completion | None:
         """Record what a request means by itself, and return what records its response, if that matters."""
         client, image = header.client_id, services.image
+        is_service = connection.listener_name == SERVICE_LISTENER
         match header.api_key:
+            case ApiKey.API_VERSIONS if request.client_software_name:
+                self.write(Event(kind="software", client=client, detail=request.client_software_name))
             case ApiKey.PRODUCE:
                 return partial(
                     self._complete, services, list(self.batches(services, client, request, connection))
@@ -194,7 +208,14 @@ class Recorder:
                     for name in sorted(topics_in(group, image)):
                         member = zlib.crc32(connection.id.encode())
                         self.write(
-                            Event(kind="assigned", connection=member, group=group.group_id, topic=name)
+                            Event(
+                                kind="assigned",
+                                client=client,
+                                connection=member,
+                                group=group.group_id,
+                                topic=name,
+                                is_service=is_service,
+                            )
                         )
             case ApiKey.JOIN_GROUP:
                 self.write(Event(kind="joined", group=request.group_id))
@@ -270,5 +291,6 @@ class Recorder:
                             end=ranges[-1][1],
                             count=sum(min(count, end - start) for start, end, count in ranges),
                             detail="read_committed" if query.get("read_committed") else "read_uncommitted",
+                            is_service=connection.listener_name == SERVICE_LISTENER,
                         )
                     )

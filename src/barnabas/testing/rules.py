@@ -8,14 +8,17 @@ from dataclasses import dataclass, fields
 from difflib import get_close_matches
 from enum import IntEnum
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.handlers.routes import ROUTES
 from barnabas.protocol import schema
 from barnabas.protocol.api_keys import ApiKey
-from barnabas.testing.kinds import ACTIONS, FILTERS, REQUIRED, Throttle
-from barnabas.testing.name_patterns import matches, pattern_of
+from barnabas.testing.kinds import ACTIONS, ALL_KINDS, FILTERS, REQUIRED, Throttle
+from barnabas.testing.name_patterns import DECLARED_SERVICE, matches, pattern_of
+
+if TYPE_CHECKING:
+    from barnabas.testing.injection import Incoming
 
 INPUT_ACTIONS: Final = tuple(action for action, kind in ACTIONS.items() if kind.changes_input)
 """These also apply to the test's helper methods."""
@@ -49,7 +52,11 @@ def _has_field(struct: schema.StructSpec, pattern: str) -> bool:
 
 @dataclass(kw_only=True)
 class FaultRule:
-    """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`."""
+    """A fault rule with its hit count. Raises ValueError for invalid fields; see `faults.Match`.
+
+    Attributes:
+        only: topics and groups, separated by `|`, or DECLARED_SERVICE. Other requests are only counted.
+    """
 
     action: str
     api: str | None = None
@@ -64,26 +71,34 @@ class FaultRule:
     seed: int = 0
     count: int | None = None
     input: str | None = None
+    from_record: int = 0
+    target: str | None = None
+    only: str | None = None
 
     def __post_init__(self) -> None:
-        if not isinstance(self.action, str) or self.action not in ACTIONS:
+        if not isinstance(self.action, str) or self.action not in ALL_KINDS:
             raise ValueError(f"unknown fault {self.action!r}")
-        self.kind = ACTIONS[self.action](self)
+        self.kind = ALL_KINDS[self.action](self)
         self._check_own_fields()
         if self.times is not None:
             check_number("times", self.times, 1, whole=True)
         check_number("after", self.after, 0, whole=True)
+        check_number("from_record", self.from_record, 0, 2**63, whole=True)
         check_number("seed", self.seed, -(2**64), 2**64, whole=True)
         check_number("probability", self.probability, 0, 1)
         if not all(
             isinstance(one, str | None) for one in (self.topic, self.client_id, self.group, self.input)
         ):
             raise ValueError("topic, client_id, group and input must be strings")
-        self.errors = self.kind.errors or self._resolve()
+        if not (isinstance(self.target, str | None) and isinstance(self.only, str | None)):
+            raise ValueError("target and only must be strings")
+        has_api = any(argument.name == "api" for argument in self.kind.arguments)
+        self.errors = self._resolve() if has_api else self.kind.errors
         """The APIs that it matches, each with the error to return, if any."""
         self.hits = 0
         self.matched = 0
         self._random = Random(self.seed)
+        self._positions: dict[tuple[str, int], int] = {}
         self._written: dict[str, list[str]] = {}
 
     def _check_own_fields(self) -> None:
@@ -93,7 +108,7 @@ class FaultRule:
             name, argument = field.name, own.get(field.name)
             value = getattr(self, name)
             if argument is None:
-                is_known = name in ("seconds", "count", "input", *FILTERS)
+                is_known = name in ("seconds", "count", "input", "from_record", "target", *FILTERS)
                 if is_known and name not in self.kind.filters and value not in (field.default, ""):
                     raise ValueError(f"{self.action} takes no {name}")
             elif name in ("seconds", "count"):
@@ -105,9 +120,9 @@ class FaultRule:
 
     def note_write(self, topic: str) -> None:
         """Number the topics that match a filter such as `orders-*#2`, up to the one that it means."""
-        for text in f"{self.topic or ''}|{self.input or ''}".split("|"):
+        for text in f"{self.topic or ''}|{self.input or ''}|{self.only or ''}".split("|"):
             pattern, _, number = text.partition("#")
-            if number.isdecimal() and pattern_of(topic) == pattern:
+            if number.isdecimal() and pattern_of(topic) == pattern_of(pattern):
                 written = self._written.setdefault(text, [])
                 if len(written) < int(number[:4]) and topic not in written:
                     written.append(topic)
@@ -145,7 +160,31 @@ class FaultRule:
         """Continue with the counts of an earlier broker process."""
         self.hits, self.matched = hits, matched
 
-    def fires(self, client_id: str, topics: Collection[str], groups: Collection[str]) -> bool:
+    def has_reached_record(self, incoming: Incoming) -> bool:
+        """Follow a Produce request or a commit, and return whether it includes or follows `from_record`."""
+        if not self.from_record:
+            return True
+        if self.client_id in (None, incoming.header.client_id) and all(
+            map(self.covers_group, incoming.groups)
+        ):
+            for (topic, partition), offset in incoming.end_offsets.items():
+                if self.covers(topic):
+                    self._positions[topic, partition] = offset
+        return sum(self._positions.values()) >= self.from_record
+
+    def is_aimed_at(self, incoming: Incoming) -> bool:
+        if self.only is None:
+            return True
+        if self.only == DECLARED_SERVICE:
+            return incoming.is_from_service
+        names = incoming.groups or incoming.topics
+        if incoming.key == ApiKey.FIND_COORDINATOR:
+            names = {incoming.request.key, *incoming.request.coordinator_keys}
+        return any(self.passes(self.only, name) for name in names)
+
+    def fires(
+        self, client_id: str, topics: Collection[str], groups: Collection[str], *, is_due: bool = True
+    ) -> bool:
         """Count a request of one of its APIs, and return whether the fault applies to it."""
         if self.hits == self.times or self.client_id not in (None, client_id):
             return False
@@ -154,7 +193,7 @@ class FaultRule:
         if self.group is not None and not any(map(self.covers_group, groups)):
             return False
         self.matched += 1
-        if self.matched <= self.after or self._random.random() >= self.probability:
+        if self.matched <= self.after or not is_due or self._random.random() >= self.probability:
             return False
         self.hits += 1
         return True

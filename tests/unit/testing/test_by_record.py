@@ -3,74 +3,28 @@
 import subprocess
 import sys
 import threading
-from collections import Counter
-from dataclasses import replace
 from itertools import count
 
 import pytest
 
 from barnabas.system.interruption import interrupted_when
-from barnabas.testing.events import Event
 from barnabas.testing.exploration import watching
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import Outcome, covering, explain
-from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose
-from barnabas.testing.exploration.safety import clear
 from barnabas.testing.exploration.search import search
-from barnabas.testing.exploration.verdicts import judge
+from barnabas.testing.exploration.summary import Summary
 from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
+from tests.support.histories import ending, history, judge, verdicts
 
 REBALANCE = "rebalance_mid_batch:1,topic=orders,group=billing"
-
-
-def history(text, suffix=""):
-    """Read steps such as `seed a1 b2`, `read 0 2`, `store a1`, `store a1 >audit` and `commit 2`.
-
-    A record is a key and a value of one character each; the key `-` is null. `@name` is a group, `+N` a
-    pause in seconds, and `key=text` a field of the event.
-    """
-    events, ends, now_ms = [], Counter(), 0
-    for verb, *words in map(str.split, text.split(",")):
-        fields = dict(one.split("=") for one in words if "=" in one)
-        marks = {one[0]: one[1:] for one in words if one[0] in ">@+"}
-        words = [one for one in words if one[0] not in ">@+" and "=" not in one]
-        is_output = verb in ("store", "refuse")
-        topic = marks.get(">", "invoices" if is_output else "orders") + suffix
-        now_ms += 1 + 1000 * int(marks.get("+", 0))
-        event = Event(kind=verb, topic=topic, group=marks.get("@", "billing"), time_ms=now_ms, **fields)
-        if is_output or verb == "seed":
-            records = tuple(("" if one[0] == "-" else one[0] + suffix, one[1]) for one in words)
-            kind = {"seed": "seeded", "store": "stored", "refuse": "refused"}[verb]
-            event = replace(event, kind=kind, group="", records=records, count=len(words), offset=ends[topic])
-            ends[topic] += len(words) * (verb != "refuse")
-        elif verb == "read":
-            start, end = map(int, words)
-            events.append(replace(event, kind="assigned", connection=hash(topic)))
-            event = replace(event, kind="delivered", group="", offset=start, end=end, count=end - start)
-        elif verb == "ended":
-            event = replace(event, group="")
-        elif verb in ("commit", "sought"):
-            event = replace(event, kind={"commit": "committed"}.get(verb, verb), offset=int(words[0]))
-            event = replace(event, group="") if verb == "sought" else event
-        events.append(event)
-    return History(events)
-
-
-def verdicts(fault, run, base, *, has_failed=False):
-    return judge(Fault.parse(fault), [history(run)], [history(base)], has_failed=has_failed)
-
-
-def ending(fault, run, base, *, has_failed=False):
-    """Return the causes, or else `safe` or `not judged` with the reason."""
-    arguments = Fault.parse(fault), [history(run)], [history(base)]
-    found = judge(*arguments, has_failed=has_failed)
-    return " ".join(one.cause for one in found) or str(clear(*arguments, has_failed=has_failed))
 
 
 START = "seed a1 b2 a3, joined, read 0 3"
 SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, left"
 FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
+DEAD_LETTER = "safe: nothing is lost (what is missing went to"
+NOT_COMMITTED = "safe: nothing is lost (the input of the missing"
 TICKING = f"{SERIAL}, store -x >ticks"
 
 
@@ -83,9 +37,9 @@ TICKING = f"{SERIAL}, store -x >ticks"
         (HOLD, SERIAL, "fault, store a3, store b2, commit 3", "not judged: invoices has 2 of 3"),
         (REFUSE, SERIAL, "fault, refuse a1, store b2, commit 2, left", "lost"),
         (REFUSE, SERIAL, "fault, refuse a1, read 0 3, commit 1, left", "dropped_on_retry"),
-        (REFUSE, SERIAL, "fault, refuse a1, store a1 >dead, store b2 a3, commit 3", "safe: what is missing"),
-        (REFUSE, SERIAL, "store a1, commit 1, fault, refuse b2, left", "safe: the input of the missing"),
-        (REFUSE, FILTER, "commit 1, fault, refuse b2, left", "safe: the input of the missing"),
+        (REFUSE, SERIAL, "fault, refuse a1, store a1 >dead, store b2 a3, commit 3", DEAD_LETTER),
+        (REFUSE, SERIAL, "store a1, commit 1, fault, refuse b2, left", NOT_COMMITTED),
+        (REFUSE, FILTER, "commit 1, fault, refuse b2, left", NOT_COMMITTED),
         (REFUSE, FILTER, "commit 1, fault, refuse b2, commit 2, left", "lost"),
         (ALONE, SERIAL, "fault, refuse a1, store b2 a3, store a1, commit 3", "reordered"),
         (ALONE, SERIAL, "fault, refuse ax, store by az, store ax, commit 3", "reordered"),
@@ -101,7 +55,7 @@ TICKING = f"{SERIAL}, store -x >ticks"
         (TAKE, SERIAL, "store a1 a3, fault, read 0 3, store a1 a3, commit 3", "lost"),
         (HOLD, SERIAL, "fault, store a1 a1 b2, read 0 3, commit 3", "not judged: the count is complete"),
         (REFUSE, TICKING, "fault, refuse a1, store b2 a3, commit 3, store -x -y >ticks", "not judged"),
-        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, store -x -1 >ticks, commit 3", "safe: what is"),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, store -x -1 >ticks, commit 3", DEAD_LETTER),
     ],
 )  # fmt: skip
 def test_a_run_ends_in_a_finding_or_safe_or_not_judged(fault, base, run, expected):
@@ -112,9 +66,7 @@ def test_a_finding_names_its_record_its_real_topics_and_the_decisive_events():
     noise = ", ".join(["store b2", *["commit 3"] * 20])
     run = history(f"{START}, fault, refuse a1, store a3, {noise}", "-7d1c09aa")
     (found,) = judge(Fault.parse(f"{REFUSE}-*"), [run], [history(SERIAL, "-0b0e3a52")], has_failed=False)
-    assert found.sentence.endswith(
-        "invoices-7d1c09aa for key a-7d1c09aa (orders-7d1c09aa-0 at 0) is stored nowhere."
-    )
+    assert found.harm.endswith("invoices-7d1c09aa for key a-7d1c09aa (orders-7d1c09aa-0 at 0) is lost.")
     assert [one.kind for one in found.events] == ["delivered", "fault", "refused", "committed"]
     assert "*" not in explain(found, Outcome(True))
 
@@ -189,7 +141,7 @@ KEYLESS = f"{START}, store -1 -2 -3, commit 3"
         (DROP, "fault, store -1 -1 -2 -3 producer=idempotent, commit 3", "the application sent them again"),
         (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Its input came again"),
         (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", "only after its work succeeded"),
-        (REFUSE, "fault, refuse -1, store -1 -2 -3, commit 3", "only the test's assertion failed"),
+        (DROP, "fault, refuse -1, store -1 -2 -3, commit 3", "only the test's assertion failed"),
         (ABORTED, "fault, store -1 -1 -2 -3, commit 3", "Set isolation.level"),
     ],
 )
@@ -233,7 +185,9 @@ def test_a_watcher_judges_a_quiet_run_each_second_and_ends_it_only_once(tmp_path
 
 def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_failed():
     base = f"{SERIAL}, read 0 3 >invoices @test, commit 3 >invoices @test"
-    (found,) = verdicts("drop_request:FindCoordinator", f"fault @test, {SERIAL}", base, has_failed=True)
+    (found,) = verdicts("drop_request:FindCoordinator", f"fault, {SERIAL}", base, has_failed=True)
+    own = ending("drop_request:FindCoordinator", f"fault @test, {SERIAL}", base, has_failed=True)
+    assert own == "not judged: the fault hit the test's own consumer"
     assert "only the test's assertion failed" in found.sentence
 
 
@@ -265,19 +219,13 @@ def test_the_roles_of_output_that_the_test_reads_with_the_group_of_the_service()
     assert choose({}, [base], Scope(kinds=KINDS)).roles == [
         "input: orders, read by group billing",
         "output: invoices, from group billing",
-        "the test's own reading: invoices, by a consumer without commits",
+        "the test's own reading: invoices, by group billing",
     ]
 
 
 def test_input_gets_more_partitions_before_output():
     plan = choose({}, [history(SERIAL)], Scope(kinds=["partitions"]))
     assert [one.topic for one in plan.faults] == ["orders", "invoices"]
-
-
-def test_a_commit_at_assignment_is_not_refused():
-    commit = "request detail=OffsetCommit"
-    base = history(f"seed a1, request detail=JoinGroup, {commit}, read 0 1, {commit}, commit 1")
-    assert [one.after for one in choose({}, [base], Scope(kinds=["take_partitions"])).faults] == [1]
 
 
 @pytest.mark.parametrize(
@@ -427,4 +375,6 @@ def test_the_summary_names_a_written_topic_without_a_fault():
     found, _ = searched(
         [REFUSE], lambda _: (f"{START}, fault >invoices detail=Produce, refuse a1, left", "failed")
     )
-    assert "not explored: written topics that got no fault: audit" in found.summary(plan, "")
+    assert "not explored: written topics that got no fault: audit" in Summary(
+        found, plan, {}, Scope(), "", ""
+    ).notes(())

@@ -1,7 +1,5 @@
 """The verdicts and plans of exploration, on histories recorded from real clients and on constructed ones."""
 
-import gzip
-import json
 import random
 from dataclasses import replace
 
@@ -13,19 +11,11 @@ from barnabas.testing.exploration.findings import CAUSES, Outcome, check_accepta
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, KINDS, Scope, choose, parse_kinds
 from barnabas.testing.exploration.request_plan import plan
-from barnabas.testing.exploration.safety import clear
+from barnabas.testing.exploration.roles import roles_of
 from barnabas.testing.exploration.search import search
-from barnabas.testing.exploration.verdicts import judge
-from tests.bugs.record import CASES as COUNTED_CASES
-from tests.bugs.record import HOLD, KEYED_CASES, KEYED_RECORDING, RECORDING, REFUSE, TAKE
-
-CASES = COUNTED_CASES | KEYED_CASES
-RUNS = json.loads(gzip.decompress(RECORDING.read_bytes()))
-RUNS |= json.loads(gzip.decompress(KEYED_RECORDING.read_bytes()))
-
-
-def recorded(service, fault=""):
-    return History.parse(RUNS[service][fault]["history"])
+from barnabas.testing.exploration.verdicts import assess
+from tests.bugs.record import HOLD, REFUSE, TAKE
+from tests.support.histories import CASES, RUNS, judge, recorded
 
 
 def planned(service, **scope):
@@ -70,6 +60,7 @@ def test_a_recorded_history_gets_its_verdict(service, fault, cause):
 
 
 TWO = "read 0 2, store 1, commit 1, store 1, commit 2, left"
+STATEFUL = "read 0 1, store 1 billing-totals-changelog, commit 1, store 1"
 
 
 @pytest.mark.parametrize(
@@ -78,7 +69,7 @@ TWO = "read 0 2, store 1, commit 1, store 1, commit 2, left"
         (TWO, "read 0 2, refuse 1, left", True, []),
         (TWO, "read 0 2, refuse 1, store 1, commit 2", False, ["lost"]),
         (TWO, "read 0 2, refuse 1, store 2, commit 2", False, []),
-        (TWO, "read 0 2, refuse 1, store 2, commit 2", True, ["failure"]),
+        (TWO, "read 0 2, refuse 1, store 2, commit 2", True, []),
         (TWO, "read 0 2, refuse 1, store 1 dead, store 1, commit 2", True, []),
         (TWO, "read 0 2, refuse 1, left, read 0 2, store 1, commit 2", False, []),
         (TWO, "read 0 1, refuse 1, store 1, commit 1", True, []),
@@ -86,7 +77,7 @@ TWO = "read 0 2, store 1, commit 1, store 1, commit 2, left"
         (TWO, "read 0 2, refuse 1, store 1, commit 2, truncated", False, []),
         ("read 0 2, commit 1, store 2, commit 2", "read 0 2, commit 1, refuse 2, left", True, []),
         ("read 0 2, store 2", "read 0 2, refuse 1, store 1", True, []),
-        ("read 0 1, store 1 changelog, commit 1, store 1", "read 0 1, commit 1, store 1", False, []),
+        (STATEFUL, "read 0 1, commit 1, store 1", False, []),
     ],
     ids=[
         "stopped", "went on", "sent again", "sent again, and the test fails", "dead letter",
@@ -166,7 +157,7 @@ def test_any_part_of_a_history_can_be_judged_planned_from_and_explained():
             assert all(
                 Fault.parse(one.option) == one for one in choose({}, [base], Scope(kinds=KINDS)).faults
             )
-            assert clear(Fault.parse(fault), [run], [base], has_failed=True).reason
+            assert assess(Fault.parse(fault), [run], [base], has_failed=True).clearance.reason
             for verdict in judge(Fault.parse(fault), [run], [base], has_failed=True):
                 assert verdict.cause in CAUSES
                 assert explain(verdict, Outcome(True, "failed", "output")).count("\n") < 16
@@ -179,8 +170,11 @@ def test_a_line_that_cannot_be_read_makes_a_history_incomplete(line):
 
 def test_one_fault_of_each_kind_comes_before_a_second():
     faults = planned("python serial correct once", kinds=KINDS).faults
-    assert [one.kind for one in faults[: len(KINDS) + 1]] == [*KINDS, "hold_output"]
-    assert {one.kind for one in planned("python serial correct once").faults} == set(DEFAULT_KINDS)
+    kinds = [kind for kind in KINDS if kind not in ("calls", "crash", "deploy", "backlog")]
+    assert [one.kind for one in faults[: len(kinds) + 1]] == [*kinds, "hold_output"]
+    assert {one.kind for one in planned("python serial correct once").faults} == set(DEFAULT_KINDS) & set(
+        kinds
+    )
 
 
 @pytest.mark.parametrize("service", CASES)
@@ -192,12 +186,12 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
     def options(**scope):
         return [one.option for one in planned("node correct once", **scope).faults]
 
-    spared = {"drop_response:Produce", "take_partitions,topic=invoices,group=test-*"}
+    spared = {"drop_response:Produce", "redeliver:3,topic=invoices,group=test-*"}
     assert (spared & set(options()), spared <= set(options(clients=["test"]))) == (set(), True)
     assert options()[5] == "drop_request:Produce,after=1"
     assert "rebalance_mid_batch:2,topic=invoices,group=test-*" in options()
     assert planned("node correct once").notes == [
-        "4 fault(s) in the requests that seed orders",
+        "4 fault(s) in the requests of the test's own clients",
         f"the commits of group {recorded('node correct once').names['test-*']}, which only reads output",
     ]
     assert not [one for one in options(topics=["!inv*"]) if "invoices" in one or "Produce" in one]
@@ -206,7 +200,9 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
 
 def test_a_repartition_topic_is_not_taken_for_a_producer_without_input():
     found = planned("streams at_least_once once", kinds=["refuse_output", "late_response"])
-    assert not [one for one in (*map(str, found.faults), *found.roles) if "repartition" in one]
+    assert [one for one in (*map(str, found.faults), *found.roles) if "repartition" in one] == [
+        "internal: billing-latest-changelog, billing-latest-repartition"
+    ]
 
 
 def test_a_group_without_a_rebalance_is_named():
@@ -272,7 +268,8 @@ def test_findings_with_one_cause_are_explained_once():
     findings, shown = searched(EARLY, [HOLD, REFUSE])
     assert [[one.option for one in group] for group in findings.by_cause()] == [[HOLD, REFUSE]]
     sentence = "Group billing committed orders-0 up to 1 while no record of invoices was stored."
-    assert (shown.count(sentence), shown.count("Replay"), shown.count("as in an outbox")) == (2, 1, 1)
+    assert (shown.count(sentence), shown.count("Replay"), shown.count("as in an outbox")) == (1, 1, 1)
+    assert shown.count("A crash here loses a record of invoices. [early_commit]") == 2
 
 
 @pytest.mark.parametrize(
@@ -310,7 +307,5 @@ def test_the_report_of_the_broker_does_not_push_out_the_failure():
 def test_what_the_seeding_producer_writes_between_inputs_is_not_output(invoicer, auditor, expected):
     connections = {"orders": 1, "invoices": invoicer, "audit": auditor}
     events = history("store 1 orders, read 0 1, store 1, commit 1, store 1 audit").events
-    assert (
-        History([replace(one, connection=connections[one.topic]) for one in events]).outputs.keys()
-        == expected
-    )
+    roles = roles_of(History([replace(one, connection=connections[one.topic]) for one in events]))
+    assert {topic for topic, groups in roles.outputs.items() if groups} == expected

@@ -1,7 +1,7 @@
-"""Exploration: reruns a passing test under faults, and judges each run by its result and its history.
+"""Exploration: reruns a passing test under faults, and judges each run by its ledger.
 
-`planning` places the faults of `testing/kinds.py`, and `search` runs them. `verdicts` finds what is wrong in
-a `history`, by count and by the records that `links` follows, and `safety` says whether a run without a
-finding is shown to be safe. `findings` explains the result. These do no I/O. `pytest_hooks` and `cli/run.py`
-drive them.
+The `history` of the run without a fault gives the `roles`. With those, each history becomes a `ledger`, of
+which the `properties` are pure functions, and `verdicts` combines their results. `planning` places the
+faults, `search` runs them, and `summary` reports. These do no I/O. `pytest_hooks`, `remote` and `cli/run.py`
+drive them. docs/internals/exploration.md explains the model.
 """

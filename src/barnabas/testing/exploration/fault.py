@@ -8,22 +8,35 @@ from typing import Any, Final
 from urllib.parse import quote, unquote
 
 from barnabas.testing.faults import Rule
-from barnabas.testing.kinds import ACTIONS, REQUESTS, REQUIRED, Argument, FaultKind, NoFault, OddInput
+from barnabas.testing.kinds import (
+    ACTIONS,
+    ALL_KINDS,
+    REQUESTS,
+    REQUIRED,
+    Argument,
+    Backlog,
+    FaultKind,
+    NoFault,
+    OddInput,
+)
+from barnabas.testing.name_patterns import pattern_of
 
-_METHODS: Final[dict[str, type[FaultKind]]] = {
-    **{action: kind for action, kind in ACTIONS.items() if kind.explored_as},
-    NoFault.action: NoFault,
-}
+_METHODS: Final = {action: kind for action, kind in ALL_KINDS.items() if kind.explored_as}
 
 APPLICATION_KINDS: Final = tuple(
-    action for action, kind in ACTIONS.items() if kind.explored_as and kind.failure_counts != "always"
+    dict.fromkeys(
+        kind.explored_as for kind in _METHODS.values() if not (kind.is_retried or kind.changes_input)
+    )
 )
-"""Faults that no client absorbs, the most revealing first."""
+"""Faults that no client absorbs, in the order in which exploration tries them."""
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
 """Input that a topic's contract may rule out, with its description."""
 
-_QUALIFIER: Final = re.compile(r"(after|broker)=[0-9]{1,9}|fixture=\w+|(topic|group|input)=[^=]+|times=all")
+_QUALIFIER: Final = re.compile(
+    r"(after|broker|from_record)=[0-9]{1,9}|fixture=\w+|(topic|group|input|target|only)=[^=]+"
+    r"|times=all|compare=yes"
+)
 _TOGETHER: Final = " + "
 
 
@@ -39,6 +52,11 @@ def _is_valid(kind: type[FaultKind], texts: list[str]) -> bool:
     )
 
 
+def _names(given: str, own: str, is_pattern: bool) -> bool:
+    """Whether an acceptance's filter names a fault's. A pattern's star may be the end of a random name."""
+    return own in (given, pattern_of(given)) or (is_pattern and given in ("", own.removesuffix("*")))
+
+
 @dataclass(frozen=True, slots=True)
 class Fault:
     """A call of a `Faults` method.
@@ -50,6 +68,8 @@ class Fault:
         is_lasting: an error hits every matching request instead of one.
         input: the topic whose records it withholds, if that is not `topic`.
         others: faults in the requests of other APIs, which share its run.
+        from_record, target, only: more filters; see `FaultRule`.
+        is_compared: its replay is judged beside a run without it, although clients retry it.
     """
 
     fixture: str
@@ -62,6 +82,10 @@ class Fault:
     is_lasting: bool = False
     input: str = ""
     others: tuple[Fault, ...] = ()
+    from_record: int = 0
+    target: str = ""
+    only: str = ""
+    is_compared: bool = False
 
     def __str__(self) -> str:
         """The line of Python that installs it."""
@@ -86,7 +110,12 @@ class Fault:
     @property
     def may_stop_application(self) -> bool:
         """Whether a correct application may fail its test with this fault."""
-        return self.spec.failure_counts != "always"
+        return not (self.spec.is_retried or self.spec.changes_input)
+
+    @property
+    def needs_comparison(self) -> bool:
+        """Whether its replay needs a run without it for the verdict."""
+        return self.is_compared or not self.spec.is_retried
 
     @property
     def counts_all_requests(self) -> bool:
@@ -96,6 +125,8 @@ class Fault:
     @property
     def file(self) -> str:
         """The file in which `barnabas run` names it, which only the releases that understand it read."""
+        if self.from_record or self.is_compared or any(fault.only for fault in (self, *self.others)):
+            return "fault-4"
         if self.others or "|" in self.topic:
             return FaultKind.file
         return "fault" if self.counts_all_requests else self.spec.file
@@ -107,8 +138,12 @@ class Fault:
             "topic": self.topic or None,
             "input": self.input or None,
             "group": quote(self.group, safe="*") or None,
+            "target": quote(self.target) or None,
+            "from_record": self.from_record or None,
             "times": "all" if self.is_lasting else None,
             "after": self.after or None,
+            "only": quote(self.only, safe="*#|@") or None,
+            "compare": "yes" if self.is_compared else None,
             "broker": self.broker,
             "fixture": self.fixture or None,
         }
@@ -155,41 +190,56 @@ class Fault:
             unquote(given.get("group", "")),
             "times" in given,
             given.get("input", ""),
+            from_record=int(given.get("from_record", 0)),
+            target=unquote(given.get("target", "")),
+            only=unquote(given.get("only", "")),
+            is_compared="compare" in given,
         )
-        positional, named = fault._call
         if fault.is_injected and (fault.kind == REQUESTS or not is_pattern):
-            fields = {one.name: one.field for one in kind.arguments}
-            named |= zip(fields, positional, strict=False)
-            FaultRule(action=method, **{fields.get(key, key): value for key, value in named.items()})
+            FaultRule(action=method, **fault._fields)
         return fault
 
     def is_covered_by(self, accepted: str) -> bool:
         """Whether a checked acceptance names this fault, or ends in `*` and agrees in all that it gives."""
         other = Fault.parse(accepted.removesuffix("*"), is_pattern=True)
         if other.method in self.spec.variant_of:
-            is_elsewhere = other.topic not in ("", self.topic, self.topic.removesuffix("*"))
-            return not is_elsewhere and (other.kind != REQUESTS or other.arguments[0].lower() == "produce")
-        if any(one.name == "seconds" for one in self.spec.arguments):  # a plan chooses how long it lasts
-            other = replace(other, arguments=self.arguments)
-        if accepted.endswith("*"):
-            other = replace(
-                other,
-                after=self.after,
-                broker=self.broker,
-                arguments=other.arguments or self.arguments,
-                # The star may also be the end of a name with a random part.
-                topic=self.topic if other.topic in ("", self.topic.removesuffix("*")) else other.topic,
-                group=self.group if other.group in ("", self.group.removesuffix("*")) else other.group,
-                input=other.input or self.input,
-                is_lasting=other.is_lasting or self.is_lasting,
+            is_here = all(
+                _names(given, own, True)
+                for given, own in [(other.topic, self.topic), (other.group, self.group)]
             )
-        other = replace(other, fixture=other.fixture or self.fixture)
-        is_same = other.option.lower().replace("_", "") == self.option.lower().replace("_", "")
-        return is_same and (other.topic, other.group) == (self.topic, self.group)
+            return is_here and (other.kind != REQUESTS or other.arguments[0].lower() == "produce")
+        is_pattern = accepted.endswith("*")
+        names = [(other.topic, self.topic), (other.group, self.group), (other.input, self.input)]
+        if other.method != self.method or other.fixture not in ("", self.fixture):
+            return False
+        if not all(_names(given, own, is_pattern) for given, own in [*names, (other.target, self.target)]):
+            return False
+        has_duration = any(one.name == "seconds" for one in self.spec.arguments)  # which a plan chooses
+        given, own = (":".join(fault.arguments).lower().replace("_", "") for fault in (other, self))
+        if given != own and not has_duration and (given or not is_pattern):
+            return False
+        if is_pattern:
+            return self.is_lasting or not other.is_lasting
+        is_same_position = (other.after, other.from_record) == (self.after, self.from_record)
+        # Earlier releases placed the same faults by counting requests.
+        is_released_position = bool(
+            self.from_record and not other.from_record and (other.after or self.group)
+        )
+        is_alike = (other.broker, other.is_lasting) == (self.broker, self.is_lasting)
+        return is_alike and (is_same_position or is_released_position)
+
+    @property
+    def _fields(self) -> dict[str, Any]:
+        """The fields of its `FaultRule`."""
+        positional, named = self._call
+        fields = {argument.name: argument.field for argument in self.spec.arguments}
+        named |= zip(fields, positional, strict=False)
+        return {fields.get(name, name): value for name, value in named.items()}
 
     @property
     def _call(self) -> tuple[tuple[str, ...], dict[str, Any]]:
         filters = {"topic": self.topic, "input": self.input, "group": self.group, "after": self.after}
+        filters |= {"from_record": self.from_record, "target": self.target, "only": self.only}
         named: dict[str, Any] = {key: value for key, value in filters.items() if value}
         if self.spec.is_once and not self.is_lasting:
             named["times"] = 1
@@ -200,9 +250,17 @@ class Fault:
         return tuple(text for one, text in given if one.type is str), numbers | named
 
     def install(self, kafka: Any) -> Rule:
+        if self.spec in (NoFault, Backlog):
+            return Rule([])
         installed = []
-        for one in (self, *self.others) if self.is_injected else ():
-            target = kafka if one.broker is None else kafka.brokers[one.broker]
-            positional, named = one._call
-            installed += getattr(target.faults, one.method)(*positional, **named)._installed
+        for fault in (self, *self.others):
+            faults = (kafka if fault.broker is None else kafka.brokers[fault.broker]).faults
+            if fault.spec.changes_input:  # its method may also change the topics that exist
+                rule = getattr(faults, fault.method)(**fault._fields)
+            else:
+                rule = faults._add(fault.method, **fault._fields)
+            installed += rule._installed
         return Rule(installed)
+
+
+NO_FAULT: Final = Fault("", None, NoFault.action, (), 0)

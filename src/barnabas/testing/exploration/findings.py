@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import textwrap
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.comparison import Verdict
+from barnabas.testing.exploration.advice import CAUSES, assumption, fix
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.planning import Plan
+from barnabas.testing.exploration.properties.result import Verdict
 
 _SHOWN_LINES_MAX: Final = 40
 _LINE_CHARS_MAX: Final = 300
@@ -21,39 +22,8 @@ _ENDING_LINES_MAX: Final = 3
 
 ENDED_EARLY: Final = "it was ended, because its verdict was certain"
 
-CAUSES: Final = {
-    "early_commit": "Commit an offset only after the output of its records is acknowledged.",
-    "commit_ahead": "With several workers, commit only up to the first record that is not done.",
-    "lost": "Check the result of each send, also of a dead letter. If a record is not stored, do not commit.",
-    "dropped_on_retry": "Note a record as done only after its work has succeeded.",
-    "reordered": "Give the records of one key to one worker, and finish each before the next.",
-    "skipped": "Set auto.offset.reset=earliest, or commit the starting position before reading.",
-    "never_returns": "A rebalance or an error ends a session, not the service. Join again in a loop.",
-    "uncommitted": "Commit the offset of each partition in a batch, not only that of its last record.",
-    "split_key": "Send each record with its key, and choose the partition by a hash of the key.",
-    "resent": "A timeout does not mean that a send failed. Wait for the client's result, and leave retries "
-    "to an idempotent producer.",
-    "bypassed_transaction": "Send the offsets to the transaction, and turn off the consumer's own commits.",
-    "visible_twice": "When partitions are revoked or a transaction aborts, drop the batch and rewind.",
-    "last_offset": "Commit the offset of the next record: the last one plus 1.",
-    "duplicates": "Turn on enable.idempotence against retries. Against redelivery, make the effect "
-    "idempotent or use transactions. If duplicates are allowed, let the test allow them.",
-    "redelivery": "Make each effect idempotent, and commit no input whose result is only in memory.",
-    "expired_producer": "Give records current timestamps. These are over a day old, so the broker forgets "
-    "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
-    "missing": "Use acks=all, keep the client's retries, and check the result of each send.",
-    "failure": "Retry the operation, or restart the client, when it reports a retriable error.",
-    "gaps": "Do not expect offsets to start at 0 or to be consecutive.",
-    "aborted": "Set isolation.level=read_committed, and do not expect consecutive offsets.",
-    "read_uncommitted": "Set isolation.level=read_committed.",
-    "tombstones": "Handle a null value before decoding it.",
-    "poison": "Catch the decoding error, and skip the record or send it to a dead letter topic.",
-    "partitions": "Identify a record by its partition and offset, and expect order only within a partition.",
-}
-"""Each cause with its usual fix."""
-
 _EVENT_TEXTS: Final = {
-    "fault": "the fault hit {detail} from {client!r}",
+    "fault": "the fault hit {detail}",
     "seeded": "the test wrote {count} record(s) to {place}",
     "inserted": "{detail} went into {place} at offset {offset}",
     "held": "{count} record(s) for {place} from {client!r} were held",
@@ -65,6 +35,13 @@ _EVENT_TEXTS: Final = {
     "commit refused": "group {group} could not commit {place} up to {offset}: {detail}",
     "transaction": "transaction {transaction!r}: {detail}",
     "left": "a member left group {group}",
+    "call held": "a call to {target} was held",
+    "called": "a call to {target} succeeded",
+    "call failed": "a call to {target} failed",
+    "call unanswered": "{target} handled a call, and its response was lost",
+    "exited": "the service exited with {detail}",
+    "stalled": "group {group} still had lag",
+    "still working": "group {group} still had lag",
 }
 
 
@@ -113,6 +90,7 @@ class Findings:
         runs: how often the test ran, with the runs that confirm a finding.
         unjudged: the faults with neither a finding nor a safe run, each with the reason.
         repeats: the faults that were left out, because the cause that they aim at was established.
+        held: for each property, the number of safe runs in which it held.
         topics: those whose Produce requests a fault hit.
     """
 
@@ -130,21 +108,7 @@ class Findings:
     unjudged: dict[Fault, str] = field(default_factory=dict)
     repeats: list[Fault] = field(default_factory=list)
     topics: set[str] = field(default_factory=set)
-
-    def summary(self, plan: Plan, budget_option: str) -> list[str]:
-        """Describe the roles of the topics, the runs that were not judged, and what got no fault."""
-        reasons: dict[str, list[Fault]] = {}
-        for fault, reason in self.unjudged.items():
-            reasons.setdefault(reason, []).append(fault)
-        lines = [*plan.roles, *(f"not judged: {options(each)}: {why}" for why, each in reasons.items())]
-        lines += (
-            [f"left out, because their cause is established: {options(self.repeats)}"] if self.repeats else []
-        )
-        gaps = [f"{self.left} more fault(s) exceed {budget_option}"] if self.left else []
-        if spared := [name for topic, name in plan.written.items() if topic not in self.topics]:
-            gaps.append(f"written topics that got no fault: {', '.join(spared)}")
-        gaps = gaps if self.is_repeatable else ["the remaining faults"]
-        return list(map(_printable, lines + [f"not explored: {one}" for one in (*gaps, *plan.notes)]))
+    held: Counter[str] = field(default_factory=Counter)
 
     def unneeded(self, accepted: Sequence[str]) -> list[str]:
         """Return the acceptances that cover no finding."""
@@ -170,7 +134,7 @@ def check_acceptance(text: str) -> str:
     """Return the text of a known finding, CAUSE, FAULT or FAULT*, or raise ValueError."""
     if text not in CAUSES:
         fault = Fault.parse(text.removesuffix("*"), is_pattern=True)
-        if text.endswith("*") and (fault.after or fault.broker is not None):
+        if text.endswith("*") and (fault.after or fault.from_record or fault.broker is not None):
             raise ValueError(f"{text!r}: * stands for every after and broker, so give neither")
     return text
 
@@ -195,10 +159,14 @@ def excerpt(text: str) -> str:
 
 
 def headline(verdict: Verdict, outcome: Outcome) -> str:
-    return _printable(f"{verdict.sentence} [{verdict.cause}]") if verdict.sentence else str(outcome.failure)
+    return (
+        printable(f"{verdict.harm or verdict.sentence} [{verdict.cause}]")
+        if verdict.sentence
+        else str(outcome.failure)
+    )
 
 
-def _printable(line: str) -> str:
+def printable(line: str) -> str:
     return line if line.isprintable() else repr(line)
 
 
@@ -211,27 +179,25 @@ def _history_lines(events: Sequence[Event]) -> list[str]:
             "place": f"{one.topic}-{one.partition}"
         }
         text = _EVENT_TEXTS[one.kind].format_map(fields)
-        text += " in a transaction" if one.transaction and one.kind in ("stored", "committed") else ""
-        keys = list(dict.fromkeys(key for key, _ in one.records if key))
-        text += f" (key {', '.join(keys[:_NAMES_MAX])}{', ...' * bool(keys[_NAMES_MAX:])})" if keys else ""
-        lines.append(_printable(f"    {(one.time_ms - told[0].time_ms) / 1000:6.2f} s  {text}"))
+        if one.kind == "fault" and one.client:
+            text += f" from {one.client!r}"
+        if one.transaction and one.kind in ("stored", "committed"):
+            text += " in a transaction"
+        if keys := list(dict.fromkeys(key for key, _ in one.records if key)):
+            text += f" (key {', '.join(keys[:_NAMES_MAX])}{', ...' if keys[_NAMES_MAX:] else ''})"
+        lines.append(printable(f"    {(one.time_ms - told[0].time_ms) / 1000:6.2f} s  {text}"))
     return lines
 
 
 def explain(verdict: Verdict, outcome: Outcome) -> str:
-    """Return a finding in full: one sentence, some history, the usual fix, and the test's own failure."""
+    """Return a finding in full: the harm, the evidence, the fix, and the test's own failure."""
     lines = []
     if verdict.sentence:
-        lines += [f"  {headline(verdict, outcome)}", *_history_lines(verdict.events)]
-        if verdict.link and verdict.cause in ("early_commit", "lost"):
-            names = verdict.histories[0].names if verdict.histories else {}
-            sources = " or ".join(names.get(one, one) for one in verdict.link[0].split("|"))
-            lines.append(
-                f"  This assumes that only {sources} can bring that output back. "
-                f"If it is kept elsewhere, as in an outbox, accept {verdict.cause}."
-            )
-        lines.append(f"  Usual fix: {verdict.advice or CAUSES[verdict.cause]}")
-        lines += ["  The test passed."] if outcome.failure is None else []
+        lines += [f"  {headline(verdict, outcome)}", f"  {printable(verdict.sentence)}"]
+        lines += _history_lines(verdict.events)
+        if assumed := assumption(verdict):
+            lines.append(f"  {assumed}")
+        lines.append(f"  Fix: {fix(verdict)}")
     if outcome.failure is not None and outcome.details:
         lines.append(excerpt(outcome.details))
     if outcome.report:

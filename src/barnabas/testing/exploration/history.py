@@ -1,12 +1,7 @@
-"""What clients did on one broker or cluster during one run, and the counts and offsets that follow from it.
-
-The broker cannot see which producer belongs to which consumer, so `History.outputs` infers that from the
-order of events.
-"""
+"""What clients did on one broker or cluster during one run, indexed. It knows nothing of their roles."""
 
 from __future__ import annotations
 
-import json
 from bisect import bisect_right
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -15,7 +10,7 @@ from functools import cached_property
 from itertools import accumulate
 from typing import Final, NamedTuple
 
-from barnabas.testing.events import Event, Kind
+from barnabas.testing.events import Event, Kind, parse_event
 from barnabas.testing.name_patterns import pattern_of
 
 NO_GROUP: Final = ""
@@ -43,6 +38,7 @@ class Progress:
         visible: the same, without open and aborted transactions.
         commits: the commits that took effect, in order.
         batches: the same for stored batches.
+        effective_at: for the number of a commit in a transaction, that of the transaction's end.
     """
 
     def __init__(self, readers: Mapping[str, Collection[str]]) -> None:
@@ -55,6 +51,7 @@ class Progress:
         self.visible: Counter[str] = Counter()
         self.commits: list[Event] = []
         self.batches: list[Event] = []
+        self.effective_at: dict[int, int] = {}
         self._topic_ids: dict[str, int] = {}
         self._batches: set[tuple[str, int, int, int]] = set()
         self._in_transaction: defaultdict[str, list[Event]] = defaultdict(list)
@@ -78,6 +75,7 @@ class Progress:
             for one in self._in_transaction.pop(event.transaction, ()):
                 if event.detail == "commit":
                     self._take_effect(one)
+                    self.effective_at[one.number] = event.number
                 elif one.kind == "stored":
                     self.written[one.topic] -= one.count
         elif event.kind == "committed" or (event.kind == "stored" and self._is_new(event)):
@@ -161,55 +159,41 @@ class History:
     @classmethod
     def parse(cls, text: str, fixture: str = "") -> History:
         """Read the JSON lines of a recorder. A line that is torn, or unknown here, makes it incomplete."""
-        events = []
-        for line in text.splitlines():
-            try:
-                event = Event(**json.loads(line))
-                events.append(replace(event, records=tuple((key, value) for key, value in event.records)))
-            except (ValueError, TypeError):
-                events.append(Event(kind="truncated"))
-        return cls(events, fixture)
+        return cls([parse_event(line) for line in text.splitlines()], fixture)
 
     def of(self, *kinds: Kind) -> list[Event]:
         if kinds not in self._of:
             self._of[kinds] = [one for one in self.events if one.kind in kinds]
         return self._of[kinds].copy()
 
+    def first(self, *kinds: Kind) -> Event | None:
+        return next(iter(self.of(*kinds)), None)
+
+    def on_topic(self, topic: str, *kinds: Kind) -> list[Event]:
+        return [event for event in self.of(*kinds) if event.topic == topic]
+
     def last_move(self, group: str) -> Event | None:
         """Return the last event with which a member joined or left a group."""
         return next((one for one in self.of("joined", "left")[::-1] if one.group == group), None)
 
     @cached_property
-    def readers(self) -> dict[str, set[str]]:
-        """Each topic whose records were delivered, with the groups that read it.
-
-        A test that reads output with the group id of the service counts as `NO_GROUP`.
-        """
-        return {
-            topic: groups - self._roles[1].get(topic, set()) or {NO_GROUP}
-            for topic, groups in self._all_readers.items()
-        }
-
-    @cached_property
-    def _all_readers(self) -> dict[str, set[str]]:
+    def groups_by_topic(self) -> dict[str, set[str]]:
+        """Each topic whose records were delivered, with the groups that read it."""
         groups = defaultdict(set)
         for one in self.of("assigned", "committed", "commit refused"):
             groups[one.topic].add(one.group)
         return {one.topic: groups[one.topic] or {NO_GROUP} for one in self.of("delivered")}
 
-    def inputs(self, groups: Collection[str]) -> list[str]:
-        return [topic for topic, readers in self.readers.items() if not readers.isdisjoint(groups)]
-
     def replay(self) -> Iterator[tuple[int, Event, Progress]]:
         """Yield each event with its index and the state after it. The state is one object, which changes."""
-        progress = Progress(self.readers)
+        progress = Progress(self.groups_by_topic)
         for index, event in enumerate(self.events):
             progress.apply(event)
             yield index, event, progress
 
     @cached_property
     def end(self) -> Progress:
-        progress = Progress(self.readers)
+        progress = Progress(self.groups_by_topic)
         for event in self.events:
             progress.apply(event)
         return progress
@@ -253,124 +237,9 @@ class History:
     @cached_property
     def committers(self) -> list[str]:
         """The groups that committed offsets of a topic that they were sent."""
-        return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.readers))
-
-    def input_count(self, groups: Collection[str]) -> int:
-        return sum(self.end.received[topic] for topic in self.inputs(groups))
-
-    @property
-    def outputs(self) -> dict[str, set[str]]:
-        """Each topic that was first written while groups were reading others, with those groups."""
-        return self._roles[0]
-
-    @cached_property
-    def committed_outputs(self) -> dict[str, set[str]]:
-        """The outputs whose groups all commit, so that a commit can be compared with them."""
-        return {topic: groups for topic, groups in self.outputs.items() if groups.issubset(self.committers)}
-
-    @cached_property
-    def _roles(self) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
-        """The outputs, and for each the writing groups whose id the test uses to read it.
-
-        A topic that was first written while groups had nothing to do may be the test's next input. It is
-        taken for that if a group commits it, and either has output of its own or the writer also seeded. It
-        is also the test's if its writer seeded, and the groups have output from a producer that did not.
-        """
-        outputs: dict[str, set[str]] = {}
-        read_back: dict[str, set[str]] = {}
-        while_idle: list[Event] = []
-        known, seeders, with_own_producer = {one.topic for one in self.of("seeded")}, set(), set()
-        progress = Progress(self._all_readers)
-        for event in self.events:
-            progress.apply(event)
-            if event.kind != "stored" or event.topic in known:
-                continue
-            known.add(event.topic)
-            readers = self._all_readers.get(event.topic, set())
-            groups = progress.live - readers
-            for group in progress.live & readers - {NO_GROUP} if event.connection not in seeders else ():
-                if role := self._own_topic_role(group, event, progress):
-                    groups.add(group)
-                    read_back.setdefault(event.topic, set()).update([group] if role == "read back" else [])
-            if not groups:
-                seeders.add(event.connection)
-                continue
-            outputs[event.topic] = groups
-            if event.connection not in seeders:
-                with_own_producer |= groups
-            if not progress.has_open_input(groups):
-                while_idle.append(event)
-        committers = {one.group for one in progress.commits if one.topic in self._all_readers}
-        for event in while_idle:
-            readers = self._all_readers.get(event.topic, set())
-            writers = {group for groups in outputs.values() for group in groups}
-            if readers.isdisjoint(committers):
-                is_input = event.connection in seeders and outputs[event.topic] <= with_own_producer
-            else:
-                is_input = event.connection in seeders or not writers.isdisjoint(readers)
-            if is_input:
-                del outputs[event.topic]
-        # A consumer that reads only output and commits nothing is checking it, and causes no other output.
-        active = committers.union(
-            *(groups for one, groups in self._all_readers.items() if one not in outputs)
-        )
-        return {topic: groups & active or groups for topic, groups in outputs.items()}, read_back
-
-    def _own_topic_role(self, group: str, first: Event, progress: Progress) -> str:
-        """Say whether a topic that a group also reads is its `retry` topic, is `read back`, or is input."""
-        inputs = {topic for reader, topic, _ in progress.open if reader == group}
-        lookups = [one for one in self.of("assigned") if one.group == group]
-        own = [one for one in lookups if one.topic == first.topic]
-        if not inputs or not own:
-            return ""
-        earlier = (one for one in self.of("seeded", "stored") if one.topic in inputs)
-        records = {record for one in earlier if one.number < first.number for record in one.records}
-        is_late = own[0].number > first.number
-        if "retry" in first.topic.lower() or (not is_late and records.intersection(first.records)):
-            return "retry"
-        members = {one.connection for one in lookups if one.topic in inputs}
-        has_key = bool(dict(records).keys() & dict(first.records).keys() - {""})
-        is_other_member = members.isdisjoint(one.connection for one in own)
-        return (
-            "read back" if (is_late and (has_key or is_other_member)) or (has_key and is_other_member) else ""
-        )
+        return list(dict.fromkeys(one.group for one in self.end.commits if one.topic in self.groups_by_topic))
 
     def joins_first(self, topic: str) -> bool:
         """Whether a group had a topic before its first record, so that it may start at the end unnoticed."""
         kinds = [one.kind for one in self.of("assigned", "seeded", "stored") if one.topic == topic]
         return kinds[:1] == ["assigned"]
-
-    def is_input(self, topic: str) -> bool:
-        """Whether a source is an application's input, as opposed to a producer's output that a test reads."""
-        is_seeded = topic in self.seeds or any(one.topic == topic for one in self.of("seeded"))
-        # A service commits in a group with a lasting name, as few tests do.
-        has_service = any(one in self.committers and "*" not in one for one in self.readers.get(topic, ()))
-        return topic in self.sources and (is_seeded or has_service)
-
-    @cached_property
-    def sources(self) -> list[str]:
-        """The topics that were read, and that the test itself wrote to."""
-        written = {one.topic for one in self.of("seeded", "stored")} - self.outputs.keys()
-        return [
-            topic
-            for topic in self.readers
-            if topic in written
-            and not topic.endswith(("-repartition", "-changelog"))
-            and not topic.startswith("_")
-        ]
-
-    @cached_property
-    def seeds(self) -> set[str]:
-        """The sources of groups with output. Without output, the producer may be what the test is about."""
-        writers = {group for groups in self.outputs.values() for group in groups}
-        return set(self.sources).intersection(self.inputs(writers))
-
-    @cached_property
-    def verifiers(self) -> list[str]:
-        """The groups that commit only output and write none, as the consumer that checks a result does."""
-        writers = {group for groups in self.outputs.values() for group in groups}
-        return [
-            group
-            for group in self.committers
-            if group not in writers and self.outputs.keys() >= set(self.inputs([group]))
-        ]

@@ -9,14 +9,18 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from barnabas.testing.exploration.advice import assumption, fix
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import CAUSES, Findings, excerpt, options
+from barnabas.testing.exploration.findings import Findings, excerpt, options
+from barnabas.testing.exploration.search import for_replay
 from barnabas.testing.exploration.timeline import Row, timelines
 
 if TYPE_CHECKING:
     from jinja2 import Environment
+
+_WITH_FINDINGS: Final = '<article class="with-findings">'
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +35,8 @@ class Finding:
     replay: str
     details: str
     timelines: Sequence[Sequence[Row]]
+    harm: str = ""
+    assumption: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,15 +48,7 @@ class Section:
     findings: Sequence[Finding] = ()
 
     def html(self) -> str:
-        return _environment().get_template("exploration_test.html").render(test=self)
-
-
-def totals(findings: Findings) -> str:
-    return (
-        f"{findings.tried} fault(s) injected; {len(findings.broken)} broke it, "
-        f"for {len(findings.by_cause())} cause(s); {len(findings.safe)} safe, "
-        f"{len(findings.unjudged)} not judged, in {findings.runs} rerun(s)"
-    )
+        return _environment().get_template("exploration_test.html").render(test=self).strip()
 
 
 def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
@@ -63,8 +61,10 @@ def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
             sentence=verdict.sentence or str(outcome.failure),
             fault=fault.option,
             others=options(others),
-            fix=verdict.advice or CAUSES[verdict.cause],
-            replay=replay(fault),
+            harm=verdict.harm,
+            assumption=assumption(verdict),
+            fix=fix(verdict),
+            replay=replay(for_replay(fault, outcome)),
             details="" if outcome.failure is None else excerpt(outcome.details or outcome.failure),
             timelines=timelines(verdict),
         )
@@ -87,7 +87,8 @@ def prepare(file: str) -> Path:
 
 
 def write(path: Path, sections: Sequence[str]) -> None:
-    """Write the page, given the `html` of each section."""
+    """Write the page, given the `html` of each section. Those with findings come first."""
+    sections = sorted(sections, key=lambda html: not html.startswith(_WITH_FINDINGS))
     environment = _environment()
     assert environment.loader
     style = environment.loader.get_source(environment, "console.css")[0]

@@ -9,22 +9,19 @@ from fnmatch import fnmatchcase
 from itertools import zip_longest
 from typing import Final
 
-from barnabas.testing.events import Event
+from barnabas.testing.events import POLLING, Event
 from barnabas.testing.exploration import request_plan
-from barnabas.testing.exploration.comparison import Comparison
 from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS, Fault
 from barnabas.testing.exploration.history import NO_GROUP, History
-from barnabas.testing.exploration.links import Link
-from barnabas.testing.exploration.output_rules import ahead
-from barnabas.testing.kinds import ACTIONS, REQUESTS, FaultKind, NoFault, RebalanceMidBatch, Site
+from barnabas.testing.exploration.ledger import Ledger
+from barnabas.testing.exploration.placement import PLACEMENTS, Reader, Sites, group_filter
+from barnabas.testing.exploration.roles import TEST, GivenRoles, Roles, roles_of
+from barnabas.testing.exploration.verdicts import base_ledger
+from barnabas.testing.kinds import REQUESTS, NoFault, RebalanceMidBatch
+from barnabas.testing.name_patterns import DECLARED_SERVICE
 
 DEFAULT_KINDS: Final = (*APPLICATION_KINDS, REQUESTS)
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
-
-_PROMPT_MS: Final = 1_500
-_CLOSING_MS: Final = 500
-_TIMER_MS: Final = 4_000
-"""Before this, an automatic commit with the default interval cannot be due."""
 
 _HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
 
@@ -70,6 +67,7 @@ class Scope:
     kinds: Sequence[str] = DEFAULT_KINDS
     topics: Sequence[str] = ()
     clients: Sequence[str] = ()
+    roles: GivenRoles = ()
 
     @property
     def left_out(self) -> list[str]:
@@ -86,15 +84,29 @@ class Scope:
         )
 
     def spares(self, request: Event, base: History) -> bool:
-        """Whether a request is the test's own seeding, and the user has not asked for faults in that."""
-        if tuple(self.kinds) == (REQUESTS,) or self.is_explicit:
+        """Whether a request is the test's own, and the user has not asked for faults in that.
+
+        Where roles are only inferred, that is only its seeding.
+        """
+        roles = roles_of(base, self.roles)
+        if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):
             return False
-        if request.detail == "InitProducerId":
-            own = [one for one in base.of("stored") if one.client == request.client]
-            return bool(own) and all(one.topic in base.seeds for one in own)
-        return (
-            request.detail == "Produce" and bool(request.topic) and base.seeds >= set(request.topic.split())
-        )
+        if sender := roles.sender_of(request):
+            return sender == TEST
+        topics = set(request.topic.split())
+        if request.detail == "Produce":
+            return bool(topics) and topics <= roles.seeds
+        if request.detail in ("InitProducerId", "AddPartitionsToTxn", "EndTxn"):
+            written = [batch.topic for batch in base.of("stored") if batch.client == request.client]
+            # A producer that the test shares with the service gets its id for whoever sends first.
+            if roles.source and request.detail == "InitProducerId":
+                written = written[:1]
+            return bool(written) and roles.seeds.issuperset(written)
+        if not roles.source:
+            return False
+        if request.group:
+            return request.group not in roles.groups
+        return bool(topics) and topics.isdisjoint(roles.readers)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,12 +116,14 @@ class Plan:
     Attributes:
         roles: what it took for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
+        source: of the roles; empty if some are only inferred.
     """
 
     faults: list[Fault]
     notes: list[str]
     roles: list[str] = field(default_factory=list)
     written: dict[str, str] = field(default_factory=dict)
+    source: str = ""
 
 
 def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
@@ -117,97 +131,73 @@ def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
     return list(dict.fromkeys(fault for turn in zip_longest(*queues) for fault in turn if fault))
 
 
-def _commits_promptly(base: History, group: str) -> bool:
-    """Whether a group committed soon after its first records, neither by a timer nor because it closed."""
-    inputs = base.inputs([group])
-    sent = next((one for one in base.of("delivered") if one.topic in inputs), None)
-    start = next((one for one in base.of("joined", "assigned") if one.group == group), None)
-    commit = next(
-        (one for one in base.end.commits if one.group == group and sent and one.number > sent.number), None
-    )
-    if not (sent and start and commit):
-        return False
-    later = [one for one in base.events[commit.number :] if one.kind == "stored" or one.group == group]
-    is_closing = not any(one.kind == "stored" or one.time_ms > commit.time_ms + _CLOSING_MS for one in later)
-    is_soon = commit.time_ms < min(sent.time_ms + _PROMPT_MS, start.time_ms + _TIMER_MS)
-    return is_soon and not is_closing
-
-
-def _written(base: History) -> list[str]:
-    return [topic for topic in base.end.visible if not topic.startswith("_")]
-
-
-def _is_repartition(base: History, topic: str) -> bool:
-    """Kafka Streams reads these itself, so their producer only seems to have no input."""
-    return topic.endswith("-repartition") and topic not in base.outputs
-
-
-def _writing_sites(base: History, scope: Scope) -> Iterator[Site]:
-    for topic in _written(base):
-        is_spared = (topic in base.seeds and not scope.is_explicit) or _is_repartition(base, topic)
-        if is_spared or not scope.admits(one for one in base.of("stored") if one.topic == topic):
-            continue
-        count = sum(one.detail == "Produce" and topic in one.topic.split() for one in base.of("request"))
-        is_supply = base.is_input(topic) and not scope.is_explicit
-        site = Site(role="supply" if is_supply else "written", topic=topic, requests=range(count))
-        if groups := base.committed_outputs.get(topic):
-            is_prompt = all(_commits_promptly(base, group) for group in groups)
-            site = replace(site, role="output", commits_promptly=is_prompt)
-            if flows := [one for one in Link(base, base, topic).flows if one.ratio]:
-                first = next((one for one in flows if one.inputs[1:]), flows[0]).inputs[0]
-                position = base.records[first.event.topic].index(first) + 1
-                site = replace(site, input=first.event.topic, records=position)
-        yield site
-
-
-def _reading_sites(base: History, scope: Scope) -> Iterator[Site]:
-    members = {one.group for one in base.of("request") if one.detail in ("JoinGroup", *_HEARTBEATS)}
-    for topic, groups in base.readers.items():
-        if not scope.admits(one for one in base.of("delivered") if one.topic == topic):
-            continue
-        if base.is_input(topic) or (topic in base.sources and scope.is_explicit):
-            yield Site(role="input", topic=topic)
-        for group in sorted(groups & members - {NO_GROUP}):
-            commits = [
-                one for one in base.of("request") if one.group == group and "OffsetCommit" in one.detail
-            ]
-            inputs = base.inputs([group])
-            first = next(one.number for one in base.of("delivered") if one.topic in inputs)
-            is_verifier = group in base.verifiers
-            yield Site(
-                role="verifier" if is_verifier and not scope.is_explicit else "group",
-                topic=topic,
-                group=group.partition("#")[0] if "*" in group else group,
-                # A commit at assignment, as Spring makes, has no records to deliver again.
-                requests=range(sum(one.number < first for one in commits), len(commits)),
-                records=base.end.received[topic],
-                joins_first=base.joins_first(topic) and not is_verifier,
-            )
-
-
-def _faults_at(site: Site, kind: type[FaultKind], fixture: str) -> list[Fault]:
-    return [
-        Fault(
-            fixture,
-            None,
-            kind.action,
-            () if one.number is None else (str(one.number),),
-            one.after,
-            site.topic if one.topic is None else one.topic,
-            site.group,
-            one.is_lasting,
-            one.input,
+def _sites(base: Ledger, scope: Scope) -> Sites:
+    history, roles = base.history, base.roles
+    members = {
+        request.group for request in history.of("request") if request.detail in ("JoinGroup", *_HEARTBEATS)
+    }
+    written = [topic for topic in history.end.visible if scope.admits(history.on_topic(topic, "stored"))]
+    read = [topic for topic in history.groups_by_topic if scope.admits(history.on_topic(topic, "delivered"))]
+    readers, test_readers = list[Reader](), list[Reader]()
+    for topic in read:
+        readers += (
+            Reader(group, topic) for group in sorted(members.intersection(roles.readers.get(topic, ())))
         )
-        for one in (kind.plan(site) if site.role in kind.roles else ())
+        groups = members & roles.test_groups.intersection(roles.test_readers.get(topic, ()))
+        test_readers += (Reader(group, topic) for group in sorted(groups))
+    without_input = [topic for topic, groups in roles.outputs.items() if not groups and scope.is_explicit]
+    return Sites(
+        base=base,
+        inputs=[topic for topic in read if topic in (*roles.inputs, *without_input)],
+        outputs=[account for account in base.accounts if not account.is_calls and account.sink in written],
+        other_written=[
+            topic
+            for topic in written
+            if (topic in roles.inputs and scope.is_explicit)
+            or (topic in roles.internal and topic not in read)
+        ],
+        supplies=[topic for topic in written if topic in roles.inputs and topic in roles.unsure],
+        targets=[
+            account
+            for account in base.accounts
+            if account.is_calls and not set(read).isdisjoint(roles.topics_of(account.groups))
+        ],
+        readers=readers + test_readers if scope.is_explicit else readers,
+        inferred_test_readers=[] if roles.source else test_readers,
+    )
+
+
+def _only(api: str, request: Event, roles: Roles) -> str | None:
+    """Return the filter that keeps a fault from the test's clients; None if only they use the API."""
+    if roles.has_listener:
+        return DECLARED_SERVICE
+    if api == "Produce":
+        names = [*roles.outputs, *sorted(roles.internal)]
+    elif api in ("Fetch", "ListOffsets"):
+        names = list(roles.readers)
+    elif request.group or api == "FindCoordinator":
+        names = [group_filter(group) for group in roles.groups if group != NO_GROUP]
+    else:
+        return ""
+    return "|".join(dict.fromkeys(names)) or None
+
+
+def _aimed(fault: Fault, targets: Sequence[tuple[Event, History]], scope: Scope) -> Fault | None:
+    """Return a fault so that it spares the test's clients, or None if it could hit only those."""
+    roles = [roles_of(base, scope.roles) for _, base in targets]
+    is_known = all(each.source for each in roles) and not scope.is_explicit
+    # Only the first request of a polling API is recorded, and the filter moves its fault to the service's.
+    is_movable = is_known and targets[0][0].detail in POLLING
+    if not is_movable and all(scope.spares(request, base) for request, base in targets):
+        return None
+    if not is_known:
+        return fault
+    filters = [
+        _only(request.detail, request, each) for (request, _), each in zip(targets, roles, strict=True)
     ]
-
-
-def _already_ahead(base: History, sites: Iterable[Site]) -> Iterator[Fault]:
-    """Yield a run without a fault for each topic whose input was committed too early in the first."""
-    for site in sites:
-        fault = Fault(base.fixture, None, NoFault.action, (), 0, site.topic)
-        if site.input and any(ahead(Comparison(fault, base, base, False))):
-            yield fault
+    if all(text is None for text in filters):
+        return None
+    return replace(fault, only="|".join(dict.fromkeys(filter(None, filters))))
 
 
 def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
@@ -228,88 +218,99 @@ def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: 
         ]
         if targets and not scope.admits(event for event, _ in targets):
             filtered += 1
-        elif targets and all(scope.spares(event, base) for event, base in targets):
+        elif not (aimed := _aimed(fault, targets, scope) if targets else fault):
             spared += 1
         else:  # the application's first Produce request comes first, however many the seeding took
-            ranks[fault] = turns[replace(fault, after=0)]
+            ranks[aimed] = turns[replace(fault, after=0)]
             turns[replace(fault, after=0)] += 1
-    faults = sorted((fault for fault in request_plan.by_api(seen) if fault in ranks), key=ranks.__getitem__)
-    seeds = ", ".join(sorted({base.names[topic] for base in bases for topic in base.seeds}))
-    notes = [f"{spared} fault(s) in the requests that seed {seeds}"] if spared else []
-    return Plan(faults, notes + ([f"{filtered} fault(s) that the filters exclude"] if filtered else []))
+    notes = []
+    if spared:
+        notes.append(f"{spared} fault(s) in the requests of the test's own clients")
+    if filtered:
+        notes.append(f"{filtered} fault(s) that the filters exclude")
+    return Plan(sorted(ranks, key=ranks.__getitem__), notes)
 
 
-def _roles(base: History) -> Iterator[str]:
-    def name(general: str) -> str:
-        return base.names[general]
-
+def _role_lines(base: Ledger) -> Iterator[str]:
     def groups(names: Iterable[str]) -> str:
-        return ", ".join(
-            "a consumer without commits" if one == NO_GROUP else f"group {name(one)}" for one in sorted(names)
+        texts = (
+            "a consumer without a group" if name == NO_GROUP else f"group {base.name(name)}" for name in names
         )
+        return ", ".join(sorted(texts))
 
-    for topic in filter(base.is_input, base.sources):
-        yield f"input: {name(topic)}, read by {groups(base.readers[topic])}"
-    for topic in (one for one in _written(base) if not (base.is_input(one) or _is_repartition(base, one))):
-        writer = groups(base.outputs.get(topic, ())) or "a producer without input in Kafka"
-        yield f"output: {name(topic)}, from {writer}"
-    workers = set().union(*base.outputs.values()) - {NO_GROUP}
-    for topic, readers in base.readers.items():
-        if not base.is_input(topic) and readers - workers:
-            yield f"the test's own reading: {name(topic)}, by {groups(readers - workers)}"
+    roles = base.roles
+    for topic in roles.inputs:
+        if topic in roles.readers:
+            yield f"input: {base.name(topic)}, read by {groups(roles.readers[topic])}"
+    for topic, writers in roles.outputs.items():
+        yield f"output: {base.name(topic)}, from {groups(writers) or 'a producer without input in Kafka'}"
+    for target, callers in roles.targets.items():
+        yield f"calls: {target}, from {groups(callers)}"
+    if roles.internal:
+        yield f"internal: {', '.join(sorted(map(base.name, roles.internal)))}"
+    for topic, readers in roles.test_readers.items():
+        yield f"the test's own reading: {base.name(topic)}, by {groups(readers)}"
+    for topic in roles.unsure:
+        yield f"uncertain: the service may be the producer of {base.name(topic)}, or its consumer"
 
 
-def _notes(base: History, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
+def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
     """Say what the chosen kinds leave out."""
-
-    def wants(role: str, *, but: str = "") -> bool:
-        kinds = (one for one in ACTIONS.values() if one.explored_as in scope.kinds)
-        return any(role in one.roles and but not in one.roles for one in kinds)
-
+    roles, history = base.roles, base.history
     if RebalanceMidBatch.explored_as in scope.kinds:
-        rebalanced = {one.group for one in faults if one.spec is RebalanceMidBatch}
-        for group in sorted(set().union(*base.readers.values()) - {NO_GROUP}):
-            if rebalanced.isdisjoint((group, group.rpartition("#")[0])):
-                yield f"a rebalance of group {base.names[group]}"
+        rebalanced = {fault.group for fault in faults if fault.spec is RebalanceMidBatch}
+        for group in roles.groups:
+            if group != NO_GROUP and group_filter(group) not in rebalanced:
+                yield f"a rebalance of group {base.name(group)}"
     if "partitions" in scope.kinds:
-        yield from (
-            f"more partitions for {base.names[one]}, whose name is random"
-            for one in base.sources
-            if "#" in one
-        )
-    if wants("group", but="verifier") and not scope.is_explicit:
-        yield from (
-            f"the commits of group {base.names[one]}, which only reads output" for one in base.verifiers
-        )
-    if wants("input") and not scope.is_explicit:
-        for topic in (one for one in base.sources if not base.is_input(one)):
-            yield f"unusual input for {base.names[topic]}, which only the test seems to read"
-    if wants("written", but="supply") and not scope.is_explicit:
-        for topic in (one for one in _written(base) if base.is_input(one) and one not in base.seeds):
-            yield f"the producer of {base.names[topic]} in full, because it may be the test; name the topic"
-    if wants("output", but="written"):
-        for topic in sorted(base.outputs.keys() - base.committed_outputs.keys()):
-            yield f"holding {base.names[topic]}, because a consumer that may cause it commits no offsets"
+        for topic in roles.inputs:
+            if "#" in topic:
+                yield f"more partitions for {base.name(topic)}, whose name is random"
+    for account in base.accounts:
+        if "hold_output" in scope.kinds and account.groups and not account.has_commits:
+            yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
+    if history.of("stalled", "still working"):
+        yield "a backlog, and whether the service goes on, because it keeps some lag without a fault too"
+    if history.of("called") and not roles.targets:
+        yield "calls, because none of them followed the delivery of a record"
+    if not scope.is_explicit:
+        yield from _spared_by_inference(base, scope)
+
+
+def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
+    roles, history = base.roles, base.history
+    if "take_partitions" in scope.kinds and not roles.source:
+        for group in sorted(roles.test_groups.intersection(history.committers)):
+            yield f"the commits of group {base.name(group)}, which only reads output"
+    for topic in roles.unsure:
+        if topic in roles.outputs and not INPUT_KINDS.keys().isdisjoint(scope.kinds):
+            yield f"unusual input for {base.name(topic)}, which only the test seems to read"
+        if topic in roles.inputs and "refuse_output" in scope.kinds:
+            yield f"the producer of {base.name(topic)} in full, because it may be the test"
 
 
 def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
     """Plan an exploration: one fault of each kind, the most revealing first, before a second of any."""
     complete = [base for base in bases if not base.of("truncated")]
     requests = _request_faults(seen, complete, scope) if REQUESTS in scope.kinds else Plan([], [])
-    queues, first = [requests.faults], list[Fault]()
-    for base in complete:
-        sites = [*_writing_sites(base, scope), *_reading_sites(base, scope)]
-        sites.sort(key=lambda one: (one.role != "input", one.role in ("written", "supply", "verifier")))
-        queues += [_faults_at(site, kind, base.fixture) for site in sites for kind in ACTIONS.values()]
-        first += _already_ahead(base, sites) if NoFault.explored_as in scope.kinds else ()
-    by_kind = (_in_turns(one for one in queues if one and one[0].kind == kind) for kind in scope.kinds)
+    ledgers = [base_ledger(base, scope.roles) for base in complete]
+    queues = [requests.faults]
+    for ledger in ledgers:
+        sites = _sites(ledger, scope)
+        for method, placement in PLACEMENTS.items():
+            queues += placement.place(sites, Fault(ledger.history.fixture, None, method, (), 0))
+    queues = [queue for queue in queues if queue and queue[0].kind in scope.kinds]
+    first = [queue[0] for queue in queues if queue[0].spec is NoFault]
+    queues = [queue for queue in queues if queue[0].spec is not NoFault]
+    by_kind = (_in_turns(queue for queue in queues if queue[0].kind == kind) for kind in scope.kinds)
     faults = list(dict.fromkeys([*first, *_in_turns(by_kind)]))
-    notes = requests.notes + [note for base in complete for note in _notes(base, scope, faults)]
+    notes = requests.notes + [note for ledger in ledgers for note in _notes(ledger, scope, faults)]
     if len(complete) < len(bases):
         notes.append("faults that need a history, because the test's is too long")
     return Plan(
         faults,
         list(dict.fromkeys(notes)),
-        list(dict.fromkeys(role for base in complete for role in _roles(base))),
-        {one: base.names[one] for base in complete for one in _written(base) if one not in base.seeds},
+        list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
+        {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
+        min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
     )

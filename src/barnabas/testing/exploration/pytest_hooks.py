@@ -23,15 +23,16 @@ from _pytest.runner import runtestprotocol
 from barnabas.system.interruption import interrupted_when
 from barnabas.testing.exploration import page
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, options
+from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope, choose
-from barnabas.testing.exploration.request_plan import unplanned
-from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of
+from barnabas.testing.exploration.roles import GivenRoles
+from barnabas.testing.exploration.search import IsCertain, assess_outcome, for_replay, search
+from barnabas.testing.exploration.settling import reaches_zero_lag
+from barnabas.testing.exploration.summary import Summary, gaps, totals
 from barnabas.testing.exploration.time_limit import time_limit
 from barnabas.testing.exploration.trial import Seen, Trial
 from barnabas.testing.exploration.watching import watcher
-from barnabas.testing.kinds import REQUESTS
 from barnabas.testing.processes import now_s
 
 _FIXTURES: Final = frozenset(("kafka_broker", "kafka_cluster", "kafka_session_broker"))
@@ -53,7 +54,8 @@ def _command(item: pytest.Item, fault: Fault) -> str:
     """Return the pytest command that replays a fault, relative to pytest's working directory."""
     # Not `item.nodeid`: with --dist loadgroup, some versions of xdist append "@" and the group to it.
     test = item.config.cwd_relative_nodeid(f"{item.listchain()[-2].nodeid}::{item.name}")
-    return shlex.join(["pytest", test, "--kafka-fault", fault.option])
+    roles = [f"--kafka-explore-role={text}" for text in item.config.getoption("kafka_explore_role", ())]
+    return shlex.join(["pytest", test, *roles, "--kafka-fault", fault.option])
 
 
 def _accepted_by_markers(item: pytest.Item) -> list[str]:
@@ -92,7 +94,12 @@ class Injector:
         self.seen = {target: counts for trial in trials for target, counts in trial.seen.items()}
         self.left_out = [node_id for trial in trials for node_id in trial.left_out]
         yield
-        self.is_hit = sum(trial.finish() for trial in trials) > 0 or (self._is_from_startup and self.is_hit)
+        try:
+            for kafka in fixtures.values():
+                kafka.settle()
+        finally:
+            hits = sum(trial.finish() for trial in trials)
+            self.is_hit = hits > 0 or (self._is_from_startup and self.is_hit)
 
     @property
     def _is_from_startup(self) -> bool:
@@ -122,6 +129,7 @@ class Rerunner(Injector):
         self._timeout_s = timeout_s
         self._plugin_timeouts_s: dict[pytest.Item, float] = {}
         self._is_rerunning = False
+        self._waits_for_lag = True
         self._directory: Path | None = None
         self._whole_trials: dict[str, Trial] = {}
         self._histories: list[History] = []
@@ -152,7 +160,9 @@ class Rerunner(Injector):
     def _begin(self, name: str, kafka: Any) -> None:
         if self._directory:
             fault = self.fault if self._is_from_startup else None
-            self._whole_trials[name] = Trial(name, kafka, fault, self._directory / name)
+            self._whole_trials[name] = Trial(
+                name, kafka, fault, self._directory / name, waits_for_lag=self._waits_for_lag
+            )
 
     def _end(self, *names: str) -> None:
         for name in names:
@@ -241,8 +251,9 @@ class Rerunner(Injector):
         if self._is_exempt(item):
             return None
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-        began_s = now_s()
+        began_s, self._waits_for_lag = now_s(), True
         reports = self._run(item, None)
+        self._waits_for_lag = reaches_zero_lag(self._histories)
         teardown_limit: AbstractContextManager[None] = nullcontext()
         if len(reports) == 3 and all(one.passed and not hasattr(one, "wasxfail") for one in reports):
             timeout_s = self._timeout_s + 2 * (now_s() - began_s)
@@ -271,20 +282,24 @@ class Replayer(Rerunner):
     """The pytest plugin of `--kafka-fault`, for a fault whose verdict needs a run without it."""
 
     def __init__(
-        self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], fault: Fault, timeout_s: float
+        self,
+        fixtures_of: Callable[[pytest.Item], dict[str, Any]],
+        fault: Fault,
+        timeout_s: float,
+        roles: GivenRoles = (),
     ) -> None:
         super().__init__(fixtures_of, timeout_s)
-        self._replayed = fault
+        self._replayed, self._roles = fault, roles
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
         baselines = self._histories
         outcome = self._rerun(item, timeout_s, self._replayed)
         vars(reports[1])["kafka_fault_hit"] = outcome.is_hit or not self._replayed.is_injected
-        if texts := [explain(one, outcome) for one in verdicts_of(self._replayed, outcome, baselines)]:
+        found = assess_outcome(self._replayed, outcome, baselines, self._roles)
+        if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
             reports[1].outcome, reports[1].longrepr = "failed", "\n\n".join(texts)
         elif outcome.failure is not None:
-            clearance = clearance_of(self._replayed, outcome, baselines)
-            note = f"Exploration does not report this failure. It is {clearance}."
+            note = f"Exploration does not report this failure. It is {found.clearance}."
             reports[1].outcome, reports[1].longrepr = "failed", f"{outcome.details}\n\n{note}"
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
@@ -326,7 +341,7 @@ class Explorer(Rerunner):
 
         def is_first_line(fault: Fault) -> bool:
             """Only exploration judges the history, so other faults need their replay command."""
-            return fault.fixture in arguments and fault.kind == REQUESTS
+            return fault.fixture in arguments and not (fault.needs_comparison or fault.only)
 
         def show(text: str) -> None:
             # xdist workers share only standard error with the terminal.
@@ -346,25 +361,25 @@ class Explorer(Rerunner):
             scope=self._scope,
             is_one_test=True,
         )
-        broken, text = [], ["These faults break the test:"]
-        for fault, *others in findings.by_cause():
-            line = str(fault) if is_first_line(fault) else _command(item, fault)
+
+        def replay(fault: Fault) -> str:
+            alternative = f"\n  or, as the test's first line: {fault}" if is_first_line(fault) else ""
+            return _command(item, fault) + alternative
+
+        broken = []
+        for fault, *_ in findings.by_cause():
+            replayed = for_replay(fault, findings.broken[fault])
+            line = str(fault) if is_first_line(replayed) else _command(item, replayed)
             broken.append(f"  {line}  # {findings.headline(fault)}")
-            text += ["", explain(findings.verdicts[fault], findings.broken[fault])]
-            text.append(f"  Replay: {_command(item, fault)}")
-            text += [f"  or, as the test's first line: {fault}"] if is_first_line(fault) else []
-            text += [f"  The same cause shows with: {options(others)}"] if others else []
-        notes = findings.summary(plan, "--kafka-explore-budget")
-        notes += [] if findings.is_repeatable else [f"not explored further: {_NOT_REPEATABLE}"]
-        notes += [f"accepted: {fault.option}" for fault in findings.known]
-        notes += [f"accepting {one} matched no finding" for one in findings.unneeded(marked)]
-        notes += [
+        summary = Summary(findings, plan, seen, self._scope, "--kafka-explore-{}", "--kafka-explore-role ")
+        notes = summary.notes(marked)
+        if not findings.is_repeatable:
+            notes.append(f"not explored further: {_NOT_REPEATABLE}")
+        notes += (
             f"not explored: broker {one}, which was not running when the test began" for one in left_out
-        ]
-        if not plan.faults:
-            notes.append("not explored: it sent no request that a fault of these kinds could hit")
+        )
         found = page.found(findings, partial(_command, item)) if self._report_path else []
-        section = page.Section(item.nodeid, [page.totals(findings), *notes], found)
+        section = page.Section(item.nodeid, [totals(findings), *notes, *summary.gaps()], found)
         vars(reports[1])["kafka_explore"] = {
             "html": section.html() if self._report_path else "",
             "tried": findings.tried,
@@ -375,11 +390,11 @@ class Explorer(Rerunner):
             "broken": broken,
             "note": "\n  ".join(notes) or None,
             "is_repeatable": findings.is_repeatable,
-            "unplanned": unplanned(seen) if REQUESTS in self._scope.kinds else [],
+            "unplanned": summary.unplanned,
             "unneeded": findings.unneeded(self._accepted),
         }
         if broken:
-            reports[1].outcome, reports[1].longrepr = "failed", "\n".join(text)
+            reports[1].outcome, reports[1].longrepr = "failed", "\n".join(summary.explanations(replay))
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._tests.add(report.nodeid)
@@ -415,8 +430,6 @@ class Explorer(Rerunner):
             f"{tried} fault(s) injected into {len(self._results)} test(s); {broken} broke one, "
             f"for {causes} cause(s); {safe} safe, {unjudged} not judged, in {runs} rerun(s)"
         )
-        if kinds := self._scope.left_out:
-            terminalreporter.line(f"kinds left out (--kafka-explore-kinds): {', '.join(kinds)}")
         for text in self._accepted:
             if all(text in result["unneeded"] for result in self._results.values()):
                 terminalreporter.line(f"--kafka-explore-accept {text} matched no finding")
@@ -424,7 +437,8 @@ class Explorer(Rerunner):
             terminalreporter.line(
                 f"not explored: {others} test(s) that did not pass, are exempt, or name no broker fixture"
             )
-        if apis := sorted({api for result in self._results.values() for api in result["unplanned"]}):
-            terminalreporter.line(f"not explored: requests that get no faults: {', '.join(apis)}")
+        apis = sorted({api for result in self._results.values() for api in result["unplanned"]})
+        for line in gaps(self._scope, apis, "--kafka-explore-{}"):
+            terminalreporter.line(line)
         if why := self._why_inconclusive():
             terminalreporter.line(f"the run fails because {why}", red=True)

@@ -27,15 +27,15 @@ from barnabas.testing.exploration.findings import (
     check_acceptance,
     excerpt,
     explain,
-    options,
 )
 from barnabas.testing.exploration.planning import Scope, choose, parse_kinds
-from barnabas.testing.exploration.request_plan import unplanned
-from barnabas.testing.exploration.search import IsCertain, clearance_of, search, verdicts_of
+from barnabas.testing.exploration.roles import GivenRoles, parse_roles
+from barnabas.testing.exploration.search import IsCertain, assess_outcome, search
+from barnabas.testing.exploration.settling import reaches_zero_lag
 from barnabas.testing.exploration.shared_trial import SharedTrial
+from barnabas.testing.exploration.summary import Summary, totals
 from barnabas.testing.exploration.trial import Seen
 from barnabas.testing.exploration.watching import watcher
-from barnabas.testing.kinds import REQUESTS
 from barnabas.testing.processes import now_s
 
 if TYPE_CHECKING:
@@ -82,6 +82,7 @@ class _Test:
     seen: Seen = field(default_factory=dict)
     brokers: int = 0
     tried: int = 0
+    waits_for_lag: bool = True
 
     def work(self, job: Callable[[], str | None]) -> None:
         try:
@@ -92,7 +93,9 @@ class _Test:
 
     def rerun(self, limit_s: float, fault: Fault | None, is_certain: IsCertain | None = None) -> Outcome:
         with tempfile.TemporaryDirectory(prefix="barnabas-history-", ignore_cleanup_errors=True) as directory:
-            trial = SharedTrial.create(Path(directory), fault, wants_histories=True)
+            trial = SharedTrial.create(
+                Path(directory), fault, wants_histories=True, waits_for_lag=self.waits_for_lag
+            )
             is_over = is_certain and watcher(lambda: [(one, "") for one in trial.history_files], is_certain)
             self.run = run = _Run(trial, limit_s, is_over)
             lines, self.lines = self.lines, []
@@ -109,16 +112,17 @@ class _Test:
     def replay_command(self, fault: Fault) -> str:
         return shlex.join([*self.command[:-1], self.command[-1] + fault.option])
 
-    def replay(self, fault: Fault) -> str | None:
+    def replay(self, fault: Fault, roles: GivenRoles) -> str | None:
         """Run the test without a fault and with it. Neither has a time limit, for the sake of a debugger."""
         self.lines.append("first a run without the fault, to compare with")
         if (base := self.rerun(math.inf, None)).failure is not None:
             return f"{_NOT_REPEATABLE}\n{excerpt(base.details)}"
         self.lines.append(f"now with {fault.option}")
         outcome = self.rerun(math.inf, fault if fault.is_injected else None)
-        if texts := [explain(one, outcome) for one in verdicts_of(fault, outcome, base.histories)]:
+        found = assess_outcome(fault, outcome, base.histories, roles)
+        if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
             return "\n\n".join(texts)
-        self.lines.append(result := f"no finding; the run is {clearance_of(fault, outcome, base.histories)}")
+        self.lines.append(result := f"no finding; the run is {found.clearance}")
         return None if outcome.failure is None else f"{result}\n{excerpt(outcome.details)}"
 
     def explore(
@@ -142,6 +146,7 @@ class _Test:
         if not self.brokers:
             return finish([f"not explored: its rerun started no broker. If it shares one, {_WAY_OUT}"])
         seen, rerun = self.seen, partial(self.rerun, timeout_s)
+        self.waits_for_lag = reaches_zero_lag(base.histories)
         plan = choose(seen, base.histories, scope)
         findings = search(
             plan.faults,
@@ -157,20 +162,11 @@ class _Test:
             is_one_test=True,
         )
         self.tried = findings.tried
-        notes = [page.totals(findings), *findings.summary(plan, "the budget")]
-        notes += [f"accepted: {fault.option}" for fault in findings.known]
-        notes += [f"accepting {one} matched no finding" for one in findings.unneeded(accepted)]
-        if REQUESTS in scope.kinds and (apis := unplanned(seen)):
-            notes.append(f"not explored: requests that get no faults: {', '.join(apis)}")
-        notes += [f"kinds left out: {', '.join(scope.left_out)}"] if scope.left_out else []
-        if not plan.faults:
-            notes.append("not explored: it sent no request that a fault of these kinds could hit")
-        text = ["These faults break the test:"] if findings.broken else []
-        for fault, *others in findings.by_cause():
-            text += [explain(findings.verdicts[fault], findings.broken[fault])]
-            text += [f"  Replay: {self.replay_command(fault)}"]
-            text += [f"  The same cause shows with: {options(others)}"] if others else []
-        text += [] if findings.is_repeatable else [_NOT_REPEATABLE]
+        summary = Summary(findings, plan, seen, scope, "-Dbarnabas.explore.{}", "-Dbarnabas.explore.roles=")
+        notes = [totals(findings), *summary.notes(accepted), *summary.gaps()]
+        text = summary.explanations(self.replay_command)
+        if not findings.is_repeatable:
+            text.append(_NOT_REPEATABLE)
         return finish(notes, "\n".join(text) or None, page.found(findings, self.replay_command))
 
 
@@ -199,6 +195,7 @@ class Explorations:
         kinds: str = "default",
         topics: Sequence[str] = (),
         clients: Sequence[str] = (),
+        roles: Sequence[str] = (),
         accept: Sequence[str] = (),
         budget: int = 50,
         timeout: float = 60,
@@ -215,6 +212,7 @@ class Explorations:
             kinds=parse_kinds(arguments.text("kinds", kinds)),
             topics=_texts("topics", topics),
             clients=_texts("clients", clients),
+            roles=parse_roles(_texts("roles", roles)),
         )
         accepted = [check_acceptance(one) for one in _texts("accept", accept)]
         write = None
@@ -224,7 +222,7 @@ class Explorations:
             write = partial(_add_section, *self._pages[report])
         job = partial(new.explore, scope, arguments.integer("budget", budget, 1), limit_s, accepted, write)
         if fault is not None:
-            job = partial(new.replay, Fault.parse(arguments.text("fault", fault)))
+            job = partial(new.replay, Fault.parse(arguments.text("fault", fault)), scope.roles)
         with self._lock:
             self._abandon()
             self._test = new

@@ -14,13 +14,23 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from barnabas.testing.exploration.comparison import Verdict, comparisons
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import Findings, Outcome, covering, excerpt, explain, headline
+from barnabas.testing.exploration.findings import (
+    ENDED_EARLY,
+    Findings,
+    Outcome,
+    covering,
+    excerpt,
+    explain,
+    headline,
+)
 from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.placement import PLACEMENTS
 from barnabas.testing.exploration.planning import Scope
-from barnabas.testing.exploration.safety import Clearance, clear
-from barnabas.testing.exploration.verdicts import judge
+from barnabas.testing.exploration.properties import PROPERTIES
+from barnabas.testing.exploration.properties.result import Verdict
+from barnabas.testing.exploration.roles import GivenRoles
+from barnabas.testing.exploration.verdicts import OF_AN_EARLY_COMMIT, Assessment, Causes, Clearance, assess
 from barnabas.testing.kinds import REQUESTS
 
 IsCertain = Callable[[Sequence[History]], bool]
@@ -38,15 +48,25 @@ class _NotRepeatableError(Exception):
     """The test fails without a fault. The argument is its output."""
 
 
-def verdicts_of(fault: Fault, outcome: Outcome, baselines: Sequence[History]) -> list[Verdict]:
-    return judge(fault, outcome.histories, baselines, has_failed=outcome.failure is not None)
-
-
-def clearance_of(fault: Fault, outcome: Outcome, baselines: Sequence[History]) -> Clearance:
-    """Say whether a run without a finding is safe."""
+def assess_outcome(
+    fault: Fault,
+    outcome: Outcome,
+    baselines: Sequence[History],
+    roles: GivenRoles = (),
+    established: Causes = (),
+) -> Assessment:
+    has_failed = outcome.failure is not None
+    found = assess(
+        fault, outcome.histories, baselines, has_failed=has_failed, roles=roles, established=established
+    )
     if fault.is_injected and not outcome.is_hit:
-        return Clearance(False, "the fault met no request")
-    return clear(fault, outcome.histories, baselines, has_failed=outcome.failure is not None)
+        return replace(found, clearance=Clearance(False, "the fault met no request"))
+    return found
+
+
+def for_replay(fault: Fault, outcome: Outcome) -> Fault:
+    """Return the fault that replays a finding. If the test passes, only a comparison shows it."""
+    return replace(fault, is_compared=True) if fault.spec.is_retried and outcome.failure is None else fault
 
 
 def _count(histories: Sequence[History], topic: str) -> int:
@@ -54,7 +74,11 @@ def _count(histories: Sequence[History], topic: str) -> int:
 
 
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
-    return {one.is_from_test or one.cause for one in verdicts}
+    """Return what a second run must repeat. Which label a loss or a failed test gets may depend on a race."""
+    return {
+        OF_AN_EARLY_COMMIT if verdict.cause in OF_AN_EARLY_COMMIT else verdict.is_from_test or verdict.cause
+        for verdict in verdicts
+    }
 
 
 def _stopper(fault: Fault) -> str:
@@ -97,6 +121,7 @@ class _Search:
     """`examine` may run on several threads. Only `record` changes the results, in the order of the plan.
 
     Attributes:
+        starved: for some input topics, the run in which they could not be read.
         seen: the cause and subject of each verdict that a complete run gave.
         confirmed: the same, of those that were confirmed.
         stays_stopped: the faults after which a complete run failed, and the application did not restart.
@@ -110,7 +135,7 @@ class _Search:
     scope: Scope
     is_one_test: bool
     findings: Findings
-    links: dict[tuple[str, str], bool] = field(default_factory=dict)
+    starved: dict[str, Outcome] = field(default_factory=dict)
     seen: set[tuple[str, str]] = field(default_factory=set)
     confirmed: set[tuple[str, str]] = field(default_factory=set)
     stays_stopped: set[str] = field(default_factory=set)
@@ -136,22 +161,29 @@ class _Search:
         # What the clients do when they are stopped is no effect of the fault.
         return replace(outcome, histories=judged) if judged and outcome.failure is not None else outcome
 
-    def _sample(self, fault: Fault) -> Outcome:
+    def _assess(
+        self, fault: Fault, outcome: Outcome, baselines: Sequence[History] | None = None
+    ) -> Assessment:
+        baselines = self.baselines if baselines is None else baselines
+        return assess_outcome(fault, outcome, baselines, self.scope.roles, frozenset(self.confirmed))
+
+    def _sample(self, fault: Fault) -> tuple[Outcome, Assessment]:
         """Run the test with a fault, and again if only chance may have prevented a finding."""
         for _ in range(_CHANCES_MAX):
             outcome = self.run(fault, may_end=True)
-            if verdicts_of(fault, outcome, self.baselines):
+            found = self._assess(fault, outcome)
+            if found.verdicts or not found.clearance.is_chance:
                 break
-            if not clearance_of(fault, outcome, self.baselines).is_chance:
-                break
-        return outcome
+        return outcome, found
 
     def _is_certain(self, fault: Fault, histories: Sequence[History]) -> bool:
         if len(histories) < len(self.baselines):
             return False  # the command has more tests to run
-        if any(last.kind == "held" for one in histories for last in one.of("held", "stored", "refused")[-1:]):
+        attempts = (one.of("held", "stored", "refused", "call held", "called") for one in histories)
+        if any(each and each[-1].kind in ("held", "call held") for each in attempts):
             return False  # it is quiet only because it waits
-        if verdicts := judge(fault, histories, self.baselines, has_failed=True):
+        found = self._assess(fault, Outcome(True, ENDED_EARLY, histories=histories))
+        if verdicts := found.verdicts:
             # The exploration passes despite an accepted finding, so the rest of that run must be judged.
             return all(
                 (one.cause, one.subject) in self.seen
@@ -161,7 +193,7 @@ class _Search:
         # A rebalance that waits for another member's heartbeat looks like a stall at first.
         is_settled = fault.kind != REQUESTS or all(map(_has_waited, histories))
         is_known = is_settled and _stopper(fault) in self.stays_stopped
-        return is_known and clear(fault, histories, self.baselines, has_failed=True).has_stopped
+        return is_known and found.clearance.has_stopped
 
     def examine(self, faults: list[Fault]) -> list[_Result]:
         sharing = [one for one in faults if self.unshared.isdisjoint(one.arguments[:1])]
@@ -171,30 +203,21 @@ class _Search:
             failed = [
                 one.fault
                 for one in results
-                if one.outcome.is_hit and not self._is_clean(one.fault, one.outcome)
+                if one.outcome.is_hit and not self._assess(one.fault, one.outcome).is_undisturbed
             ]
             self.shared_failures += set(sharing).isdisjoint(failed)
             self.unshared |= {one.arguments[0] for one in failed}
         return results
 
-    def _is_clean(self, fault: Fault, outcome: Outcome) -> bool:
-        """Whether nothing in a run could hide another fault's effect.
+    def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
+        """Run faults together, and return those that hit, or None if one could hide another's effect.
 
         A redelivery repairs a loss, and a delay lets a test miss duplicates.
         """
-        cases = comparisons(fault, outcome.histories, self.baselines, has_failed=False)
-        return (
-            outcome.failure is None
-            and all(cases)
-            and not any(case.redelivery or case.surplus or case.missing for each in cases for case in each)
-            and not verdicts_of(fault, outcome, self.baselines)
-            and clearance_of(fault, outcome, self.baselines).is_safe
-        )
-
-    def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
-        """Run faults together, and return those that are safe, or None if the run is not clean."""
         together = replace(faults[0], others=tuple(faults[1:]))
-        if not self._is_clean(together, outcome := self.run(together)):
+        outcome = self.run(together)
+        found = self._assess(together, outcome)
+        if not found.is_undisturbed:
             return None
         hits = {
             hit.detail
@@ -202,18 +225,21 @@ class _Search:
             for hit in history.of("fault")
             if not any(self.scope.spares(hit, base) for base in self.baselines)
         }
-        safe = Clearance(True, f"the test passed, in one run with {len(hits) - 1} other fault(s)")
-        return {one: _Result(one, outcome, safe) for one in faults if one.arguments[0] in hits}
+        shared = found.clearance
+        if shared.is_safe:
+            shared = shared._replace(
+                reason=f"{shared.reason}, in one run with {len(hits) - 1} other fault(s)"
+            )
+        return {one: _Result(one, outcome, shared) for one in faults if one.arguments[0] in hits}
 
     def _attempt(self, fault: Fault) -> _Result:
         if self._would_repeat(fault):
             return _Result(fault)
-        first = self._sample(fault)
-        verdicts = verdicts_of(fault, first, self.baselines)
+        first, found = self._sample(fault)
+        verdicts, clearance = found.verdicts, found.clearance
         if self._hit_seeding(fault, first):
             return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
         if not verdicts:
-            clearance = clearance_of(fault, first, self.baselines)
             if clearance.has_stopped and first.failure is not None and all(map(_has_waited, first.histories)):
                 self.stays_stopped |= {_stopper(fault)}
             return _Result(fault, first, clearance)
@@ -225,20 +251,24 @@ class _Search:
             why = "a second run did not repeat this" if first.is_hit else "the fault met no request"
             doubt = Clearance(False, f"{why}: {headline(verdicts[0], first)}")
             return _Result(fault, first, doubt, is_unconfirmed=True)
-        if not (caused := [one for one in confirmed if not one.link or self._is_caused(fault, *one.link)]):
+        if not (caused := [one for one in confirmed if self._is_caused(fault, first, one)]):
             self.seen &= self.confirmed
-            return _Result(fault, first, Clearance(False, "that topic is written without the input too"))
+            what = "those calls are made" if confirmed[0].calls else "that topic is written"
+            return _Result(fault, first, Clearance(False, f"{what} without the input too"))
         self.confirmed |= {(one.cause, one.subject) for one in caused}
         return _Result(fault, first, verdicts=caused)
 
     def _would_repeat(self, fault: Fault) -> bool:
-        """Whether its kind has already shown, at the same site, a reported cause that it aims at."""
-        return any(
-            (other.kind, other.fixture, other.topic, other.group)
-            == (fault.kind, fault.fixture, fault.topic, fault.group)
-            and verdict.cause in fault.spec.aims_at
-            for other, verdict in list(self.findings.verdicts.items())
-        )
+        """Whether this fault would repeat a reported finding."""
+        for other, verdict in list(self.findings.verdicts.items()):
+            is_same_site = (other.group or other.topic, other.target) == (
+                fault.group or fault.topic,
+                fault.target,
+            )
+            is_alike = (other.kind, other.fixture) == (fault.kind, fault.fixture) and is_same_site
+            if is_alike and verdict.cause in PLACEMENTS[fault.method].aims_at:
+                return True
+        return False
 
     def _is_established(self, fault: Fault, verdict: Verdict) -> bool:
         """Whether one more sight of a confirmed cause leaves the result of the exploration as it is."""
@@ -255,27 +285,39 @@ class _Search:
             and all(any(self.scope.spares(hit, base) for base in self.baselines) for hit in hits)
         )
 
-    def _confirm(self, fault: Fault, first: Outcome, verdicts: list[Verdict]) -> list[Verdict]:
+    def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
         """Return the verdicts that a second run repeats, also when compared with a new run without faults."""
-        last = self._sample(fault) if first.is_hit else first
-        if not (again := _identities(verdicts) & _identities(verdicts_of(fault, last, self.baselines))):
+        last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
+        if not (again := _identities(verdicts) & _identities(found.verdicts)):
             return []
         if (control := self.run(None)).failure is not None:
             raise _NotRepeatableError(control.details)
-        again &= _identities(verdicts_of(fault, last, control.histories))
+        again &= _identities(self._assess(fault, last, control.histories).verdicts)
         return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
-    def _is_caused(self, fault: Fault, sources: str, output: str) -> bool:
-        """Whether a topic gets fewer records if its sources cannot be read. Another test may write it."""
-        expected = _count(self.baselines, output)
-        received = sum(one.end.received[source] for one in self.baselines for source in sources.split("|"))
-        if self.is_one_test and expected == received:
+    def _is_caused(self, fault: Fault, outcome: Outcome, verdict: Verdict) -> bool:
+        """Whether an effect needs the input. It may be another test's output, or a health check's call."""
+        if not verdict.link:
             return True
-        if (sources, output) not in self.links:
+        sources, sink = verdict.link
+        expected = _count(self.baselines, sink)
+        received = sum(one.end.received[source] for one in self.baselines for source in sources.split("|"))
+        if verdict.calls:
+            if verdict.cause == "lost" and outcome.failure is not None and self.is_one_test:
+                return True
+        elif self.is_one_test and expected == received:
+            return True
+        if sources not in self.starved:
             error = ("Fetch", "NOT_LEADER_OR_FOLLOWER")
-            starved = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
-            self.links[sources, output] = _count(starved.histories, output) < expected
-        return self.links[sources, output]
+            self.starved[sources] = self.run(
+                Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True)
+            )
+        histories = self.starved[sources].histories
+        if verdict.calls:
+            return not verdict.calls <= {
+                call.detail for history in histories for call in history.of("called")
+            }
+        return _count(histories, sink) < expected
 
     def record(self, result: _Result) -> str:
         """Add a result to the findings, and describe it."""
@@ -292,6 +334,7 @@ class _Search:
             return "left out: its cause is established"
         if result.clearance.is_safe:
             findings.safe.append(fault)
+            findings.held.update(name for name in PROPERTIES if name in result.clearance.reason)
         else:
             findings.unjudged[fault] = result.clearance.reason
             findings.unconfirmed += [fault] if result.is_unconfirmed else []
@@ -311,7 +354,8 @@ class _Search:
         findings.broken[fault], findings.verdicts[fault] = outcome, (unreported or new)[0]
         if not unreported:
             return f"BROKE IT for the same cause: {findings.headline(fault)}"
-        return f"BROKE IT\n{explain(unreported[0], outcome)}\n  Replay: {self.replay(fault)}"
+        replay = self.replay(for_replay(fault, outcome))
+        return f"BROKE IT\n{explain(unreported[0], outcome)}\n  Replay: {replay}"
 
 
 def _has_waited(history: History) -> bool:

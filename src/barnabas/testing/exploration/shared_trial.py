@@ -61,6 +61,7 @@ class SharedTrial:
         *,
         wants_reports: bool = False,
         wants_histories: bool = False,
+        waits_for_lag: bool = True,
     ) -> SharedTrial:
         """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
         (directory / "fault").touch()
@@ -69,6 +70,8 @@ class SharedTrial:
         if wants_histories:
             (directory / "histories").mkdir()
             (directory / "wants-records").touch()
+        if not waits_for_lag:
+            (directory / "keeps-lag").touch()
         (directory / "events").touch()
         if wants_reports:
             (directory / "wants-reports").touch()
@@ -101,7 +104,12 @@ class SharedTrial:
         history = folder / secrets.token_hex(8) if folder.exists() else None
         has_records = (self._directory / "wants-records").exists()
         self._trials[kafka] = Trial(
-            "", kafka, Fault.parse(text) if text else None, history, has_records=has_records
+            "",
+            kafka,
+            Fault.parse(text) if text else None,
+            history,
+            has_records=has_records,
+            waits_for_lag=not (self._directory / "keeps-lag").exists(),
         )
         self._note("started")
         if self._is_guest and (self._directory / "wants-reports").exists():

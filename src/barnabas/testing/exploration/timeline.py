@@ -1,4 +1,4 @@
-"""Lays out the histories of a finding in three lanes: input, output and commits."""
+"""Lays out the histories of a finding in three lanes: input, effects and commits."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.comparison import Verdict
 from barnabas.testing.exploration.history import History, Record
+from barnabas.testing.exploration.properties.result import Verdict
+from barnabas.testing.exploration.roles import Roles, roles_of
 
 INPUT, OUTPUT, COMMITS = range(3)
 
@@ -29,6 +30,14 @@ _LAYOUT: Final[dict[str, tuple[int | None, str, str]]] = {
     "commit refused": (COMMITS, "bad", "refused: {place} up to {offset}, {detail}"),
     "transaction": (COMMITS, "", "transaction: {detail}"),
     "left": (COMMITS, "", "a member leaves"),
+    "call held": (OUTPUT, "warn", "held: a call to {target}"),
+    "called": (OUTPUT, "good", "done: a call to {target}"),
+    "call failed": (OUTPUT, "bad", "failed: a call to {target}"),
+    "call unanswered": (OUTPUT, "warn", "done without a response: a call to {target}"),
+    "exited": (None, "warn", "The service exits with {detail}"),
+    "test ended": (None, "", "The test's body ends"),
+    "stalled": (None, "bad", "The service still has lag"),
+    "still working": (None, "bad", "The service still has lag"),
 }
 """The lane, tone and text of each kind of event that is shown."""
 
@@ -39,7 +48,19 @@ _MARKS: Final = {
     "reordered": "out of order",
     "early_commit": "committed early",
     "commit_ahead": "committed early",
+    "stuck": "stuck",
 }
+
+_WRONG_COMMITS: Final = {
+    "early_commit": "wrong: before its effect",
+    "commit_ahead": "wrong: before its effect",
+    "lost": "wrong: its effect is lost",
+    "dropped_on_retry": "wrong: its effect is lost",
+    "skipped": "wrong: it skips records",
+    "last_offset": "wrong: one too low",
+    "bypassed_transaction": "wrong: outside the transaction",
+}
+"""The causes whose decisive commit is the mistake, each with the mark of that commit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,22 +94,26 @@ def timelines(verdict: Verdict) -> list[list[Row]]:
         place = record.event.place, record.offset
         each = base.records.get(record.event.topic, [])
         twin = next((one for one in each if (one.event.place, one.offset) == place), None)
+    roles = verdict.roles or roles_of(base)
+    marks, wrong = _marks(run, record, _MARKS.get(verdict.cause, "this record")), set()
+    if verdict.cause in _WRONG_COMMITS:
+        wrong = {event.number for event in verdict.events if event.kind == "committed"}
+        marks |= dict.fromkeys(wrong, _WRONG_COMMITS[verdict.cause])
     return [
-        _rows(run, record, _MARKS.get(verdict.cause, "this record"), {one.number for one in verdict.events}),
-        _rows(base, twin, "the same record", ()),
+        _rows(run, roles, marks, {event.number for event in verdict.events}, wrong),
+        _rows(base, roles, _marks(base, twin, "the same record"), (), ()),
     ]
 
 
-def _is_shown(history: History, event: Event) -> bool:
-    """The test's own writing of input and reading of output would hide the application."""
+def _is_shown(roles: Roles, event: Event) -> bool:
+    """The test's own writing and reading, and background calls, would hide the service's work."""
     if event.kind == "stored":
-        return event.topic not in history.seeds
-    if event.kind in ("delivered", "sought", "committed", "left") and event.group in history.verifiers:
-        return False
-    if event.kind in ("delivered", "sought") and event.topic in history.outputs:
-        writers = set().union(*history.outputs.values())
-        return not writers.isdisjoint(history.readers.get(event.topic, ()))
-    return event.kind in _LAYOUT
+        return event.topic not in roles.seeds
+    if event.target:
+        return event.offset > 0
+    if event.kind in ("delivered", "sought"):
+        return event.topic in roles.readers or event.topic not in roles.test_readers
+    return event.group not in roles.test_groups
 
 
 def _marks(history: History, record: Record | None, label: str) -> dict[int, str]:
@@ -117,13 +142,14 @@ def _marks(history: History, record: Record | None, label: str) -> dict[int, str
     return marks
 
 
-def _rows(history: History, record: Record | None, label: str, decisive: Collection[int]) -> list[Row]:
+def _rows(
+    history: History, roles: Roles, marks: dict[int, str], decisive: Collection[int], wrong: Collection[int]
+) -> list[Row]:
     events = [
         history.recorded[one.number]
         for one in history.events
-        if one.kind in _LAYOUT and (one.number in decisive or _is_shown(history, one))
+        if one.kind in _LAYOUT and (one.number in decisive or _is_shown(roles, one))
     ]
-    marks = _marks(history, record, label)
     chosen: Collection[int] = range(len(events))
     if len(events) > _ROWS_MAX:
         anchors = [index for index, one in enumerate(events) if one.number in decisive]
@@ -133,12 +159,14 @@ def _rows(history: History, record: Record | None, label: str, decisive: Collect
     rows, last = [], -1
     for index in [*sorted(one for one in chosen if 0 <= one < len(events)), len(events)]:
         rows += [Row(f"{index - last - 1} event(s) left out")] if index > last + 1 else []
-        rows += [_row(one, events[0], marks, decisive) for one in events[index : index + 1]]
+        rows += [_row(one, events[0], marks, decisive, wrong) for one in events[index : index + 1]]
         last = index
     return rows
 
 
-def _row(event: Event, first: Event, marks: dict[int, str], decisive: Collection[int]) -> Row:
+def _row(
+    event: Event, first: Event, marks: dict[int, str], decisive: Collection[int], wrong: Collection[int]
+) -> Row:
     lane, tone, text = _LAYOUT[event.kind]
     keys = list(dict.fromkeys(key for key, _ in event.records if key))
     last = event.end - 1
@@ -149,10 +177,11 @@ def _row(event: Event, first: Event, marks: dict[int, str], decisive: Collection
             offset=event.offset,
             count=event.count,
             detail=event.detail,
+            target=event.target,
         ),
         (event.time_ms - first.time_ms) / 1000,
         lane,
-        tone,
+        "bad" if event.number in wrong else tone,
         event.group or event.client,
         ", ".join(keys[:_KEYS_MAX] + ["..."] * bool(keys[_KEYS_MAX:])),
         marks.get(event.number, ""),

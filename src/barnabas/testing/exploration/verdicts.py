@@ -1,175 +1,251 @@
-"""Judges a run with a fault by comparing its history with that of a run without one.
+"""Checks a run for every property, and combines the results: findings, safe, or not judged.
 
-An application may stop, but must not lose. A false alarm is worse than a miss, so each rule gives no verdict
-where a correct application could have left the same history. A kind of fault names its rules in `checks`.
-If none of them applies, a failed test may still be a finding, which the history then explains.
+The ledger decides. The test's result only confirms what a correct service might do too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
-from typing import Final
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Final, NamedTuple
 
-from barnabas.testing.events import OLD_TIMESTAMPS, Event
-from barnabas.testing.exploration import consumer_rules, output_rules
-from barnabas.testing.exploration.comparison import Comparison, Verdict, comparisons
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import NO_GROUP, History
-from barnabas.testing.kinds import REQUESTS, OddInput
+from barnabas.testing.exploration.fault import NO_FAULT, Fault
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.ledger import Ledger
+from barnabas.testing.exploration.placement import PLACEMENTS
+from barnabas.testing.exploration.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
+from barnabas.testing.exploration.properties.loss import NOT_COMMITTED
+from barnabas.testing.exploration.properties.result import (
+    NO_EFFECT,
+    Holds,
+    Result,
+    Unknown,
+    Verdict,
+    Violated,
+)
+from barnabas.testing.exploration.roles import GivenRoles, roles_of
 
-_RULES: Final[Mapping[str, Callable[[Comparison], Iterator[Verdict]]]] = {
-    rule.__name__: rule
-    for rule in (
-        output_rules.aborted, output_rules.ahead, output_rules.commits, output_rules.dropped,
-        output_rules.reordered, output_rules.resent, output_rules.split_key, output_rules.transactions,
-        output_rules.unnoticed, consumer_rules.last_offset, consumer_rules.never_returns,
-        consumer_rules.quits, consumer_rules.skipped, consumer_rules.uncommitted,
-    )
-}  # fmt: skip
+Causes = Collection[tuple[str, str]]
+"""The cause and subject of each finding that an exploration has established."""
 
+EARLY: Final = ("early_commit", "commit_ahead")
+OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
+"""Which of these a service that commits early shows in a run depends on a race."""
 
-def _odd_input(case: Comparison, unusual: str) -> Iterator[Verdict]:
-    """Blame the consumer of unusual input, unless it dealt with that and another consumer saw it."""
-    topic, run, base = case.fault.topic, case.run, case.base
-    if topic not in base.sources or ("split_key" in case.fault.spec.checks and not base.is_input(topic)):
-        return
-    writers = base.readers[topic] & set().union(*base.outputs.values())
-    groups = writers or base.readers[topic]
-    has_coped = case.is_finished(writers) and not case.missing
-    if has_coped and (case.surplus or writers != base.readers[topic]):
-        return
-    is_stuck = groups.issubset(base.committers) and not case.is_finished(groups)
-    what = "stopped or got stuck" if is_stuck else "failed the test"
-    sentence = f"{case.group(min(groups, default=NO_GROUP))} {what} when {case.name(topic)} had {unusual}."
-    deliveries = [one for one in run.of("delivered") if one.topic == topic]
-    advice = ""
-    if "aborted" in case.fault.spec.checks and all(one.detail == "read_committed" for one in deliveries):
-        advice = "It asks for read_committed. Expect gaps, and check that its client drops aborted records."
-    decisive = *run.of("inserted")[:1], *deliveries[:1], case.last_commit(groups), case.departure(min(groups))
-    yield case.verdict(case.fault.kind, topic, sentence, *decisive, advice=advice)
+_EXPLANATIONS: Final = ("expired_producer", "duplicates", "lost", "missing", "redelivery", "failure")
+"""The causes that can explain a failed test, the most specific first."""
 
 
-def _duplicates(case: Comparison, topic: str) -> Verdict:
-    stored = [one for one in case.run.end.batches if one.topic == topic]
-    counts = f"it has {case.run.end.visible[topic]} instead of {case.base.end.visible[topic]}"
-    sentence = f"Records of {case.name(topic)} were stored twice: {counts}."
-    seen, pair = dict[tuple[str, str], Event](), stored[-1:]
-    for batch in stored:
-        if first := next((seen[one] for one in batch.records if one in seen), None):
-            pair = [first, batch]
-            break
-        seen.update(dict.fromkeys(batch.records, batch))
-    if case.fault.method == "restart" and any(one.detail == OLD_TIMESTAMPS for one in stored):
-        return case.verdict("expired_producer", topic, sentence, *pair)
-    if case.redelivery:
-        advice = "Its input came again, so make the effect idempotent or use transactions."
-    elif any(one.producer == "idempotent" for one in stored):
-        advice = (
-            "The producer is idempotent, so the application sent them again. Leave retries to the client."
-        )
-    else:
-        advice = "Turn on enable.idempotence."
-    advice += " If duplicates are allowed, let the test allow them."
-    return case.verdict("duplicates", topic, sentence, case.redelivery, *pair, advice=advice)
+class Clearance(NamedTuple):
+    """The end of a run without a finding.
 
-
-def _missing(case: Comparison, topic: str) -> Verdict:
-    run, groups = case.run, case.base.outputs.get(topic, set())
-    counts = f"{run.end.visible[topic]} of {case.base.end.visible[topic]}"
-    refusal = next((one for one in run.of("refused")[::-1] if one.topic == topic), None)
-    if refusal and refusal.producer == "acks=0":
-        advice = "Use acks=all, and check the result of each send."
-    elif groups and not case.is_finished(groups):
-        advice = "The consumer stopped or got stuck. Retry, or restart the client, after a retriable error."
-    elif refusal and case.redelivery:
-        advice = (
-            "Its input came again and gave no output. Note a record as done only after its work succeeded."
-        )
-    elif refusal:
-        advice = "Check the result of each send, and keep the client's retries."
-    else:
-        advice = "The rest was never sent. Retry, or restart the client, after a retriable error."
-    decisive = refusal, case.redelivery, case.last_commit(groups), *map(case.departure, groups)
-    sentence = f"Only {counts} records of {case.name(topic)} were stored."
-    broader = ("redelivery",) if case.redelivery else ()
-    return case.verdict("missing", topic, sentence, *decisive, advice=advice, broader=broader)
-
-
-def _failed_test(case: Comparison) -> Iterator[Verdict]:
-    """Explain a failed test by the topic whose count differs, or else by what the application was sent."""
-    run, base, again, hit = case.run, case.base, case.redelivery, case.run.of("fault")[0]
-    is_retried = case.fault.kind == REQUESTS
-    offsets = [
-        {one.place: one.offset for one in each.end.commits if one.group not in base.verifiers}
-        for each in (run, base)
-    ]
-    is_same = bool(base.end.visible or offsets[1]) and not (case.surplus or case.missing)
-    is_same &= offsets[0] == offsets[1] and not case.is_unread(case.services)
-    same = " Output and commits equal those without the fault, so only the test's assertion failed." * is_same
-    if topic := next((one for one in base.end.visible if one in case.surplus), None):
-        yield _duplicates(case, topic)
-    elif topic := next(
-        (one for one in case.missing if is_retried or not again or case.has_fixed_ratio(one)), None
-    ):
-        yield _missing(case, topic)
-    elif again and not is_retried:
-        groups = run.readers[again.topic]
-        sentence = f"{case.group(min(groups))} was sent {case.place(again)} again from offset {again.offset}"
-        sentence += f", committed all of it, and the test failed.{same}"
-        yield case.verdict("redelivery", again.topic, sentence, again, case.last_commit(groups))
-    elif is_retried or not base.redeliveries:  # otherwise the test stages failures of its own
-        sentence = (
-            f"The test failed after a fault in the {hit.detail} request of client {hit.client!r}.{same}"
-        )
-        advice = (
-            "" if is_retried and not is_same else "Read the test's failure: Kafka's data does not explain it."
-        )
-        yield case.verdict(
-            "failure", hit.detail, sentence, *case.after_hit("refused", "left")[:2], advice=advice
-        )
-
-
-def _compare(case: Comparison) -> list[Verdict]:
-    fault, base, spec = case.fault, case.base, case.fault.spec
-    found = [verdict for name in spec.checks for verdict in _RULES[name](case)]
-    if not case.has_failed or spec.failure_counts == "never" or case.waiting_group:
-        return found
-    if spec.failure_counts == "always":
-        others = _odd_input(case, spec.unusual) if issubclass(spec, OddInput) else _failed_test(case)
-        if fault.kind == REQUESTS or not found:
-            return [replace(one, is_from_test=True, link=None) for one in found[:1] or others]
-        return found
-    is_of_output = "commits" in spec.checks
-    if found or (
-        is_of_output and (fault.topic not in base.committed_outputs or case.is_diverted(fault.topic))
-    ):
-        return found
-    groups = base.outputs[fault.topic] if is_of_output else {one.group for one in case.run.of("fault")}
-    if not case.is_finished(groups.union(base.committers)):
-        return []
-    link = case.sources_of(fault.topic) if is_of_output else None
-    return [replace(one, is_from_test=True, link=link) for one in _failed_test(case)]
-
-
-def judge(
-    fault: Fault, runs: Sequence[History], baselines: Sequence[History], *, has_failed: bool
-) -> list[Verdict]:
-    """Return what is wrong with a run that `fault` hit, given its histories and those of a run without it.
-
-    After a fault that clients absorb, or unusual input, a failure of the test is a finding. After the
-    others, it is one only if every application that the fault hit committed all its input.
+    Attributes:
+        has_stopped: the application stopped and a restart would go on, or it waits for the broker.
+        is_chance: the application chose at random, so another run may give a finding.
     """
-    results, is_excused = [], False
-    for cases in comparisons(fault, runs, baselines, has_failed=has_failed):
-        each = list(map(_compare, cases))
-        agreed = [{one.cause for one in verdicts} for verdicts in each]
-        results.append(
-            [one for one in each[0] if all(one.cause in causes for causes in agreed)] if each else []
+
+    is_safe: bool
+    reason: str
+    has_stopped: bool = False
+    is_chance: bool = False
+
+    def __str__(self) -> str:
+        return f"{'safe' if self.is_safe else 'not judged'}: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """The findings of a run, and its clearance in case it has none.
+
+    Attributes:
+        is_undisturbed: the test passed, with the same deliveries and output as without the fault.
+    """
+
+    verdicts: Sequence[Verdict]
+    clearance: Clearance
+    is_undisturbed: bool = False
+
+
+@lru_cache(maxsize=16)
+def base_ledger(history: History, given: GivenRoles = ()) -> Ledger:
+    return Ledger(history, roles_of(history, given), NO_FAULT, None)
+
+
+def check_all(run: Ledger) -> dict[str, Result]:
+    if run.history.of("backlog"):  # nothing says what the copies must give
+        unknown: dict[str, Result] = dict.fromkeys(PROPERTIES, Unknown("only progress is judged"))
+        return unknown | {PROGRESS: PROPERTIES[PROGRESS](run, run.base)}
+    return {name: check(run, run.base) for name, check in PROPERTIES.items()}
+
+
+def _excuse(run: Ledger) -> str:
+    """Return why the test's failure says nothing about the service, if it does not."""
+    spec = run.fault.spec
+    if spec.is_retried and run.waiting_group and not run.surplus:
+        return f"group {run.name(run.waiting_group)} waited for a lost member's session timeout"
+    if spec.only_delays or run.test_gave_up:
+        return "the test failed after a delay that the fault caused"
+    if run.hit and run.hit.group in run.roles.test_groups:
+        return "the fault hit the test's own consumer"
+    if spec.is_retried or spec.changes_input:
+        return ""
+    committers = [group for group in run.roles.groups if group in run.base.history.committers]
+    return "" if run.is_finished(committers) else "the test failed before all input was committed"
+
+
+def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Verdict]:
+    """Give the label of an early commit to whatever follows from it at the same sink."""
+    labels = {verdict.subject: verdict.cause for verdict in verdicts if verdict.cause in EARLY}
+    labels |= {subject: cause for cause, subject in established if cause in EARLY}
+    found: dict[tuple[str, str], Verdict] = {}
+    for verdict in sorted(verdicts, key=lambda verdict: verdict.cause not in EARLY):
+        cause = (
+            labels.get(verdict.subject, verdict.cause)
+            if verdict.cause in OF_AN_EARLY_COMMIT
+            else verdict.cause
         )
-        is_excused |= bool(each) and not any(each)
-    found = [verdict for verdicts in results for verdict in verdicts]
+        first = found.get((cause, verdict.subject), verdict)
+        broader = tuple(dict.fromkeys([*first.broader, verdict.cause, *verdict.broader]))
+        is_habit = first.is_habit and verdict.is_habit
+        found[cause, verdict.subject] = replace(first, cause=cause, broader=broader, is_habit=is_habit)
+    if any(verdict.cause == "skipped" for verdict in verdicts):  # the skipped records remain as lag
+        return [verdict for verdict in found.values() if verdict.cause != "stuck"]
+    return list(found.values())
+
+
+def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -> list[Verdict]:
+    spec, is_confirmed = run.fault.spec, run.has_failed and not _excuse(run)
+    found = []
+    for verdict in _with_one_cause([one for one in violations if not one.is_from_test], established):
+        # A habit is reported once, and by a fault whose replay shows it every time.
+        if verdict.cause in EARLY:
+            is_shown = not (verdict.is_habit or spec.is_retried) or "lost" in verdict.broader
+        else:
+            is_new = run.fault.may_stop_application and (verdict.cause, verdict.subject) not in established
+            is_shown = is_new or not verdict.is_habit
+        if is_shown:
+            found.append(verdict)
+    if not is_confirmed:
+        return found
+    causes = (run.fault.kind,) if spec.changes_input else _EXPLANATIONS
+    explanations = [one for cause in causes for one in violations if one.is_from_test and one.cause == cause]
+    if not found:
+        return _with_one_cause(explanations[:1], established)
+    if run.fault.may_stop_application:
+        return found
+    broader = (*found[0].broader, *(explanation.cause for explanation in explanations[:1]))
+    return [replace(found[0], is_from_test=True, link=None, broader=broader)]
+
+
+def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) -> Clearance:
+    """A run is safe if the properties that its fault tests hold, and nothing is violated."""
+    excuse = _excuse(run) if run.has_failed else ""
+    if run.has_failed and run.fault.spec.is_retried and run.waiting_group and excuse:
+        return Clearance(False, excuse, has_stopped=True)
+    settled: dict[str, Holds | Unknown] = {}
+    known = ""
+    for name, result in results.items():
+        settled[name] = result.otherwise if isinstance(result, Violated) else result
+        certain = (
+            [one for one in result.verdicts if not one.is_from_test] if isinstance(result, Violated) else []
+        )
+        for verdict in _with_one_cause(certain, established):
+            if (verdict.cause, verdict.subject) not in established:
+                return Clearance(
+                    False, f"it shows {verdict.cause}, but this fault is not the one to confirm that"
+                )
+            settled[name], known = Unknown(verdict.harm), f"; but it shows the known {verdict.cause} too"
+    placement = PLACEMENTS[run.fault.method]
+    is_spread = run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
+    for name in (ORDER,) if is_spread else placement.tests:
+        if isinstance(doubt := settled[name], Unknown) and doubt.applies:
+            return Clearance(False, doubt.reason, is_chance=doubt.is_chance)
+    note = loss.note if isinstance(loss := settled[NO_LOSS], Holds) else ""
+    if run.has_failed and not is_spread:
+        if run.fault.spec.changes_input:
+            return Clearance(False, "the application dealt with the input, and the test's own check failed")
+        if not (note or (run.test_gave_up and run.history.of("settled") and not run.redelivery)):
+            return Clearance(False, excuse or "the test failed, but the ledger shows nothing wrong")
+    if placement.redelivers and not (run.redelivery or note):
+        return Clearance(False, "no record was delivered again")
+    held = [name for name, result in settled.items() if isinstance(result, Holds)]
+    reason = ", ".join(f"{name} ({note})" if name == NO_LOSS and note else name for name in held)
+    workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
+    is_restarted = run.roles.has_listener or bool(run.history.of("declared"))
+    has_stopped = note == NOT_COMMITTED and all(map(run.departure, workers)) and not is_restarted
+    return Clearance(True, reason + known, has_stopped)
+
+
+def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
+    results = check_all(run)
+    violations = [
+        one for result in results.values() if isinstance(result, Violated) for one in result.verdicts
+    ]
+    verdicts, clearance = _findings(run, violations, established), _clearance(run, results, established)
+    has_differences = run.redelivery or run.surplus or run.missing or run.is_unread(run.roles.groups)
+    if not run.accounts and not clearance.is_safe and not clearance.has_stopped:
+        clearance = Clearance(False, NO_EFFECT)
+    return Assessment(verdicts, clearance, not (run.has_failed or verdicts or has_differences))
+
+
+def counterparts(
+    fault: Fault, runs: Sequence[History], baselines: Sequence[History]
+) -> list[tuple[History, list[History]]]:
+    """Pair each history that a fault hit with those that may be of the same test without it.
+
+    A command can start many brokers. A history that is incomplete has no counterpart.
+    """
+    pairs = []
+    for run in runs:
+        if not (run.of("fault") or (not fault.is_injected and fault.topic in run.names)):
+            continue
+        found = [base for base in baselines if base.fixture == run.fixture]
+        found = [base for base in found if len(base.events) > len(base.of("ended", "test ended"))]
+        found = [base for base in found if base.groups_by_topic == run.groups_by_topic] or found
+        found = [base for base in found if base.end.received == run.end.received] or found
+        is_whole = not any(history.of("truncated") for history in (run, *found))
+        pairs.append((run, found if is_whole else []))
+    return pairs
+
+
+def _agreed(candidates: Sequence[Assessment]) -> Assessment:
+    """Of several brokers that may be the same test's, any one that fits shows that nothing is wrong."""
+    causes = set.intersection(*({verdict.cause for verdict in one.verdicts} for one in candidates))
+    return Assessment(
+        [verdict for verdict in candidates[0].verdicts if verdict.cause in causes],
+        max((one.clearance for one in candidates), key=lambda clearance: clearance.is_safe),
+        all(one.is_undisturbed for one in candidates),
+    )
+
+
+def assess(
+    fault: Fault,
+    runs: Sequence[History],
+    baselines: Sequence[History],
+    *,
+    has_failed: bool,
+    roles: GivenRoles = (),
+    established: Causes = (),
+) -> Assessment:
+    """Judge a run that `fault` hit, given its histories and those of a run without it."""
+    incomplete = Assessment(
+        [], Clearance(False, "its history is incomplete, or has no counterpart without the fault")
+    )
+    brokers, is_excused = [], False
+    for history, bases in counterparts(fault, runs, baselines):
+        candidates = []
+        for base in (base_ledger(one, roles) for one in bases):
+            run = Ledger(history, base.roles, fault, base, has_failed=has_failed)
+            candidates.append(_assess_ledger(run, established))
+        brokers.append(_agreed(candidates) if candidates else incomplete)
+        is_excused |= bool(candidates) and not any(one.verdicts for one in candidates)
+    brokers = brokers or [incomplete]
+    verdicts = [verdict for broker in brokers for verdict in broker.verdicts]
     if fault.may_stop_application:
-        return [one for one in found if all(results) or not one.is_from_test]
-    unexplained = Verdict(cause="failure", subject=fault.option, is_from_test=True)
-    return found or ([unexplained] if has_failed and not is_excused else [])
+        if not all(broker.verdicts for broker in brokers):  # another test may be the one that failed
+            verdicts = [verdict for verdict in verdicts if not verdict.is_from_test]
+    elif has_failed and not (verdicts or is_excused):
+        verdicts = [Verdict(cause="failure", subject=fault.option, is_from_test=True)]
+    clearance = min((broker.clearance for broker in brokers), key=lambda one: (one.is_safe, one.has_stopped))
+    return Assessment(verdicts, clearance, all(broker.is_undisturbed for broker in brokers))

@@ -1,19 +1,16 @@
-"""Follows each key from a service's input to one of its output topics.
-
-Keys are often new in every run, so they are linked within a run. The run without a fault says how much
-output each record must give, for the same key or else for the key in the same position.
-"""
+"""The released `Link`, which the rows of a ledger have replaced. Only the alias table leads here."""
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, pairwise
+from typing import Any
 
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.history import History, Record
+from barnabas.testing.exploration.linking import by_key
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,13 +49,6 @@ class Shortfall:
     is_certain: bool
 
 
-def by_key(records: Iterable[Record]) -> dict[str, list[Record]]:
-    found = defaultdict(list)
-    for record in records:
-        found[record.key].append(record)
-    return dict(found)
-
-
 def _inputs(history: History, topics: Iterable[str]) -> dict[str, list[Record]]:
     records = [one for topic in topics for one in history.records.get(topic, ())]
     return by_key(sorted(records, key=lambda one: one.event.number))
@@ -76,7 +66,7 @@ class Link:
         flows: empty unless, without the fault, the topic has only keys of its groups' input.
     """
 
-    def __init__(self, run: History, base: History, topic: str) -> None:
+    def __init__(self, run: History, base: Any, topic: str) -> None:
         self._run, self._groups = run, base.outputs.get(topic, set())
         self.flows: list[KeyFlow] = []
         topics = [one for one in base.inputs(self._groups) if one != topic]
@@ -219,21 +209,3 @@ def _firsts(records: Sequence[Record]) -> list[Record]:
 def _inversion(records: Sequence[Record], rank: dict[str, int]) -> tuple[Record, Record] | None:
     pairs = pairwise(records)
     return next(((one, after) for one, after in pairs if rank[one.value] > rank[after.value]), None)
-
-
-def keyed_output(run: History, base: History, topic: str) -> dict[str, list[Record]]:
-    """Return a topic's records by key. One without a key has that of the input in the same position."""
-    outputs = run.records.get(topic, [])
-    if all(one.key for one in outputs):
-        return by_key(outputs)
-    inputs = [one for name in base.inputs(base.outputs.get(topic, ())) for one in run.records.get(name, ())]
-    expected = [one.value for one in base.records.get(topic, ())]
-    if len({one.event.place for one in inputs}) != 1 or not len(inputs) == len(outputs) == len(expected):
-        return by_key(one for one in outputs if one.key)
-    if {one.value for one in outputs} == set(expected):  # one request writes partitions in any order
-        rank = {value: index for index, value in enumerate(expected)}
-        outputs = sorted(outputs, key=lambda one: rank[one.value])
-    pairs = zip(inputs, outputs, strict=True)
-    return by_key(
-        made._replace(key=made.key or source.key) for source, made in pairs if made.key or source.key
-    )

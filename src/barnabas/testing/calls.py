@@ -1,0 +1,207 @@
+"""The calls of a service to its database or another server: their faults, and their events in a history.
+
+A proxy and a library's wrapper of a data source both report here. A request is kept only as its size and a
+short hash. A call is *work* if it follows the delivery of a record, and its request was not seen before
+that. Others, such as health checks, are *background*, which an exploration neither counts nor aims at.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import threading
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import count
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.testing.events import Event, Kind
+from barnabas.testing.kinds import CallFault
+from barnabas.testing.processes import now_s, sleep
+from barnabas.testing.traffic import keep
+
+if TYPE_CHECKING:
+    from barnabas.testing.journal import Journal
+
+_KEPT_MAX: Final = 10_000
+_KILL_WAIT_S: Final = 1
+"""A service that is to be killed at a call must not first see its connection close."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Call:
+    """One request, until the first byte of its response.
+
+    Attributes:
+        number: among the work calls to its target; 0 for a background call.
+        is_new: its request was not seen before the first delivery.
+        fault: the one that hit it.
+    """
+
+    id: int
+    target: str
+    number: int = 0
+    is_new: bool = False
+    size_bytes: int = 0
+    fault: CallFault | None = None
+    digest: hashlib.blake2b = field(default_factory=lambda: hashlib.blake2b(digest_size=4))
+
+    @property
+    def outcome(self) -> str:
+        return self.fault.outcome if self.fault else "pass"
+
+    def add(self, data: bytes) -> None:
+        self.size_bytes += len(data)
+        self.digest.update(data)
+
+
+@dataclass(slots=True)
+class _Installed:
+    """A rule, the state that its `faults.Rule` shares, and the end of its duration once that has begun."""
+
+    kind: CallFault
+    state: dict[str, Any]
+    end_s: float | None = None
+
+    @property
+    def is_lasting(self) -> bool:
+        return self.end_s is not None and now_s() < self.end_s and "is_removed" not in self.state
+
+    def fires(self, call: Call) -> bool:
+        rule = self.kind.rule
+        if rule.target not in (None, call.target):
+            return False
+        if self.end_s is not None:
+            return self.is_lasting
+        is_of_exploration = "is_kept" in self.state
+        if (is_of_exploration and not call.number) or not rule.fires("", (), ()):
+            return False
+        if self.kind.duration_ms or rule.seconds is not None:
+            self.end_s = now_s() + self.kind.duration_ms / 1000
+        return True
+
+
+class Calls:
+    """The calls of the services of one test broker or cluster. Any thread may use it.
+
+    Attributes:
+        journal: of the exploration, if there is one.
+        is_recording: False once the service has settled, because its calls at shutdown are no effects.
+    """
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._rules: list[_Installed] = []
+        self._ids = count(1)
+        self._in_flight: dict[int, Call] = {}
+        self._background: dict[tuple[str, bytes], None] = {}
+        self._work: Counter[str] = Counter()
+        self.journal: Journal | None = None
+        self.is_recording = False
+
+    def record(self, journal: Journal | None) -> None:
+        """Write events to a journal from now on, and close the previous one."""
+        with self._changed:
+            if self.journal:
+                self.journal.close()
+            self.journal, self.is_recording = journal, journal is not None
+            self._work.clear()
+
+    def add_rule(self, fields: Mapping[str, Any]) -> dict[str, Any]:
+        from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
+
+        try:
+            kind = FaultRule(**fields).kind
+        except TypeError as error:
+            raise ValueError(str(error).partition("() ")[2]) from None
+        assert isinstance(kind, CallFault)
+        with self._changed:
+            self._rules.append(installed := _Installed(kind, {"hits": 0}))
+        return installed.state
+
+    def clear_rules(self) -> None:
+        for installed in list(self._rules):
+            if "is_kept" not in installed.state:
+                installed.state["is_removed"] = True
+        self._sync_rules()
+
+    def _sync_rules(self) -> None:
+        with self._changed:
+            self._rules = [installed for installed in self._rules if "is_removed" not in installed.state]
+            self._changed.notify_all()
+
+    @property
+    def is_holding(self) -> bool:
+        return any(installed.is_lasting and installed.kind.outcome == "pass" for installed in self._rules)
+
+    def begin(self, target: str, request: bytes, *, is_write: bool = False) -> Call:
+        """Register a call, and wait while it is held. Unless its outcome is `fail`, `end` must follow.
+
+        Args:
+            is_write: it is work even if its request was seen before, as a COMMIT after a new statement is.
+        """
+        with self._changed:
+            call = Call(id=next(self._ids), target=target)
+            call.add(request)
+            self._classify(call, is_write)
+            if hit := next((installed for installed in self._rules if installed.fires(call)), None):
+                call.fault = hit.kind
+                hit.state["hits"] += 1
+                if hit.state["hits"] == 1 and call.outcome != "drop_response":
+                    self._note_fault(call)
+                if call.outcome == "fail":
+                    self._note("call failed", call)
+                    return call
+                if hit.is_lasting:
+                    self._note("call held", call)
+                while hit.end_s and hit.is_lasting:
+                    self._changed.wait(max(0.01, hit.end_s - now_s()))
+            keep(self._in_flight, call.id, call, _KEPT_MAX)
+            return call
+
+    def _classify(self, call: Call, is_write: bool) -> None:
+        if not (self.journal and self.is_recording):
+            return
+        request = call.target, call.digest.digest()
+        if not self.journal.has_delivery():
+            keep(self._background, request, None, _KEPT_MAX)
+            return
+        call.is_new = request not in self._background
+        if call.is_new or is_write:
+            self._work[call.target] += 1
+            call.number = self._work[call.target]
+
+    def end(self, call_id: int, *, has_succeeded: bool) -> None:
+        """Record the result of a call, before the service learns it."""
+        with self._changed:
+            if (call := self._in_flight.pop(call_id, None)) is None:
+                raise ValueError(f"call {call_id} is unknown or has ended")
+            if not has_succeeded:
+                self._note("call failed", call)
+                return
+            if call.outcome == "drop_response":
+                self._note_fault(call)
+            self._note("call unanswered" if call.outcome == "drop_response" else "called", call)
+        if call.fault and call.fault.signal == "SIGKILL":
+            sleep(_KILL_WAIT_S)
+
+    def forget(self, call: Call) -> None:
+        """Drop a request that never got a response, such as the goodbye of a protocol."""
+        with self._changed:
+            self._in_flight.pop(call.id, None)
+
+    def note_unreachable(self, target: str) -> None:
+        self._write(Event(kind="unreachable", target=target))
+
+    def _note_fault(self, call: Call) -> None:
+        self._write(Event(kind="fault", detail=f"a call to {call.target}"))
+
+    def _note(self, kind: Kind, call: Call) -> None:
+        digest = call.digest.hexdigest()
+        self._write(
+            Event(kind=kind, target=call.target, offset=call.number, count=call.size_bytes, detail=digest)
+        )
+
+    def _write(self, event: Event) -> None:
+        if self.is_recording and (journal := self.journal):
+            journal.write(event)

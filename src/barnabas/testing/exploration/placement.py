@@ -1,0 +1,361 @@
+"""Where exploration places each kind of fault, by what happened in the run without one.
+
+A function here yields one list for each site, with the most revealing fault first. `request_plan` places the
+faults that clients retry.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from barnabas.testing.events import Event
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.ledger import Account, Ledger
+from barnabas.testing.exploration.linking import rows_by_key
+from barnabas.testing.exploration.properties import NO_LOSS, ORDER, PROGRESS
+from barnabas.testing.exploration.properties.commit_order import early_commit
+from barnabas.testing.kinds import ACTIONS
+
+_SHORT_HOLD: Final = ("2",)
+_LONG_HOLD: Final = ("6",)
+"""It outlasts the default auto.commit.interval.ms."""
+
+_PROMPT_MS: Final = 1_500
+_CLOSING_MS: Final = 500
+_TIMER_MS: Final = 4_000
+"""Before this, an automatic commit with the default interval cannot be due."""
+
+_CALLS_MAX: Final = 4
+
+
+class Reader(NamedTuple):
+    """A group whose members read a topic."""
+
+    group: str
+    topic: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sites:
+    """The places for faults that the roles and the user's filters allow.
+
+    Attributes:
+        other_written: changelogs, and the test's own topics if the user has named them.
+        supplies: the inputs whose producer may be what the test is about.
+        inferred_test_readers: they only seem to be the test's.
+    """
+
+    base: Ledger
+    inputs: Sequence[str]
+    outputs: Sequence[Account]
+    other_written: Sequence[str]
+    supplies: Sequence[str]
+    targets: Sequence[Account]
+    readers: Sequence[Reader]
+    inferred_test_readers: Sequence[Reader]
+
+
+Queues = Iterator[list[Fault]]
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """How exploration uses one kind of fault.
+
+    Attributes:
+        place: given the sites and the fault without arguments or filters.
+        description: for the manual.
+        tests: the properties that must hold for a run to be safe. All are checked.
+        aims_at: the causes after which more of its kind at the same site would only repeat a finding.
+        redelivers: a run shows nothing unless records are delivered again.
+    """
+
+    place: Callable[[Sites, Fault], Iterable[list[Fault]]]
+    description: str
+    tests: tuple[str, ...] = (NO_LOSS,)
+    aims_at: tuple[str, ...] = ()
+    redelivers: bool = False
+
+
+def group_filter(group: str) -> str:
+    """Return a group's name without its number. Groups with one pattern are told apart by their topic."""
+    return group.partition("#")[0] if "*" in group else group
+
+
+def _commits_promptly(base: Ledger, group: str) -> bool:
+    """Whether a group committed soon after its first records, neither by a timer nor because it closed."""
+    history = base.history
+    start = next((event for event in history.of("joined", "assigned") if event.group == group), None)
+    row = next((row for row in base.rows.get(group, ()) if row.is_consumed), None)
+    if not (start and row and row.commit):
+        return False
+    commit = row.commit
+    is_closing = not any(
+        event.kind in ("stored", "called", "settled")
+        or (event.group == group and event.time_ms > commit.time_ms + _CLOSING_MS)
+        for event in history.events[commit.number :]
+    )
+    is_soon = commit.time_ms < min(row.deliveries[0].time_ms + _PROMPT_MS, start.time_ms + _TIMER_MS)
+    return is_soon and not is_closing
+
+
+def _hold_for(base: Ledger, account: Account) -> tuple[str]:
+    return _SHORT_HOLD if all(_commits_promptly(base, group) for group in account.groups) else _LONG_HOLD
+
+
+def _at_last_record(sites: Sites, fault: Fault) -> Fault:
+    """Move a fault to the request with a topic's last record, unless that is also its first request."""
+    history = sites.base.history
+    requests = [
+        one for one in history.of("request") if one.detail == "Produce" and fault.topic in one.topic.split()
+    ]
+    if len(requests) < 2:
+        return fault
+    # Each broker of a cluster counts only the records that it stores.
+    is_spread = len({request.partition for request in requests}) > 1
+    ends = Counter[int]()
+    for batch in history.on_topic(fault.topic, "stored"):
+        ends[batch.partition] = max(ends[batch.partition], batch.offset) + batch.count
+    return replace(fault, from_record=max(ends.values(), default=0) if is_spread else ends.total())
+
+
+def _none(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.outputs:
+        if account.has_commits and not sites.base.roles.internal:
+            found = early_commit(sites.base, account, account)
+            if found and found.record:
+                yield [replace(fault, topic=account.sink)]
+
+
+def _hold_output(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.outputs:
+        if account.has_commits:
+            held = replace(fault, topic=account.sink, arguments=_hold_for(sites.base, account))
+            yield [replace(held, arguments=_SHORT_HOLD), held, _at_last_record(sites, held)]
+
+
+def _refuse_output(sites: Sites, fault: Fault) -> Queues:
+    committed = [account.sink for account in sites.outputs if account.has_commits]
+    for topic in dict.fromkeys(
+        [*committed, *(account.sink for account in sites.outputs), *sites.other_written]
+    ):
+        refused = replace(fault, topic=topic)
+        yield [refused, replace(refused, is_lasting=topic in committed), _at_last_record(sites, refused)]
+
+
+def _refuse_alone(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.outputs:
+        keys = list(rows_by_key(row for row in account.rows if row.due).values())
+        if account.has_commits and keys:
+            record = next((rows for rows in keys if len(rows) > 1), keys[0])[0].record
+            position = sites.base.history.records[record.event.topic].index(record) + 1
+            yield [replace(fault, topic=account.sink, input=record.event.topic, arguments=(str(position),))]
+
+
+def _late_response(sites: Sites, fault: Fault) -> Queues:
+    for topic in (*(account.sink for account in sites.outputs), *sites.other_written, *sites.supplies):
+        yield [replace(fault, topic=topic)]
+
+
+def _after_records(fault: Fault, reader: Reader, count: int) -> Fault:
+    return replace(fault, topic=reader.topic, group=group_filter(reader.group), arguments=(str(count),))
+
+
+def _before_last_record(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    if fault.spec.signal and not sites.base.roles.has_listener:
+        return
+    first_topics = {reader.group: reader for reader in reversed(sites.readers)}
+    for reader in reversed(first_topics.values()):
+        if reader.group in history.committers or fault.spec.signal:
+            yield [_after_records(fault, reader, max(1, history.end.received[reader.topic] - 1))]
+
+
+def _take_partitions(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    for group, topic in sites.readers:
+        commits = [commit for commit in history.end.commits if commit.group == group]
+        is_timely = _commits_promptly(sites.base, group) or any(commit.transaction for commit in commits)
+        if not is_timely or sites.base.input_count([group]) < 2:
+            continue
+        offsets, totals = dict[tuple[str, int], int](), list[int]()
+        for commit in commits:
+            offsets[commit.place] = commit.offset
+            if sum(offsets.values()) > max(totals, default=0):
+                totals.append(sum(offsets.values()))
+        # A group that may start at the end skips its records unless its first commit has succeeded.
+        positions = [*(totals[1:2] if history.joins_first(topic) else ()), *totals[-1:]]
+        taken = replace(fault, group=group_filter(group), topic=topic if "*" in group else "")
+        yield [replace(taken, from_record=position) for position in positions]
+
+
+def _rebalance_mid_batch(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    for reader in (*sites.readers, *sites.inferred_test_readers):
+        queue = [_after_records(fault, reader, history.end.received[reader.topic] // 2)]
+        if reader in sites.readers and history.joins_first(reader.topic):
+            queue.append(_after_records(fault, reader, 0))
+        yield queue
+
+
+def _calls_of_first_record(account: Account) -> list[Event]:
+    """Return the last calls for the first record, the latest first. A transaction's commit is among them."""
+    calls = list(account.effects)
+    rows = sum(row.count for row in account.rows if row.deliveries)
+    if account.consumed:
+        commit = account.consumed[0][1]
+        if before := [call for call in calls if call.number < commit.number]:
+            calls, rows = before, sum(row.count for row, covering in account.consumed if covering is commit)
+    # Fewer calls than records are a batch. Opening a connection adds some for the first record.
+    count = len(calls) - len(calls) // rows * (rows - 1) if rows else len(calls)
+    return calls[:count][::-1][:_CALLS_MAX]
+
+
+def _at_call(fault: Fault, call: Event) -> Fault:
+    return replace(fault, target=call.target, after=call.offset - 1)
+
+
+def _from_first_call(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener or not fault.spec.signal:
+        for account in sites.targets:
+            yield [replace(fault, target=account.sink)]
+
+
+def _hold_calls(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.targets:
+        if account.has_commits:
+            held = replace(fault, target=account.sink, arguments=_hold_for(sites.base, account))
+            uses = Counter(call.detail for call in account.effects)
+            with_data = [call for call in account.effects if uses[call.detail] == 1] or account.effects
+            yield [held, _at_call(held, with_data[-1])]
+
+
+def _at_calls_of_first_record(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener or not fault.spec.signal:
+        for account in sites.targets:
+            yield [_at_call(fault, call) for call in _calls_of_first_record(account)]
+
+
+def _at_inputs(sites: Sites, fault: Fault) -> Queues:
+    for topic in sites.inputs:
+        yield [replace(fault, topic=topic)]
+
+
+def _backlog(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    for topic in sites.inputs:
+        if history.of("settled") and set(history.committers).intersection(
+            sites.base.roles.readers.get(topic, ())
+        ):
+            yield [replace(fault, topic=topic)]
+
+
+def _add_partitions(sites: Sites, fault: Fault) -> Queues:
+    for topic in (*sites.inputs, *(account.sink for account in sites.outputs)):
+        if "#" not in topic:  # a topic gets its number at its first write, which is too late
+            yield [replace(fault, topic=topic)]
+
+
+_EARLY: Final = ("early_commit", "commit_ahead")
+_LOST: Final = (*_EARLY, "lost", "dropped_on_retry")
+_TWICE: Final = ("duplicates", "redelivery")
+
+PLACEMENTS: Final[Mapping[str, Placement]] = {
+    "none": Placement(_none, "If the first run already commits ahead of a record, a second confirms that."),
+    "hold_output": Placement(
+        _hold_output,
+        "Each output topic is held for 2 seconds at its first and last record. Unless its consumer commits "
+        "as it goes, the hold also lasts 6 seconds, which outlasts an automatic commit.",
+        aims_at=_EARLY,
+    ),
+    "refuse_output": Placement(
+        _refuse_output,
+        "The first and the last record of each output topic is refused, and every record "
+        "if its input is committed.",
+        aims_at=_LOST,
+    ),
+    "redeliver": Placement(
+        _before_last_record,
+        "The first commit after a delivery is refused, and the member loses its partitions. The last record "
+        "is withheld until it has joined again, so the test cannot end before the others come again.",
+        aims_at=_TWICE,
+        redelivers=True,
+    ),
+    "take_partitions": Placement(
+        _take_partitions,
+        "If a group commits as it goes, the commit of its last record is refused. So is its second commit, "
+        "if it joined before its first record was written.",
+        aims_at=_TWICE,
+        redelivers=True,
+    ),
+    "rebalance_mid_batch": Placement(
+        _rebalance_mid_batch,
+        "Each group is rebalanced after half of its input, and before its first record if it joined before "
+        "that was written. The rest waits, so the test cannot end before a heartbeat.",
+        aims_at=("skipped", "never_returns"),
+    ),
+    "refuse_alone": Placement(
+        _refuse_alone,
+        "Where output has the keys of its input, the first record whose key comes again is delivered without "
+        "those after it. Its output is refused once, and then the rest is released.",
+        tests=(NO_LOSS, ORDER),
+    ),
+    "late_response": Placement(
+        _late_response, "The first record of each output topic gets its response 6 seconds late."
+    ),
+    "fail_calls": Placement(
+        _from_first_call,
+        "From the first call after a delivery, all calls to its target fail for 6 seconds.",
+        aims_at=_LOST,
+    ),
+    "hold_calls": Placement(
+        _hold_calls, "The first and the last call to each target is held, as output is.", aims_at=_EARLY
+    ),
+    "drop_call_response": Placement(
+        _at_calls_of_first_record,
+        "Each of the last four calls for the first record succeeds, and its response is lost.",
+        aims_at=(*_TWICE, "stuck"),
+    ),
+    "fail_call": Placement(
+        _at_calls_of_first_record, "Each of those calls fails once.", aims_at=(*_LOST, "stuck")
+    ),
+    "crash": Placement(
+        _before_last_record,
+        "A declared service gets SIGKILL at its first commit after a delivery, which is not stored. The last "
+        "record is withheld until it is back.",
+        redelivers=True,
+    ),
+    "crash_at_call": Placement(
+        _at_calls_of_first_record,
+        "It gets SIGKILL after each of the last four calls for the first record.",
+        aims_at=(*_LOST, *_TWICE, "stuck"),
+    ),
+    "deploy": Placement(
+        _before_last_record,
+        "A declared service gets SIGTERM while its first output or commit is in flight. The last record is "
+        "withheld until it is back.",
+    ),
+    "deploy_at_call": Placement(
+        _from_first_call, "It gets SIGTERM while its first call is held for a second."
+    ),
+    "backlog": Placement(
+        _backlog,
+        "After the test's body, a declared service or a Spring context gets 600 copies "
+        "of each input topic's records.",
+        tests=(PROGRESS,),
+    ),
+    **{
+        action: Placement(lambda _sites, _fault: (), "See [faults in requests](#faults-in-requests).")
+        for action, kind in ACTIONS.items()
+        if kind.is_retried
+    },
+    "add_aborted": Placement(_at_inputs, "Each input topic gets aborted copies of its records."),
+    "add_tombstones": Placement(_at_inputs, "Each input topic gets records with a null value."),
+    "add_poison": Placement(_at_inputs, "Each input topic gets values that cannot be decoded."),
+    "add_gaps": Placement(_at_inputs, "Each input topic gets gaps in its offsets."),
+    "add_partitions": Placement(_add_partitions, "Each input and output topic gets two more partitions."),
+}
+"""By the name of the fault's method."""

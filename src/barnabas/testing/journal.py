@@ -1,0 +1,56 @@
+"""The test process's side of a history, to which it appends the calls and exits of a service."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+
+from barnabas.testing.events import Event, parse_event
+from barnabas.testing.recording import Recorder
+
+
+class Tail:
+    """Follows a history that is being written."""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self._position = path, 0
+
+    def read(self) -> list[Event]:
+        """Return the events that were completed since the last call."""
+        try:
+            with self._path.open("rb") as file:
+                file.seek(self._position)
+                lines = file.read().split(b"\n")[:-1]
+        except FileNotFoundError:  # the exploration has ended
+            return []
+        self._position += sum(len(line) + 1 for line in lines)
+        return [parse_event(line) for line in lines]
+
+
+class Journal:
+    """Appends events from any thread, within the limits of a `Recorder`.
+
+    Attributes:
+        is_used: whether it has written any.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._recorder, self._tail = Recorder(str(path), 0), Tail(path)
+        self._lock = threading.Lock()
+        self._has_delivery = self.is_used = False
+
+    def write(self, event: Event) -> None:
+        with self._lock:
+            self.is_used = True
+            self._recorder.write(event)
+
+    def has_delivery(self) -> bool:
+        """Whether a consumer has been sent a record. A broker writes that event before its response."""
+        with self._lock:
+            if not self._has_delivery:
+                self._has_delivery = any(event.kind == "delivered" for event in self._tail.read())
+            return self._has_delivery
+
+    def close(self) -> None:
+        with self._lock:
+            self._recorder.close()

@@ -1,0 +1,97 @@
+"""Constructed and recorded histories for the tests of exploration, and their assessment."""
+
+import gzip
+import json
+from collections import Counter
+from dataclasses import replace
+
+from barnabas.testing.events import Event
+from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.history import History
+from barnabas.testing.exploration.roles import parse_roles
+from barnabas.testing.exploration.verdicts import assess
+from tests.bugs import record
+
+CASES = record.CASES | record.KEYED_CASES
+RUNS = json.loads(gzip.decompress(record.RECORDING.read_bytes()))
+RUNS |= json.loads(gzip.decompress(record.KEYED_RECORDING.read_bytes()))
+
+CALLS = {
+    "call": "called",
+    "ping": "called",
+    "fail": "call failed",
+    "hold": "call held",
+    "drop": "call unanswered",
+}
+
+
+def recorded(service, fault=""):
+    return History.parse(RUNS[service][fault]["history"])
+
+
+def judge(fault, runs, baselines, *, has_failed):
+    return assess(fault, runs, baselines, has_failed=has_failed).verdicts
+
+
+def history(text, suffix=""):
+    """Read steps such as `seed a1 b2`, `read 0 2`, `store a1`, `store a1 >audit` and `commit 2`.
+
+    A record is a key and a value of one character each; the key `-` is null. `@name` is a group, `+N` a
+    pause in seconds, and `key=text` a field of the event. `call x`, `fail x`, `hold x` and `drop x` are calls
+    with the request x, and `ping` is a background call. An underscore in a kind of event is a space.
+    """
+    events, ends, now_ms = [], Counter(), 0
+    for verb, *words in map(str.split, text.split(",")):
+        fields = dict(one.split("=") for one in words if "=" in one)
+        marks = {one[0]: one[1:] for one in words if one[0] in ">@+"}
+        words = [one for one in words if one[0] not in ">@+" and "=" not in one]
+        is_output = verb in ("store", "refuse")
+        topic = marks.get(">", "invoices" if is_output else "orders") + suffix
+        now_ms += 1 + 1000 * int(marks.get("+", 0))
+        event = Event(
+            kind=verb.replace("_", " "),
+            topic=topic,
+            group=marks.get("@", "billing"),
+            time_ms=now_ms,
+            **fields,
+        )
+        if is_output or verb == "seed":
+            records = tuple(("" if one[0] == "-" else one[0] + suffix, one[1]) for one in words)
+            kind = {"seed": "seeded", "store": "stored", "refuse": "refused"}[verb]
+            event = replace(event, kind=kind, group="", records=records, count=len(words), offset=ends[topic])
+            ends[topic] += len(words) * (verb != "refuse")
+        elif verb == "read":
+            start, end = map(int, words)
+            if event.group:
+                events.append(replace(event, kind="assigned", connection=hash(topic)))
+            event = replace(event, kind="delivered", group="", offset=start, end=end, count=end - start)
+        elif verb in CALLS:
+            (request,) = words or "?"
+            number = 0 if verb == "ping" else ends["calls"] + 1
+            ends["calls"] += verb not in ("ping", "hold")
+            call = {
+                "target": marks.get(">", "db"),
+                "offset": number,
+                "count": ord(request),
+                "detail": request,
+            }
+            event = Event(kind=CALLS[verb], time_ms=now_ms, **call)
+        elif verb in ("ended", "test_ended", "settled", "exited"):
+            event = replace(event, group="")
+        elif verb in ("commit", "sought"):
+            event = replace(event, kind={"commit": "committed"}.get(verb, verb), offset=int(words[0]))
+            event = replace(event, group="") if verb == "sought" else event
+        events.append(event)
+    return History(events)
+
+
+def verdicts(fault, run, base, *, has_failed=False):
+    return judge(Fault.parse(fault), [history(run)], [history(base)], has_failed=has_failed)
+
+
+def ending(fault, run, base, *, has_failed=False, roles=()):
+    """Return the causes, or else `safe` or `not judged` with the reason."""
+    found = assess(
+        Fault.parse(fault), [history(run)], [history(base)], has_failed=has_failed, roles=parse_roles(roles)
+    )
+    return " ".join(verdict.cause for verdict in found.verdicts) or str(found.clearance)
