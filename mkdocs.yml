@@ -31,6 +31,7 @@ nav:
       - docs/guides/distributing.md
       - docs/guides/testing-faults.md
       - docs/guides/testing-exploration.md
+      - docs/guides/testing-databases.md
       - docs/guides/testing-containers.md
   - Guides:
       - docs/guides/configuration.md
@@ -66,6 +67,8 @@ nav:
       - docs/reference/metrics.md
       - docs/reference/python-api.md
       - docs/reference/test-brokers.md
+      - docs/reference/exploration.md
+      - docs/reference/exploration-results.md
       - docs/reference/test-server.md
       - docs/reference/schema-registry.md
       - docs/reference/kafka-compatibility.md
@@ -84,6 +87,7 @@ nav:
       - docs/internals/recovery.md
       - docs/internals/data-safety.md
       - docs/internals/bundle-cache.md
+      - docs/internals/exploration.md
       - docs/internals/testing.md
       - docs/internals/adr/README.md
       - SECURITY.md
