@@ -2,7 +2,7 @@ ARG PYTHON=3.13
 
 # The full image has the compiler for the C extension.
 FROM docker.io/library/python:${PYTHON} AS build
-ARG EXTRAS=web,registry
+ARG EXTRAS=web,registry,pkcs12
 WORKDIR /source
 COPY pyproject.toml setup.py constraints.txt README.md LICENSE ./
 COPY src src
@@ -12,12 +12,14 @@ RUN python -m venv --without-pip /opt/barnabas \
 
 FROM docker.io/library/python:${PYTHON}-slim
 COPY --from=build /opt/barnabas /opt/barnabas
-RUN useradd --uid 10001 --user-group barnabas && install -d -o barnabas -g root -m 770 /var/lib/barnabas
+# A new volume takes the owner of its mount point. Compose files for other Kafka images use the last five.
+RUN useradd --uid 10001 --user-group barnabas \
+ && install -d -o barnabas -g root -m 770 /var/lib/barnabas \
+ && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data
 USER 10001
 ENV PATH=/opt/barnabas/bin:$PATH \
     XDG_DATA_HOME=/var/lib \
-    KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:9092 \
-    KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+    BARNABAS_IMAGE=1
 VOLUME /var/lib/barnabas
 EXPOSE 9092
 ENTRYPOINT ["barnabas"]

@@ -1,9 +1,7 @@
 """What any installation must do, with confluent-kafka as the client. installation.py says which one runs."""
 
 import json
-import os
 import re
-import socket
 import time
 from contextlib import ExitStack, closing
 from urllib.parse import urljoin
@@ -201,12 +199,7 @@ def test_the_console_shows_a_topic(start):
 
 
 def test_serve_has_metrics_and_works_with_the_command_line():
-    listener = ["--listen=127.0.0.1:0"]
-    if "BARNABAS_SMOKE_IMAGE" in os.environ:  # its environment advertises port 9092
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            chosen = f"127.0.0.1:{free.getsockname()[1]}"
-        listener = [f"--listen={chosen}", f"--override=advertised.listeners=PLAINTEXT://{chosen}"]
-    with started("serve", "--ephemeral", *listener, "--metrics=0", "--topic=t") as process:
+    with started("serve", "--ephemeral", "--listen=127.0.0.1:0", "--metrics=0", "--topic=t") as process:
         address, metrics = printed(process, r"listening on (\S+)"), printed(process, r"metrics on (\S+)")
         run("produce", "t", "-b", address, stdin="one\ntwo\n")
         assert run("consume", "t", "-b", address, "--from-beginning", "--exit-at-end").stdout == "one\ntwo\n"

@@ -6,10 +6,12 @@ It imports neither click nor rich, because all of this counts towards the startu
 import gc
 import logging
 import os
+import select
 import signal
 import sys
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from barnabas.cli.escaping import visible
@@ -31,6 +33,8 @@ if TYPE_CHECKING:
     from barnabas.web.metrics_process import MetricsProcess
 
 _WEB_LISTENERS = ("metrics.listener", "console.listener", "schema.registry.listener")
+_LOG_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+_STDERR = 2
 _DATA_NAME = "barnabas"
 _PROGRESS_AFTER_S = 1.0
 _PROGRESS_INTERVAL_S = 5.0
@@ -55,7 +59,7 @@ def serve(options: ServeOptions) -> int:
     scratch: str | None = None
     try:
         for number in _stop_signals():
-            signal.signal(number, signal.default_int_handler)
+            signal.signal(number, _interrupt_startup)
         if options.ephemeral:
             scratch = _make_scratch()
         return _serve(options, scratch, cpu_before_s, wall_s)
@@ -142,34 +146,45 @@ def _make_node(settings: "Settings", options: ServeOptions) -> "Broker | Control
 
 def _load_seed(settings: "Settings", options: ServeOptions) -> "Seed | None":
     is_requested = bool(options.topics) or options.seed is not None
-    if not (is_requested or os.environ.get("KAFKA_CREATE_TOPICS")):
+    has_topics = bool(os.environ.get("KAFKA_CREATE_TOPICS"))
+    users = settings.client_passwords if settings.client_passwords and _offers_scram(settings) else {}
+    if not (is_requested or has_topics or users):
         return None
     if settings.is_controller_only or settings.is_clustered:
         why = "needs a standalone broker; in a cluster, use `barnabas topics create`"
         if is_requested:
             raise UsageError(f"{'--topic' if options.topics else '--seed'} {why}")
-        _warn(f"KAFKA_CREATE_TOPICS is ignored: it {why}")
+        if has_topics:
+            _warn(f"KAFKA_CREATE_TOPICS is ignored: it {why}")
+        if users:
+            _warn("in a cluster, KAFKA_CLIENT_USERS is only for PLAIN; SCRAM needs `barnabas users create`")
         return None
     from barnabas.testing.seed import command_topics, load_seed
 
     try:
-        return load_seed(options.seed, command_topics(parse_topics(options.topics), os.environ, 1, _warn))
+        topics = command_topics(parse_topics(options.topics), os.environ, 1, _warn)
+        return load_seed(options.seed, topics, users)
     except ValueError as error:
         raise UsageError(str(error)) from None
 
 
+def _offers_scram(settings: "Settings") -> bool:
+    from barnabas.server.tls_settings import own_or_shared
+
+    return any(
+        listener.security_protocol.has_sasl
+        and "SCRAM" in str(own_or_shared(settings, listener.name, "sasl.enabled.mechanisms"))
+        for listener in settings.listeners
+    )
+
+
 def _apply_seed(broker: "Broker", settings: "Settings", seed: "Seed") -> None:
     from barnabas.base.errors import ApiError
-    from barnabas.server.tls_settings import own_or_shared
     from barnabas.testing.seeding import apply_seed
 
     if seed.acls and broker.services.authorizer is None:
         _warn("the seed's ACLs have no effect without authorizer.class.name")
-    if seed.passwords and not any(
-        one.security_protocol.has_sasl
-        and "SCRAM" in str(own_or_shared(settings, one.name, "sasl.enabled.mechanisms"))
-        for one in broker.addresses
-    ):
+    if seed.passwords and not _offers_scram(settings):
         _warn("the seed's users cannot log in: no listener has a SCRAM mechanism")
     try:
         apply_seed(broker.services, seed, _warn)
@@ -301,12 +316,29 @@ def _stop_on_signals(broker: "Broker | ControllerServer") -> Callable[[], bool]:
             return
         count += 1
         if count > 2:
+            with suppress(OSError):  # the third signal must work even if nobody reads the log
+                if select.select([], [_STDERR], [], 0)[1]:
+                    _log_signal("exiting without a clean shutdown", number)
             os._exit(128 + number)
         broker.stop(now=count == 2)
+        _log_signal("shutting down" if count == 1 else "abandoning the requests in flight", number)
 
     for number in _stop_signals():
         signal.signal(number, stop)
     return lambda: count > 0
+
+
+def _interrupt_startup(number: int, _frame: "FrameType | None") -> None:
+    _log_signal("shutting down", number)
+    raise KeyboardInterrupt
+
+
+def _log_signal(action: str, number: int) -> None:
+    """Log past `sys.stderr`, which is not reentrant: the signal may have interrupted a write to it."""
+    text = f"{action}: received {signal.Signals(number).name}"
+    record = logging.makeLogRecord({"name": "barnabas.server.broker", "levelname": "INFO", "msg": text})
+    with suppress(OSError):  # after SIGHUP the terminal may be gone
+        os.write(_STDERR, f"{logging.Formatter(_LOG_FORMAT).format(record)}\n".encode())
 
 
 def _stop_signals() -> list[int]:
@@ -391,7 +423,7 @@ def _log_to_stderr() -> None:
             return super().formatMessage(record)
 
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(Bounded("%(asctime)s %(levelname)s %(name)s: %(message)s"))
+    handler.setFormatter(Bounded(_LOG_FORMAT))
     logging.basicConfig(level=logging.INFO, handlers=[handler])
 
 

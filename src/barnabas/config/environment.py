@@ -12,7 +12,7 @@ from typing import Final
 from barnabas.config.definitions import BROKER, LISTENER_PREFIX
 from barnabas.config.java_options import system_properties
 from barnabas.config.policy import unknown_reason
-from barnabas.config.sources import ReadText, SettingSource, Values, read_file
+from barnabas.config.sources import ReadText, SettingsError, SettingSource, Values, read_file
 
 _log = logging.getLogger("barnabas.server.settings")
 
@@ -40,6 +40,8 @@ _SECRET_FILES: Final = {
     "KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
     "KAFKA_SSL_TRUSTSTORE_CREDENTIALS": "ssl.truststore.password",
 }
+_USERS: Final = "KAFKA_CLIENT_USERS"
+_PASSWORDS: Final = "KAFKA_CLIENT_PASSWORDS"
 _BITNAMI: Final = SettingSource("default of the Bitnami image")
 
 
@@ -51,6 +53,27 @@ def variable_to_key(variable: str) -> str:
     return re.sub("_{1,3}", lambda run: "._-"[len(run[0]) - 1], rest)
 
 
+def sasl_defaults(passwords: Mapping[str, str], listeners: Collection[str], given: Collection[str]) -> Values:
+    """Return Bitnami's mechanisms, and a PLAIN login module for each SASL listener without one."""
+    found = {"sasl.enabled.mechanisms": ("PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", _BITNAMI)}
+    options = " ".join(f"{_quoted(f'user_{user}')}={_quoted(text)}" for user, text in passwords.items())
+    module = f"org.apache.kafka.common.security.plain.PlainLoginModule required {options};"
+    for listener in listeners:
+        prefix = f"{LISTENER_PREFIX}{listener.lower()}."
+        key = f"{prefix}plain.sasl.jaas.config"
+        if any(name in given for name in (key, f"{prefix}sasl.jaas.config", "sasl.jaas.config", _JAAS_FILE)):
+            _log.warning(
+                "listener %s: PLAIN takes its users from the JAAS settings, not %s", listener, _USERS
+            )
+        else:
+            found[key] = (module, SettingSource(_USERS))
+    return found
+
+
+def _quoted(text: str) -> str:
+    return '"' + re.sub(r'["\\]', r"\\\g<0>", text) + '"'
+
+
 class Environment:
     """Turns environment variables into broker settings, and remembers which ones were not used."""
 
@@ -58,6 +81,7 @@ class Environment:
         self._environ = environ
         self._read_text = read_text
         self.system_properties = system_properties(environ)
+        self.is_image = environ.get("BARNABAS_IMAGE") == "1"
         self._unused = {name for name in environ if name.startswith(_PREFIX)}
         self._is_bitnami = any(
             name.startswith(_BITNAMI_PREFIX) and variable_to_key(name) in BROKER for name in environ
@@ -65,11 +89,17 @@ class Environment:
 
     def values(self) -> Values:
         """Return the broker settings in KAFKA_* variables. KAFKA_X wins over KAFKA_CFG_X, as in Bitnami."""
-        found = {}
+        weaker, stronger = self.layers()
+        return weaker | stronger
+
+    def layers(self) -> tuple[Values, Values]:
+        """Return the broker settings in KAFKA_CFG_* variables, and those in the other variables."""
+        bitnami: Values = {}
+        found: Values = {}
         if jaas := self.system_properties.get(_JAAS_FILE):
             found[_JAAS_FILE] = (jaas[0].lstrip("=").strip("\"'"), jaas[1])
         aliases = _BITNAMI_ALIASES if self._is_bitnami else {}
-        for variable in sorted(self._unused, key=lambda name: (not name.startswith(_BITNAMI_PREFIX), name)):
+        for variable in sorted(self._unused):
             name = aliases.get(variable) or variable_to_key(variable)
             if name not in BROKER and not name.startswith((LISTENER_PREFIX, "config.providers.")):
                 continue
@@ -77,8 +107,9 @@ class Environment:
             if name.endswith(_PEM_KEYS):  # the images pass values through a properties file
                 text = text.replace("\\\n", "").replace("\\n", "\n")
             if text or name not in _UNSET_IF_EMPTY:
-                found[name] = (text, SettingSource(variable))
-        return found
+                layer = bitnami if variable.startswith(_BITNAMI_PREFIX) else found
+                layer[name] = (text, SettingSource(variable))
+        return bitnami, found
 
     def cluster_id(self) -> str | None:
         """Return the cluster id in the environment, if any, to format empty log directories with."""
@@ -134,6 +165,26 @@ class Environment:
             found["ssl.truststore.location"] = trusted or f"{certs}/kafka.truststore.{kind.lower()}"
         return {name: (text, _BITNAMI) for name, text in found.items() if text}
 
+    def client_passwords(self) -> dict[str, str]:
+        """Return user -> password from Bitnami's two lists. Its well-known default password is not used."""
+        if not (self._is_bitnami or self.is_image):
+            return {}
+        users, passwords = (
+            re.findall(r"[^,; \t\r\n]+", self._take_or_read(name)) for name in (_USERS, _PASSWORDS)
+        )
+        if passwords and not users:
+            users = ["user"]
+        if len(users) != len(passwords):
+            raise SettingsError(
+                f"{_USERS} has {len(users)} user(s), but {_PASSWORDS} has {len(passwords)} password(s); "
+                "commas, semicolons and spaces separate them"
+            )
+        if len(set(users)) < len(users):
+            raise SettingsError(f"{_USERS} lists a user twice")
+        if not all(text.isprintable() for text in (*users, *passwords)):
+            raise SettingsError(f"{_USERS} and {_PASSWORDS} must be printable text in UTF-8")
+        return dict(zip(users, passwords, strict=True))
+
     def warn_unused(self) -> None:
         """Log the name, never the value, of each unused KAFKA_* variable and Java security option."""
         for name, (_, source) in self.system_properties.items():
@@ -143,6 +194,10 @@ class Environment:
             if variable in _SECRET_FILES:
                 key = _SECRET_FILES[variable]
                 _log.warning("%s is ignored: it sets %s, but no listener uses TLS", variable, key)
+            elif variable in (_USERS, _PASSWORDS):
+                _log.warning(
+                    "%s is ignored: it needs a SASL listener, set up as in Bitnami's image", variable
+                )
             elif not re.fullmatch(_LAUNCHER, variable):
                 _log.warning("%s is ignored: %s", variable, unknown_reason(variable_to_key(variable)))
 

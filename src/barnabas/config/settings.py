@@ -12,11 +12,12 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from barnabas.config import derived
+from barnabas.config import derived, image
 from barnabas.config.broker_checks import connections_per_ip, static_problems
 from barnabas.config.cluster import check_cluster
 from barnabas.config.definitions import BROKER, LISTENER_PREFIX, ConfigError, broker_definition
-from barnabas.config.environment import Environment
+from barnabas.config.downgrades import downgrade_warnings
+from barnabas.config.environment import Environment, sasl_defaults
 from barnabas.config.listeners import (
     ListenerAddress,
     ListenersError,
@@ -85,7 +86,15 @@ class SettingEntry(NamedTuple):
 class Settings:
     """The broker's effective settings. Getters take Kafka's key and fall back to its default."""
 
-    __slots__ = ("_data_dir", "_parsed", "_provided", "_set", "cluster_id", "system_properties")
+    __slots__ = (
+        "_data_dir",
+        "_parsed",
+        "_provided",
+        "_set",
+        "client_passwords",
+        "cluster_id",
+        "system_properties",
+    )
 
     def __init__(
         self,
@@ -95,6 +104,7 @@ class Settings:
         cluster_id: str | None = None,
         provided: frozenset[str] = frozenset(),
         system_properties: Mapping[str, str] | None = None,
+        client_passwords: Mapping[str, str] | None = None,
     ) -> None:
         """Store settings, which are parsed on first use.
 
@@ -104,7 +114,9 @@ class Settings:
             cluster_id: to format empty log directories with.
             provided: keys whose value came from a config provider.
             system_properties: Java's `-D` options, which may hold secrets.
+            client_passwords: user -> password, from KAFKA_CLIENT_USERS.
         """
+        self.client_passwords = client_passwords or {}
         self.system_properties = system_properties or {}
         self._data_dir = data_dir
         self.cluster_id = cluster_id
@@ -186,6 +198,7 @@ class Settings:
             cluster_id=self.cluster_id,
             provided=self._provided,
             system_properties=self.system_properties,
+            client_passwords=self.client_passwords,
         )
 
     def for_listener(self, listener: str, name: str) -> ConfigValue:
@@ -306,31 +319,28 @@ def load_settings(
     """
     environ, read_text = environ or {}, read_text or read_text_file
     values: Values = {name: (text, BUILT_IN) for name, text in SHIPPED.items()}
-    for path in files:
-        values |= from_file(path, read_text, is_meant_as_key)
     environment = Environment(environ, read_text)
+    if environment.is_image and not files:
+        files = image.mounted_files(read_text)
+    from_files = [from_file(path, read_text, is_meant_as_key) for path in files]
     overridden = from_overrides(overrides)
-    stronger = environment.values() | overridden
-    values |= stronger
+    stronger = [*environment.layers(), overridden]
+    for source in (*from_files, *stronger):
+        values |= source
     is_default = data_dir is not None and data_dir[1] == BUILT_IN
     if "log.dirs" in overridden or (is_default and values.keys() & {"log.dirs", "log.dir"}):
         data_dir = None
+    elif data_dir is not None and is_default and environment.is_image:
+        data_dir = (image.data_dir(data_dir[0], read_text), BUILT_IN)
     if data_dir is not None:
         values.pop("log.dirs", None)
     provided = derived.resolve_values(values, files, environ, read_text)
     directory = None if data_dir is None else derived.set_data_dir(values, *data_dir)
     try:
-        derived.derive_listeners(values)
-        if listen is not None:
-            derived.move_listener(values, listen)
-        if container is not None:
-            derived.add_container_listener(values, *container)
-        protocols = client_protocols(texts_of(values))
+        _set_listeners(values, listen, container, is_image=environment.is_image)
+        passwords = _set_security(values, environment, {name for source in stronger for name in source})
     except ListenersError as error:
         raise _listeners_error(error, provided) from None
-    if tls := [name for name, protocol in protocols.items() if protocol and protocol.has_tls]:
-        values |= {name: given for name, given in environment.tls_values(tls).items() if name not in stronger}
-        values = environment.tls_defaults(values) | values
     _name_assignors(values)
     _check_values(values, provided)
     draft = Settings(values, data_dir=directory)
@@ -344,9 +354,12 @@ def load_settings(
         cluster_id=environment.cluster_id(),
         provided=provided,
         system_properties=texts_of(environment.system_properties),
+        client_passwords=passwords,
     )
     environment.warn_unused()
     _check_listeners(settings, provided)
+    for warning in downgrade_warnings([*from_files, *stronger], values):
+        _log.warning("%s", warning)
     _check_supported(settings)
     _check_groups(settings)
     _check_release(settings)
@@ -360,6 +373,36 @@ def load_settings(
         ):
             _log.warning("%s is above 1: a single node cannot create the topics that use it", key)
     return settings
+
+
+def _set_listeners(
+    values: Values, listen: str | None, container: tuple[str, int] | None, *, is_image: bool
+) -> None:
+    if is_image and listen is None:
+        image.default_listeners(values)
+    derived.derive_listeners(values)
+    if listen is not None:
+        derived.move_listener(values, listen)
+    if is_image:
+        image.default_advertised_listeners(values)
+    if container is not None:
+        derived.add_container_listener(values, *container)
+
+
+def _set_security(values: Values, environment: Environment, stronger: set[str]) -> dict[str, str]:
+    """Apply the images' own TLS and SASL variables, except to `stronger` keys; return user -> password."""
+    protocols = client_protocols(texts_of(values))
+    defaults: Values = {}
+    if tls := [name for name, protocol in protocols.items() if protocol and protocol.has_tls]:
+        values |= {name: given for name, given in environment.tls_values(tls).items() if name not in stronger}
+        defaults |= environment.tls_defaults(values)
+    sasl = [name for name, protocol in protocols.items() if protocol and protocol.has_sasl]
+    passwords = environment.client_passwords() if sasl else {}
+    if passwords:
+        defaults |= sasl_defaults(passwords, sasl, values)
+    for name, default in defaults.items():
+        values.setdefault(name, default)
+    return passwords
 
 
 def _adjust_defaults(values: Values, draft: Settings) -> None:

@@ -36,7 +36,12 @@ from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 META_PROPERTIES: Final = "meta.properties"
 BOOTSTRAP_CHECKPOINT: Final = "bootstrap.checkpoint"
 _FILE_BYTES_MAX: Final = 64 * 1024
-_IGNORED_FILES: Final = frozenset({".lock", "lost+found", META_PROPERTIES + ".tmp", FULL_MARKER})
+PLACEHOLDERS: Final = frozenset(
+    {"lost+found", ".gitkeep", ".keep", ".gitignore", ".DS_Store", "Thumbs.db", "desktop.ini"}
+)
+"""What file systems, version control and file managers leave in a folder that its user considers empty."""
+
+_IGNORED_FILES: Final = PLACEHOLDERS | {".lock", META_PROPERTIES + ".tmp", FULL_MARKER}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,6 +20,7 @@ from barnabas.base.uuids import random_uuid
 from barnabas.metadata.formatting import (
     BOOTSTRAP_CHECKPOINT,
     META_PROPERTIES,
+    PLACEHOLDERS,
     MetaProperties,
     read_meta_properties,
     standalone_quorum,
@@ -109,7 +110,7 @@ def _load(disk: Disk, source: str, node_id: int) -> tuple[MetadataImage, Metadat
 
 
 def _begin(disk: Disk, target: str, controller: MetaProperties) -> None:
-    names = set(disk.list_dir(target) if disk.exists(target) else ()) - {"lost+found"}
+    names = set(disk.list_dir(target) if disk.exists(target) else ()) - PLACEHOLDERS
     earlier = read_meta_properties(disk, f"{target}/{_PENDING}")
     is_repeated = earlier is not None and earlier.cluster_id == controller.cluster_id
     if not names <= ({_PENDING, DIRECTORY_NAME} if is_repeated else {_PENDING}):

@@ -24,7 +24,7 @@ from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataDelta
 from barnabas.net.listener import Listener
 from barnabas.net.reactor import Reactor
-from barnabas.net.tls_config import TlsConfigError
+from barnabas.net.tls_config import ClientAuth, TlsConfigError
 from barnabas.server import component_configs as configs
 from barnabas.server.log_moves import LogMoves
 from barnabas.server.tls_settings import listener_tls, own_or_shared
@@ -152,8 +152,18 @@ class DynamicConfigs:
             try:
                 config = listener_tls(now, address)
                 assert config is not None
+                was_required = tls.config.client_auth is ClientAuth.REQUIRED
                 if tls.renew(config):
                     _log.info("%s: reloaded the key and certificates for new connections", address.name)
+                is_open = (
+                    config.client_auth is not ClientAuth.REQUIRED and not address.security_protocol.has_sasl
+                )
+                if was_required and is_open:
+                    _log.warning(
+                        "a dynamic config replaces a secured listener with an open one: "
+                        "%s admits clients without a certificate",
+                        address.name,
+                    )
             except TlsConfigError as error:
                 if at_startup and _admission(now, address.name) != _admission(self._settings, address.name):
                     raise TlsConfigError(

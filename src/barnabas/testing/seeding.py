@@ -41,8 +41,19 @@ def apply_seed(services: Services, seed: Seed, warn: Callable[[str], None]) -> N
                 salt = secrets.token_bytes(SALT_BYTES)
                 salted = scram.salted(password, salt, ITERATIONS_MIN)
                 records.append(scram.record(user, salted, salt, ITERATIONS_MIN))
+        elif not _has_password(services, user, password):
+            warn(f"user {user} keeps an earlier SCRAM password; change it with `barnabas users create`")
     if records:
         services.controller.commit([VersionedRecord(record) for record in records])
+
+
+def _has_password(services: Services, user: str, password: str) -> bool:
+    for scram in SCRAM.values():
+        if stored := services.controller.image.security.scram_credentials.get((scram.number, user)):
+            salted = scram.salted(password, stored.salt, stored.iterations)
+            if scram.record(user, salted, stored.salt, stored.iterations).stored_key != stored.stored_key:
+                return False
+    return True
 
 
 def _create(services: Services, name: str, topic: Topic, warn: Callable[[str], None]) -> None:

@@ -1,0 +1,114 @@
+"""The image's defaults, Bitnami's users, and the warning about a listener that loses its security."""
+
+import pytest
+
+from barnabas.config.settings import SettingsError, load_settings
+from barnabas.config.sources import BUILT_IN
+
+SASL = "listeners=SASL_PLAINTEXT://:9092\n"
+MUTUAL = "listeners=SSL://:9092\nssl.client.auth=required\n"
+MOUNTED = "/mnt/shared/config/server.properties"
+WARNING = "replaces a secured listener with an open one"
+
+
+def load(mounted=None, *, overrides=(), **variables):
+    def read_text(path):
+        found = (mounted or {}).get(path, FileNotFoundError())
+        if isinstance(found, OSError):
+            raise found
+        return found
+
+    environ = {"BARNABAS_IMAGE": "1"} | {f"KAFKA_{name}": text for name, text in variables.items()}
+    return load_settings(
+        environ=environ, read_text=read_text, overrides=overrides, data_dir=("/own", BUILT_IN)
+    )
+
+
+@pytest.mark.parametrize(
+    ("text", "variables", "bound", "advertised"),
+    [
+        ("", {}, "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://localhost:9092"),
+        (SASL, {}, "SASL_PLAINTEXT://:9092", ""),
+        ("advertised.listeners=SSL://localhost:1", {}, "SSL://0.0.0.0:1", "SSL://localhost:1"),
+        ("", {"CFG_LISTENERS": "PLAINTEXT://:1"}, "PLAINTEXT://:1", ""),
+        ("", {"LISTENERS": "PLAINTEXT://0.0.0.0:1"}, "PLAINTEXT://0.0.0.0:1", "PLAINTEXT://localhost:1"),
+        ("", {"ADVERTISED_LISTENERS": "PLAINTEXT://k:80"}, "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://k:80"),
+        (
+            "",
+            {"ADVERTISED_LISTENERS": "PLAINTEXT://k:19092"},
+            "PLAINTEXT://0.0.0.0:19092,FORWARDED://0.0.0.0:9092",
+            "PLAINTEXT://k:19092,FORWARDED://k:19092",
+        ),
+        (
+            "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
+            {"ADVERTISED_LISTENERS": "PLAINTEXT://k:19092"},
+            "PLAINTEXT://0.0.0.0:9092",
+            "PLAINTEXT://k:19092",
+        ),
+    ],
+)
+def test_the_listeners_of_the_image_are_defaults(text, variables, bound, advertised, caplog):
+    settings = load({MOUNTED: text}, **variables)
+    assert ",".join(map(str, settings.listeners)) == bound
+    assert ",".join(map(str, settings.advertised_listeners)) == advertised
+    assert WARNING not in caplog.text
+
+
+def test_an_unreadable_mounted_file_stops_startup():
+    with pytest.raises(SettingsError, match=f"cannot read {MOUNTED}"):
+        load({MOUNTED: PermissionError()})
+
+
+def test_a_volume_for_another_image_is_used_unless_the_own_directory_has_data():
+    mounted = {"/proc/self/mounts": "/dev/vda /bitnami ext4 rw 0 0\n"}
+    assert load().log_dirs == ["/own"]
+    assert load(mounted).log_dirs == ["/bitnami/kafka/data"]
+    assert load(mounted, LOG_DIRS="/chosen").log_dirs == ["/chosen"]
+    assert load(mounted | {"/own/meta.properties": ""}).log_dirs == ["/own"]
+
+
+@pytest.mark.parametrize(
+    ("text", "later", "culprit"),
+    [
+        (SASL, {"LISTENERS": "PLAINTEXT://:1"}, "KAFKA_LISTENERS"),
+        (SASL, {"LISTENERS": "SSL://:9092"}, "KAFKA_LISTENERS"),
+        (SASL, {"overrides": ["listeners=PLAINTEXT://:9092"]}, "--override"),
+        (SASL, {"overrides": ["listener.security.protocol.map=SASL_PLAINTEXT:PLAINTEXT"]}, "--override"),
+        (
+            "advertised.listeners=SSL://k:1",
+            {"overrides": ["advertised.listeners=PLAINTEXT://k:1"]},
+            "--override",
+        ),
+        ("", {"CFG_LISTENERS": "SSL://:1", "LISTENERS": "PLAINTEXT://:1"}, "KAFKA_LISTENERS"),
+        (
+            "listeners=A://:1\nlistener.security.protocol.map=A:SASL_SSL",
+            {"LISTENER_SECURITY_PROTOCOL_MAP": "A:PLAINTEXT"},
+            "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP",
+        ),
+        (MUTUAL, {"TLS_CLIENT_AUTH": "none"}, "KAFKA_TLS_CLIENT_AUTH"),
+        (MUTUAL, {"overrides": ["listener.name.ssl.ssl.client.auth=requested"]}, "--override"),
+        (MUTUAL, {"LISTENERS": "SASL_SSL://:9092"}, None),
+        (SASL, {"LISTENERS": "SASL_PLAINTEXT://:1,PLAINTEXT://:2"}, None),
+        ("listeners=PLAINTEXT://:1,SSL://:2", {"LISTENERS": "PLAINTEXT://:1"}, None),
+        ("listener.security.protocol.map=wrong", {"LISTENER_SECURITY_PROTOCOL_MAP": "A:SSL"}, None),
+    ],
+)
+def test_a_source_that_opens_a_secured_listener_is_named(text, later, culprit, caplog):
+    load({MOUNTED: text}, **later)
+    named = [line.partition(f" {WARNING}")[0] for line in caplog.messages if WARNING in line]
+    assert named == ([culprit] if culprit else [])
+
+
+@pytest.mark.parametrize(("users", "passwords"), [("a,b", "hunter2"), ("a", ""), ("a,a", "hunter2,x")])
+def test_users_and_passwords_must_pair_up(users, passwords):
+    with pytest.raises(SettingsError, match="KAFKA_CLIENT_USERS") as raised:
+        load({MOUNTED: SASL}, CLIENT_USERS=users, CLIENT_PASSWORDS=passwords)
+    assert "hunter2" not in str(raised.value)
+
+
+def test_passwords_are_not_printed_and_unused_ones_get_a_warning(caplog):
+    settings = load({MOUNTED: SASL}, CLIENT_PASSWORDS="hunter2")
+    assert settings.client_passwords == {"user": "hunter2"}
+    load(CLIENT_PASSWORDS="hunter2")
+    assert "KAFKA_CLIENT_PASSWORDS is ignored: it needs a SASL listener" in caplog.text
+    assert "hunter2" not in f"{list(settings.entries())}{caplog.text}"
