@@ -14,7 +14,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from barnabas.handlers.services import Services
     from barnabas.net.connection import Connection
     from barnabas.net.reactor import Reactor
+    from barnabas.net.tls_context import ListenerTls
     from barnabas.system.cold_reads import ColdReads
     from barnabas.timing.timer_wheel import TimerWheel
 
@@ -59,6 +60,8 @@ class LocalServices:
     timers: TimerWheel
     dispatcher: Dispatcher
     cold_reads: ColdReads | None
+    tls: Mapping[str, ListenerTls] = field(default_factory=dict)
+    disk_space: Callable[[], dict[str, dict[str, int]]] = dict
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]

@@ -17,7 +17,8 @@ _DAMAGED_MAX = 20
 def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     """Return {"ready": bool, "problems": [text], ...}.
 
-    The broker is not ready during shutdown, or with an offline or full directory or a replication problem.
+    The broker is not ready during shutdown, or with an offline or full directory, a replication problem,
+    or a listener whose certificate is not valid.
     """
     services = local.services
     problems = [
@@ -36,10 +37,15 @@ def health(local: LocalServices, _: Mapping[str, Any]) -> dict[str, object]:
     state = local.reactor.state.name.lower()
     if state != "running":
         problems.append(f"the broker is {state}")
+    now_ms = services.clock.wall_ms()
+    is_ready = not problems and all(tls.is_valid(now_ms) for tls in local.tls.values())
+    problems += [
+        f"listener {name}: {text}" for name, tls in local.tls.items() for text in tls.problems(now_ms)
+    ]
     damaged = sorted((services.logs.registry.problems | services.logs.registry.damaged()).items())
     return {
         # One damaged partition must not make a load balancer withhold all the others.
-        "ready": not problems,
+        "ready": is_ready,
         "problems": problems + [f"partition {key} is damaged: {why}" for key, why in damaged[:_DAMAGED_MAX]],
         "damaged_partitions": len(damaged),
         "state": state,

@@ -103,6 +103,12 @@ def _overall(local: LocalServices) -> dict[str, object]:
             "group_commit": _plain(services.logs.registry.group_commit.statistics()),
         },
         "log_directories": [[directory.path, directory.online] for directory in services.logs.directories],
+        "disk_space": local.disk_space(),
+        "certificate_expiry_s": {
+            name: min(certificate.not_after for certificate in tls.chain).timestamp()
+            for name, tls in local.tls.items()
+            if tls.chain
+        },
         "metadata_log": {} if services.replication else _plain(controller.log.statistics()),
         "replication": services.replication.statistics() if services.replication else None,
         "brokers": {

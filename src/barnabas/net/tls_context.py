@@ -10,6 +10,7 @@ from barnabas.net.distinguished_name import subject_of
 from barnabas.net.tls_config import PROTOCOLS, ClientAuth, TlsConfig, TlsConfigError
 from barnabas.net.tls_stores import KeyPem, read_key, read_trusted
 from barnabas.net.tls_usage import is_improper_authority
+from barnabas.net.tls_validity import Validity
 from barnabas.system.file_calls import private_file
 
 _log = logging.getLogger(__name__)
@@ -41,14 +42,18 @@ ssbzSibBsu/6iGtCOGEoXJf//////////wIBAg==
 
 
 class ListenerTls:
-    """A listener's current TLS settings and the context for its new connections."""
+    """A listener's current TLS settings and the context for its new connections.
 
-    __slots__ = ("_stamps", "config", "context")
+    Attributes:
+        chain: the validity of each certificate that the listener presents, its own first.
+    """
+
+    __slots__ = ("_stamps", "chain", "config", "context")
 
     def __init__(self, config: TlsConfig) -> None:
         """Load the stores, or raise TlsConfigError."""
         self.config = config
-        self.context = make_context(config)
+        self.context, self.chain = _load(config)
         self._stamps = _stamps(config)
 
     def check(self, config: TlsConfig) -> None:
@@ -64,9 +69,17 @@ class ListenerTls:
         stamps = _stamps(config)
         if config == self.config and stamps == self._stamps:
             return False
-        self.context = make_context(config)
+        self.context, self.chain = _load(config)
         self.config, self._stamps = config, stamps
         return True
+
+    def problems(self, now_ms: int) -> list[str]:
+        """Describe the presented certificates that are not valid now, or expire soon."""
+        return [text for certificate in self.chain if (text := certificate.problem(now_ms))]
+
+    def is_valid(self, now_ms: int) -> bool:
+        """Whether the listener's own certificate is valid. Clients may not need the rest of its chain."""
+        return not self.chain or self.chain[0].includes(now_ms)
 
 
 def _stamps(config: TlsConfig) -> tuple[tuple[int, int, int] | None, ...]:
@@ -82,14 +95,23 @@ def _stamps(config: TlsConfig) -> tuple[tuple[int, int, int] | None, ...]:
 
 def make_context(config: TlsConfig) -> ssl.SSLContext:
     """Read the stores and return a server's context, or raise TlsConfigError."""
+    return _load(config)[0]
+
+
+def _load(config: TlsConfig) -> tuple[ssl.SSLContext, list[Validity]]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     _set_versions_and_suites(context, config)
-    _load_key(context, read_key(config.keystore, config.key_password))
+    key = read_key(config.keystore, config.key_password)
+    _load_key(context, key)
     if config.client_auth is not ClientAuth.NONE:
         _set_trust(context, config)
     context.verify_mode = _VERIFY[config.client_auth]
-    return context
+    try:
+        return context, [Validity.of(certificate) for certificate in _certificates(key.text)]
+    except ValueError as error:
+        _log.warning("the certificate's expiry cannot be read, so it is not monitored: %s", error)
+        return context, []
 
 
 def make_client_context(config: TlsConfig, *, check_hostname: bool) -> ssl.SSLContext:
@@ -179,10 +201,14 @@ def _set_trust(context: ssl.SSLContext, config: TlsConfig) -> None:
         raise TlsConfigError(f"the trust store cannot be used: {reason}") from None
 
 
+def _certificates(pem: str) -> list[bytes]:
+    return [b64decode(text) for text in re.findall("-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)", pem)]
+
+
 def _proper_certificates(pem: str) -> bytes:
     """Return the certificates in DER. Like Java, skip CAs without basicConstraints; log a warning."""
     kept = []
-    for certificate in map(b64decode, re.findall("-----BEGIN (?:X509 )?CERTIFICATE-----([^-]+)", pem)):
+    for certificate in _certificates(pem):
         if is_improper_authority(certificate):
             _log.warning(
                 "%r is not trusted: an authority needs basicConstraints CA:TRUE", subject_of(certificate)

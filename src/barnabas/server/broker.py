@@ -73,6 +73,7 @@ from barnabas.timing.steps import StepRunner
 from barnabas.timing.timer_wheel import TimerWheel
 
 if TYPE_CHECKING:
+    from barnabas.net.tls_context import ListenerTls
     from barnabas.server.cluster_member import ClusterMember
     from barnabas.server.tiering import Tiering
     from barnabas.storage.repair.log_repair import LogRepair
@@ -83,6 +84,7 @@ STOP_DEADLINE_MS = 5_000
 """How long shutdown waits for requests in flight. Parked requests are completed immediately."""
 
 METADATA_TICK_MS = 5_000
+_CERTIFICATE_CHECK_MS = 5_000
 
 
 class StartError(Exception):
@@ -574,6 +576,8 @@ class Broker:
             timers=self._wheel,
             dispatcher=self._dispatcher,
             cold_reads=self._cold_reads,
+            tls=self._listener_tls(),
+            disk_space=self._space.statistics,
         )
         try:
             self._reactor.add_listener(LocalListener(self.local_socket_path, commands))
@@ -647,6 +651,20 @@ class Broker:
         self._space.start(self._replicas.partitions)
         self._logs.steps = self._steps
         self._run_log_tasks()
+        if self._listener_tls():
+            self._check_certificates([])
+
+    def _listener_tls(self) -> dict[str, ListenerTls]:
+        return {name: tls for name, listener in self._listeners.items() if (tls := listener.traffic.tls)}
+
+    def _check_certificates(self, logged: list[str]) -> None:
+        """Log each problem once: at startup, after a rotation, or when its time comes."""
+        now_ms, listeners = self._clock.wall_ms(), self._listener_tls().items()
+        problems = [f"listener {name}: {text}" for name, tls in listeners for text in tls.problems(now_ms)]
+        self._reactor.call_later(_CERTIFICATE_CHECK_MS, partial(self._check_certificates, problems))
+        for problem in problems:
+            if problem not in logged:
+                _log.warning("%s", problem)
 
     def _every(self, interval_ms: int, task: Callable[[], None]) -> None:
         def run() -> None:

@@ -174,6 +174,18 @@ class DiskSpace:
         if delta.configs_changed:
             self._until_retention_ms = 0
 
+    def statistics(self) -> dict[str, dict[str, int]]:
+        """Return each online directory's space at the last check, if its volume reports any."""
+        return {
+            volume.directory.path: {
+                "free_bytes": volume.free.size_bytes,
+                "total_bytes": volume.total.size_bytes,
+                "full": int(volume.directory.is_full),
+            }
+            for volume in self._volumes
+            if volume.directory.online and 0 < volume.total.size_bytes < reserve.UNLIMITED
+        }
+
     def _is_tight(self) -> bool:
         online = (one for one in self._volumes if one.directory.online)
         return any(one.directory.is_full or not one.free.covers(_TIGHT) for one in online)

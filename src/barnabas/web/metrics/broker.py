@@ -156,6 +156,9 @@ BROKER_ROWS: Final = (
     MetricInfo("barnabas_damaged_logs", "gauge", "Logs that are corrupt or could not be opened."),
     MetricInfo("barnabas_repairs", "counter", "Repairs of a corrupt range, or of a log that was offline."),
     MetricInfo("barnabas_quarantined_bytes", "gauge", "Size of the files that recovery removed from logs."),
+    MetricInfo("barnabas_disk_free_bytes", "gauge", "Usable space on a log directory's volume."),
+    MetricInfo("barnabas_disk_total_bytes", "gauge", "Size of a log directory's volume."),
+    MetricInfo("barnabas_disk_full", "gauge", "1 if a log directory refuses records for lack of space."),
     MetricInfo("barnabas_metadata_log", "gauge", "Metadata log statistics."),
     MetricInfo("barnabas_request_log_lines", "counter", "Lines written to the request log."),
     MetricInfo("barnabas_request_log_dropped", "counter", "Request log lines that could not be written."),
@@ -368,6 +371,9 @@ def _logs(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     directories = {(path,): int(not online) for path, online in statistics["log_directories"]}
     yield single("kafka_log_logmanager_offlinelogdirectorycount", sum(directories.values()))
     yield labelled("kafka_log_logmanager_logdirectoryoffline", directories, "logDirectory")
+    for key in ("free_bytes", "total_bytes", "full"):
+        by_directory = {(path,): space[key] for path, space in statistics.get("disk_space", {}).items()}
+        yield labelled(f"barnabas_disk_{key}", by_directory, "logDirectory")
     yield single("barnabas_damaged_logs", statistics["logs"].get("damaged_logs", 0))
     yield single("barnabas_repairs", statistics["logs"].get("repairs", 0))
     kept = (statistics[of].get("quarantined_bytes", 0) for of in ("logs", "metadata_log"))

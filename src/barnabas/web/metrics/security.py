@@ -14,6 +14,11 @@ SECURITY_ROWS: Final = (
     MetricInfo(
         "barnabas_delegation_tokens", "gauge", "Delegation tokens, including expired ones not yet removed."
     ),
+    MetricInfo(
+        "barnabas_certificate_expiry_timestamp_seconds",
+        "gauge",
+        "Unix time of the earliest expiry in a TLS listener's certificate chain, by listener.",
+    ),
 )
 _METRICS: Final = Catalogue.of(SECURITY_ROWS)
 
@@ -21,6 +26,8 @@ _METRICS: Final = Catalogue.of(SECURITY_ROWS)
 def security_families(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     yield _METRICS.single("barnabas_authorization_denials", statistics.get("denials", 0))
     yield _METRICS.single("barnabas_delegation_tokens", statistics.get("delegation_tokens", 0))
+    expiries = {(name,): time_s for name, time_s in statistics.get("certificate_expiry_s", {}).items()}
+    yield _METRICS.labelled("barnabas_certificate_expiry_timestamp_seconds", expiries, "listener")
     for name, key, unit in (
         ("barnabas_throttled_requests", "throttled", 1),
         ("barnabas_throttle_seconds", "throttled_ms", 1000),
