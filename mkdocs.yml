@@ -36,6 +36,7 @@ nav:
   - Guides:
       - docs/guides/configuration.md
       - docs/guides/command-line.md
+      - docs/guides/single-node.md
       - docs/guides/cluster.md
       - docs/guides/lost-data.md
       - docs/guides/tls.md

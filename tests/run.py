@@ -32,6 +32,8 @@ DEBIAN_PACKAGES = {
     "mvn": "maven",
     "go": "golang-go",
     "kcat": "kcat",
+    "promtool": "promtool",
+    "systemd-analyze": "systemd",
     "ss": "iproute2",
     "lowntfs-3g": "ntfs-3g",
     "chromium": "chromium",
@@ -112,6 +114,7 @@ TOOLCHAINS = (
     Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
     Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
+    Toolchain("the checkers of deploy/", ("server/test_single_node.py",), ("promtool", "systemd-analyze")),
     Toolchain("kcat", ("interop",), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip

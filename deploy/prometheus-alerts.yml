@@ -1,0 +1,80 @@
+# Alerts for brokers that Prometheus scrapes in a job named barnabas. See docs/guides/single-node.md.
+groups:
+  - name: barnabas
+    rules:
+      - alert: BarnabasDown
+        expr: up{job="barnabas"} == 0 or absent(up{job="barnabas"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker does not respond. Read `journalctl -u barnabas`.
+
+      - alert: BarnabasRestarting
+        expr: changes(process_start_time_seconds{job="barnabas"}[30m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: The broker keeps restarting. Its log has the reason for each shutdown.
+
+      - alert: BarnabasDiskLow
+        expr: barnabas_disk_free_bytes / barnabas_disk_total_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of {{ $labels.logDirectory }} has less than 15% free. Lower a retention, or add space.
+
+      - alert: BarnabasDiskFull
+        expr: barnabas_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.logDirectory }} is full and takes no records. Delete a topic, or lower a retention.
+
+      - alert: BarnabasLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A log directory has failed. Check its disk.
+
+      - alert: BarnabasCertificateExpiring
+        expr: barnabas_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate of listener {{ $labels.listener }} expires within 14 days. Renew and reload it.
+
+      - alert: BarnabasCertificateExpired
+        expr: barnabas_certificate_expiry_timestamp_seconds <= time()
+        labels: {severity: critical}
+        annotations:
+          summary: A certificate of listener {{ $labels.listener }} has expired. Renew and reload it.
+
+      - alert: BarnabasCorruptLog
+        expr: barnabas_damaged_logs > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A partition is corrupt and was not repaired. /health/ready names it.
+
+      - alert: BarnabasRepairedLog
+        expr: increase(barnabas_repairs_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The broker has repaired corruption. Its disk may be failing.
+
+      - alert: BarnabasCompactionFailed
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A partition cannot be compacted, so it grows. The broker's log names it.
+
+      - alert: BarnabasTransactionOpen
+        expr: barnabas_transaction_oldest_open_seconds > 1200
+        labels: {severity: warning}
+        annotations:
+          summary: A transaction has blocked read_committed consumers for 20 minutes. Run `barnabas transactions list`.
+
+      - alert: BarnabasConsumerStalled
+        expr: kafka_consumergroup_lag > 0 and changes(kafka_consumergroup_current_offset[5m]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Group {{ $labels.consumergroup }} has lag on {{ $labels.topic }} and makes no progress.

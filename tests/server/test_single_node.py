@@ -1,0 +1,192 @@
+"""What a single node needs in a container or under systemd: users, signals, certificates and alerts."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+import trustme
+import yaml
+from confluent_kafka import KafkaException
+from confluent_kafka.admin import AdminClient
+from prometheus_client.parser import text_string_to_metric_families
+
+from harness.console import Visitor, reserved_port
+from harness.toolchain import ToolchainMissingError
+from harness.waiting import wait_until
+
+ROOT = Path(__file__).parents[2]
+RULES = ROOT / "deploy/prometheus-alerts.yml"
+COMMAND = str(Path(sys.executable).with_name("barnabas"))
+
+
+def program(name):
+    if not shutil.which(name):
+        raise ToolchainMissingError(f"there is no {name}")
+    return name
+
+
+@contextmanager
+def serving(folder, stop=signal.SIGTERM, **variables):
+    """Yield the address of a broker that logs to `folder`/log. It must then stop cleanly."""
+    environ = os.environ | {f"KAFKA_{name}": text for name, text in variables.items()}
+    before = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests themselves may run under nohup
+    with (folder / "log").open("w") as log:
+        line = [COMMAND, "serve", f"--data-dir={folder}/data"]
+        process = subprocess.Popen(line, env=environ, stdout=subprocess.PIPE, stderr=log, text=True)
+    signal.signal(signal.SIGHUP, before)
+    with process:
+        try:
+            first = process.stdout.readline()
+            assert first, (folder / "log").read_text()
+            yield first.split()[-1]
+        finally:
+            process.send_signal(stop)
+            process.communicate()
+    assert process.returncode == 0
+
+
+@pytest.mark.parametrize("stop", [signal.SIGHUP, signal.SIGTERM])
+def test_a_folder_with_placeholders_is_formatted_and_a_shutdown_logs_its_signal(tmp_path, stop):
+    (tmp_path / "data").mkdir()
+    for name in (".gitkeep", ".DS_Store"):
+        (tmp_path / "data" / name).touch()
+    with serving(tmp_path, stop, LISTENERS="PLAINTEXT://127.0.0.1:0"):
+        pass
+    assert f"shutting down: received {stop.name}\n" in (tmp_path / "log").read_text()
+    assert (tmp_path / "data/.gitkeep").exists()
+    subprocess.run([COMMAND, "doctor", tmp_path / "data"], check=True)
+
+
+def test_bitnamis_users_log_in_with_each_mechanism(tmp_path):
+    def brokers(mechanism, user, password, timeout_s=60):
+        config = {"bootstrap.servers": address, "security.protocol": "SASL_PLAINTEXT"}
+        client = AdminClient(
+            config | {"sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": password}
+        )
+        return len(client.list_topics(timeout=timeout_s).brokers)
+
+    odd = 'q"\\n${x}=ü'
+    variables = {"CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0", "CLIENT_USERS": "a; b@c"}
+    with serving(tmp_path, CLIENT_PASSWORDS=f"first,{odd}", **variables) as address:
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
+            assert brokers(mechanism, "a", "first") == brokers(mechanism, "b@c", odd) == 1
+        with pytest.raises(KafkaException):
+            brokers("PLAIN", "user", "bitnami", 1)
+    assert "would not accept" not in (tmp_path / "log").read_text()
+    with serving(tmp_path, CLIENT_PASSWORDS=f"second,{odd}", **variables) as address:
+        assert brokers("PLAIN", "a", "second") == 1
+    assert re.findall(r"user (\S+) keeps an earlier SCRAM password", (tmp_path / "log").read_text()) == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("days", "status", "problem"),
+    [((-90, -1), 503, "expired at"), ((1, 90), 503, "is not valid before"), ((-90, 3), 200, "expires soon")],
+)
+def test_a_certificates_problem_is_reported_until_it_is_rotated(tmp_path, days, status, problem):
+    def issue(*days):
+        first, last = (datetime.now(UTC).replace(microsecond=0) + timedelta(count) for count in days)
+        issued = trustme.CA().issue_cert("localhost", not_before=first, not_after=last)
+        issued.private_key_and_cert_chain_pem.write_to_path(store)
+        return last.timestamp()
+
+    def metrics():
+        families = text_string_to_metric_families(visitor("/metrics")[1])
+        return {sample.name: sample.value for family in families for sample in family.samples}
+
+    store = str(tmp_path / "broker.pem")
+    expiry_s = issue(*days)
+    variables = {"LISTENERS": "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", "SSL_KEYSTORE_TYPE": "PEM"}
+    with (
+        reserved_port() as port,
+        serving(
+            tmp_path, METRICS_LISTENER=f"127.0.0.1:{port}", SSL_KEYSTORE_LOCATION=store, **variables
+        ) as address,
+    ):
+        visitor = Visitor(f"127.0.0.1:{port}")
+        wait_until(lambda: visitor("/health")[0] == 200, "the metrics listener")
+        code, body = visitor("/health/ready")
+        assert (code, problem in body) == (status, True)
+        assert re.search(f"WARNING .* listener SSL: .* {problem}", (tmp_path / "log").read_text())
+        found = metrics()
+        assert found["barnabas_certificate_expiry_timestamp_seconds"] == expiry_s
+        assert 0 < found["barnabas_disk_free_bytes"] < found["barnabas_disk_total_bytes"]
+        assert found["barnabas_disk_total_bytes"] == shutil.disk_usage(tmp_path).total
+        assert found["process_start_time_seconds"] > found["barnabas_disk_full"] == 0
+
+        expiry_s = issue(-1, 1 if status == 200 else 20_000)  # short-lived, or with a four-digit year
+        change = f"--set=listener.name.ssl.ssl.keystore.location={store}"
+        subprocess.run([COMMAND, "configs", "alter", "brokers", "1", change, "-b", address], check=True)
+        code, body = visitor("/health/ready")
+        assert (code, json.loads(body)["problems"]) == (200, [])
+        assert metrics()["barnabas_certificate_expiry_timestamp_seconds"] == expiry_s
+
+
+@pytest.mark.interop
+def test_the_unit_is_valid_and_restarts_after_a_clean_exit(tmp_path):
+    text = (ROOT / "deploy/barnabas.service").read_text()
+    assert "\nRestart=always\n" in text
+    unit = tmp_path / "barnabas.service"
+    unit.write_text(text.replace("/opt/barnabas/current/bin/barnabas", f'"{COMMAND}"'))
+    done = subprocess.run(
+        [program("systemd-analyze"), "verify", unit], capture_output=True, text=True, check=True
+    )
+    assert unit.name not in done.stdout + done.stderr
+
+
+HEALTHY = {
+    "up": "1x30",
+    "process_start_time_seconds": "1x15 2x14",
+    "barnabas_disk_free_bytes": "50x30",
+    "barnabas_disk_total_bytes": "100x30",
+    "barnabas_disk_full": "0x30",
+    "kafka_log_logmanager_offlinelogdirectorycount": "0x30",
+    "barnabas_certificate_expiry_timestamp_seconds": "2000000x30",
+    "barnabas_damaged_logs": "0x30",
+    "barnabas_repairs_total": "1x30",
+    "kafka_log_logcleanermanager_uncleanable_partitions_count": "0x30",
+    "barnabas_transaction_oldest_open_seconds": "30x30",
+    "kafka_consumergroup_lag": "5x30",
+    "kafka_consumergroup_current_offset": "0+1x30",
+}
+FAULTS = {
+    "BarnabasDown": {"up": "0x30"},
+    "BarnabasRestarting": {"process_start_time_seconds": "0+60x30"},
+    "BarnabasDiskLow": {"barnabas_disk_free_bytes": "14x30"},
+    "BarnabasDiskFull": {"barnabas_disk_full": "1x30"},
+    "BarnabasLogDirectoryOffline": {"kafka_log_logmanager_offlinelogdirectorycount": "1x30"},
+    "BarnabasCertificateExpiring": {"barnabas_certificate_expiry_timestamp_seconds": "1000000x30"},
+    "BarnabasCertificateExpired": {"barnabas_certificate_expiry_timestamp_seconds": "60x30"},
+    "BarnabasCorruptLog": {"barnabas_damaged_logs": "1x30"},
+    "BarnabasRepairedLog": {"barnabas_repairs_total": "0x15 1x14"},
+    "BarnabasCompactionFailed": {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x30"},
+    "BarnabasTransactionOpen": {"barnabas_transaction_oldest_open_seconds": "0+60x30"},
+    "BarnabasConsumerStalled": {"kafka_consumergroup_current_offset": "7x30"},
+}
+
+
+@pytest.mark.interop
+@pytest.mark.timeout(600)
+def test_each_alert_fires_for_its_fault_alone(tmp_path):
+    def case(alerts, series):
+        inputs = [{"series": f'{name}{{job="barnabas"}}', "values": text} for name, text in series.items()]
+        expected = [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts]
+        query = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "30m"}
+        return {"input_series": inputs, "promql_expr_test": [query | {"exp_samples": expected}]}
+
+    assert [rule["alert"] for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]] == list(FAULTS)
+    documented = set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
+    assert HEALTHY.keys() - documented <= {"up", "process_start_time_seconds"}
+    cases = [case([], HEALTHY), *(case([name], HEALTHY | fault) for name, fault in FAULTS.items())]
+    (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))
+    config = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/single-node.md").read_text())[1]
+    (tmp_path / "config.yml").write_text(config.replace("/etc/prometheus/barnabas-alerts.yml", str(RULES)))
+    for arguments in (["check", "config", "config.yml"], ["test", "rules", "cases.yml"]):
+        subprocess.run([program("promtool"), *arguments], cwd=tmp_path, check=True)
