@@ -283,6 +283,20 @@ def conda_program(package: str, program: str) -> Path:
     return target / "bin" / program
 
 
+def promtool() -> str:
+    """Return promtool, which conda-forge lacks. Debian's package is only unpacked, so it starts no server."""
+    target = cache_dir() / "debian-promtool"
+    search = os.pathsep.join([os.environ["PATH"], f"{target}/usr/bin"])
+    with _locked(target.name):
+        if not shutil.which("promtool", path=search) and shutil.which("apt-get"):
+            target.mkdir(exist_ok=True)
+            script = "(apt-get download promtool || apt-get download prometheus) && dpkg -x prom*.deb ."
+            _build(["sh", "-c", script], target)
+    if found := shutil.which("promtool", path=search):
+        return found
+    raise ToolchainMissingError("there is no promtool, which comes with Prometheus")
+
+
 def chromium() -> str:
     for name in ("chromium", "chromium-browser", "google-chrome"):
         if found := shutil.which(name):

@@ -32,7 +32,6 @@ DEBIAN_PACKAGES = {
     "mvn": "maven",
     "go": "golang-go",
     "kcat": "kcat",
-    "promtool": "promtool",
     "systemd-analyze": "systemd",
     "ss": "iproute2",
     "lowntfs-3g": "ntfs-3g",
@@ -114,7 +113,7 @@ TOOLCHAINS = (
     Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
     Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
-    Toolchain("the checkers of deploy/", ("server/test_single_node.py",), ("promtool", "systemd-analyze")),
+    Toolchain("systemd-analyze", ("server/test_single_node.py",), ("systemd-analyze",)),
     Toolchain("kcat", ("interop",), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip

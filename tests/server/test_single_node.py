@@ -19,18 +19,12 @@ from confluent_kafka.admin import AdminClient
 from prometheus_client.parser import text_string_to_metric_families
 
 from harness.console import Visitor, reserved_port
-from harness.toolchain import ToolchainMissingError
+from harness.toolchain import ToolchainMissingError, promtool
 from harness.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 RULES = ROOT / "deploy/prometheus-alerts.yml"
 COMMAND = str(Path(sys.executable).with_name("barnabas"))
-
-
-def program(name):
-    if not shutil.which(name):
-        raise ToolchainMissingError(f"there is no {name}")
-    return name
 
 
 @contextmanager
@@ -131,13 +125,13 @@ def test_a_certificates_problem_is_reported_until_it_is_rotated(tmp_path, days, 
 
 @pytest.mark.interop
 def test_the_unit_is_valid_and_restarts_after_a_clean_exit(tmp_path):
+    if not shutil.which("systemd-analyze"):
+        raise ToolchainMissingError("there is no systemd-analyze")
     text = (ROOT / "deploy/barnabas.service").read_text()
     assert "\nRestart=always\n" in text
     unit = tmp_path / "barnabas.service"
     unit.write_text(text.replace("/opt/barnabas/current/bin/barnabas", f'"{COMMAND}"'))
-    done = subprocess.run(
-        [program("systemd-analyze"), "verify", unit], capture_output=True, text=True, check=True
-    )
+    done = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=True)
     assert unit.name not in done.stdout + done.stderr
 
 
@@ -179,7 +173,11 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
         inputs = [{"series": f'{name}{{job="barnabas"}}', "values": text} for name, text in series.items()]
         expected = [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts]
         query = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "30m"}
-        return {"input_series": inputs, "promql_expr_test": [query | {"exp_samples": expected}]}
+        return {
+            "interval": "1m",
+            "input_series": inputs,
+            "promql_expr_test": [query | {"exp_samples": expected}],
+        }
 
     assert [rule["alert"] for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]] == list(FAULTS)
     documented = set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
@@ -189,4 +187,4 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
     config = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/single-node.md").read_text())[1]
     (tmp_path / "config.yml").write_text(config.replace("/etc/prometheus/barnabas-alerts.yml", str(RULES)))
     for arguments in (["check", "config", "config.yml"], ["test", "rules", "cases.yml"]):
-        subprocess.run([program("promtool"), *arguments], cwd=tmp_path, check=True)
+        subprocess.run([promtool(), *arguments], cwd=tmp_path, check=True)
