@@ -27,7 +27,7 @@ SERVICES = {
     "python": ("plain correct", "plain ignores_delivery"),
     "go": ("correct", "commits_first"),
 }
-TARGET = 0.5
+TARGET = 1.0
 
 
 class Result(NamedTuple):
@@ -58,7 +58,7 @@ def explore(source: Path, language: str, service: str) -> Result:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", default="b98008d3")
+    parser.add_argument("--release", default="4ddc44d9")
     parser.add_argument("--jobs", type=int, default=4)
     parser.add_argument("--mode", choices=bug_collection.MODES, default="restarted")
     parser.add_argument("languages", nargs="*", default=list(SERVICES))

@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, json_rpc
+from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, Service, json_rpc
 from barnabas.testing.control import Control, error_type
 from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS
 from barnabas.testing.schemas import Schemas
@@ -117,6 +117,7 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
     for name in (*APPLICATION_KINDS, *(f"add_{kind}" for kind in INPUT_KINDS)):
         call(f"faults.{name}", topic="unused", **({"input": "unread"} if name == "refuse_alone" else {}))
     assert (call("report").count("hit(s)"), call("committed_offsets", group="none")) == (19, {})
+    check_the_methods_for_services(call)
     call("faults.clear")
     call("faults.advance_clock", seconds=1)
     call("clear_report")
@@ -141,12 +142,31 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
     check_covers_the_api_and_is_documented(called)
 
 
+def check_the_methods_for_services(call):
+    call("faults.redeliver", topic="unused")
+    for name in ("hold_calls", "fail_calls", "fail_call", "drop_call_response"):
+        call(f"faults.{name}", target=name)
+    begun = call("begin_call", target="drop_call_response", request="INSERT")
+    call("end_call", call=begun["call"])
+    call("declare_service", groups=["g"])
+    assert (begun["action"], call("settle"), call("is_explored")) == ("drop_response", None, False)
+    assert call("proxy", address=f"http://localhost:{call('port')}/a").startswith("http://127.0.0.1:")
+    service = call("service", command=["sleep", "100"])
+    for name in ("kill", "restart", "stop"):
+        call(f"service.{name}", **service)
+        assert (call("service.is_running", **service), call("service.output", **service)) == (
+            name == "restart",
+            "",
+        )
+
+
 def check_covers_the_api_and_is_documented(called):
     owners = {
         KafkaBroker: "",
         KafkaCluster: "",
         Node: "",
         Faults: "faults.",
+        Service: "service.",
         Rule: "rule.",
         Schemas: "schemas.",
     }

@@ -105,7 +105,7 @@ def test_a_malformed_fault_is_refused(text):
 @pytest.mark.parametrize(
     ("runs", "verdict", "is_blamed"),
     [
-        ("hit", "safe: the test passed", False),
+        ("hit", "not judged: its history is incomplete", False),
         ("missed", "not judged: the fault met no request", False),
         ("hit-fails hit-fails control", "BROKE IT\n    one\n    two\n  Replay: again", True),
         ("hit-fails hit", "not judged: a second run did not repeat", False),

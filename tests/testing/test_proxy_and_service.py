@@ -12,6 +12,8 @@ import pytest
 
 from barnabas.client import groups
 from barnabas.testing import KafkaBroker, StartupError
+from barnabas.testing.events import Event
+from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.processes import wait_while
 from barnabas.testing.proxy import split_address
@@ -143,6 +145,22 @@ def test_a_history_has_no_payload(broker, echo, tmp_path):
     text = (tmp_path / "history").read_text()
     event = json.loads(text.splitlines()[0])
     assert (event["kind"], event["target"], event["count"], "secret" in text) == ("called", "db", 8, False)
+
+
+def test_health_checks_and_logins_are_background_and_a_commit_after_a_write_is_not(broker, echo, tmp_path):
+    def converse(*requests):
+        with connect(address) as connection:
+            for request in requests:
+                connection.sendall(request)
+                connection.recv(100)
+
+    trial, address = Trial("", broker, None, tmp_path / "history"), broker.proxy(echo.address)
+    converse(b"hello", b"nonce 1", b"SELECT 1", b"COMMIT")
+    broker._note(Event(kind="delivered"))
+    converse(b"hello", b"nonce 2", b"INSERT ann", b"COMMIT", b"SELECT 1", b"COMMIT")
+    trial.finish()
+    calls = History.parse((tmp_path / "history").read_text()).of("called")
+    assert [call.offset for call in calls[4:]] == [0, 0, 1, 2, 0, 0]
 
 
 CONSUMER = """

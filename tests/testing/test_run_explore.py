@@ -69,7 +69,7 @@ def test_an_exploration_failure_is_shown_with_a_command_that_replays_it(tmp_path
     done = shell(tmp_path, f"barnabas run {options} {REQUESTS} --explore-budget 2 python 'my app.py' bug")
     replay = f"barnabas run {options} --fault drop_response:Produce -- python 'my app.py' bug"
     for text in (
-        "[1/2] drop_request:Produce: safe: the test passed, and no output is missing\n"
+        "[1/2] drop_request:Produce: safe: nothing is lost, each effect happens once\n"
         "explore: [2/2] drop_response:Produce: BROKE IT\n",
         "    first line\n",
         "    stored at offset 1\n",
@@ -142,8 +142,8 @@ def test_exploration_finds_a_bug_after_a_restart_and_accepts_it_once_known(tmp_p
     accept = f"--explore-accept {found[0]} --explore-accept 'restart:Produce*' --explore-accept rebalance"
     done = shell(tmp_path, f"barnabas run --explore {accept} python app.py")
     for text in (
-        "2 accepted fault(s) also broke it",
-        "--explore-accept rebalance matched no finding",
+        "accepted: drop_response:Produce\nexplore: accepted: restart:Produce",
+        "accepting rebalance matched no finding",
         "not explored: requests that get no faults: Metadata",
     ):
         assert (done.returncode, text in done.stdout) == (0, True), done.stdout

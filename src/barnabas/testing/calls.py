@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from barnabas.testing.journal import Journal
 
 _KEPT_MAX: Final = 10_000
+_LOGIN_CALLS_MAX: Final = 6
 _KILL_WAIT_S: Final = 1
 """A service that is to be killed at a call must not first see its connection close."""
 
@@ -35,6 +36,8 @@ class Call:
     Attributes:
         number: among the work calls to its target; 0 for a background call.
         is_new: its request was not seen before the first delivery.
+        opening: for one of a connection's first calls, the hash of its first request and the sizes of the
+            others so far. Logins have the same opening, although each has a random nonce.
         fault: the one that hit it.
     """
 
@@ -42,6 +45,7 @@ class Call:
     target: str
     number: int = 0
     is_new: bool = False
+    opening: tuple[object, ...] = ()
     size_bytes: int = 0
     fault: CallFault | None = None
     digest: hashlib.blake2b = field(default_factory=lambda: hashlib.blake2b(digest_size=4))
@@ -94,7 +98,7 @@ class Calls:
         self._rules: list[_Installed] = []
         self._ids = count(1)
         self._in_flight: dict[int, Call] = {}
-        self._background: dict[tuple[str, bytes], None] = {}
+        self._background: dict[tuple[object, ...], None] = {}
         self._work: Counter[str] = Counter()
         self.journal: Journal | None = None
         self.is_recording = False
@@ -134,16 +138,19 @@ class Calls:
     def is_holding(self) -> bool:
         return any(installed.is_lasting and installed.kind.outcome == "pass" for installed in self._rules)
 
-    def begin(self, target: str, request: bytes, *, is_write: bool = False) -> Call:
+    def begin(
+        self, target: str, request: bytes, *, previous: Call | None = None, is_write: bool = False
+    ) -> Call:
         """Register a call, and wait while it is held. Unless its outcome is `fail`, `end` must follow.
 
         Args:
-            is_write: it is work even if its request was seen before, as a COMMIT after a new statement is.
+            previous: the call before it on the same connection.
+            is_write: it is work even if its request was seen before.
         """
         with self._changed:
             call = Call(id=next(self._ids), target=target)
             call.add(request)
-            self._classify(call, is_write)
+            self._classify(call, previous, is_write)
             if hit := next((installed for installed in self._rules if installed.fires(call)), None):
                 call.fault = hit.kind
                 hit.state["hits"] += 1
@@ -159,15 +166,21 @@ class Calls:
             keep(self._in_flight, call.id, call, _KEPT_MAX)
             return call
 
-    def _classify(self, call: Call, is_write: bool) -> None:
+    def _classify(self, call: Call, previous: Call | None, is_write: bool) -> None:
         if not (self.journal and self.is_recording):
             return
         request = call.target, call.digest.digest()
+        if previous is None:
+            call.opening = request
+        elif previous.opening and len(previous.opening) <= _LOGIN_CALLS_MAX:
+            call.opening = (*previous.opening, call.size_bytes)
         if not self.journal.has_delivery():
             keep(self._background, request, None, _KEPT_MAX)
+            keep(self._background, call.opening or request, None, _KEPT_MAX)
             return
-        call.is_new = request not in self._background
-        if call.is_new or is_write:
+        call.is_new = request not in self._background and call.opening not in self._background
+        may_commit = previous is not None and previous.is_new
+        if call.is_new or may_commit or is_write:
             self._work[call.target] += 1
             call.number = self._work[call.target]
 

@@ -73,18 +73,18 @@ class _Relay:
         _shut_down(self._server)
 
     def _forward_requests(self) -> None:
-        follows_new_request = False
+        previous = None
         try:
             while data := self._client.recv(_CHUNK_BYTES):
                 with self._lock:
                     if call := self._call:
                         call.add(data)
                 if call is None:
-                    call = self._calls.begin(self._target, data, is_write=follows_new_request)
+                    call = self._calls.begin(self._target, data, previous=previous)
                     if call.outcome == "fail":
                         self._cut()
                         return
-                    self._call, follows_new_request = call, call.is_new
+                    self._call = previous = call
                 self._server.sendall(data)
             _shut_down(self._server, socket.SHUT_WR)
         except OSError:  # the server's last response may still be on its way to the client

@@ -71,7 +71,7 @@ class FaultRule:
     seed: int = 0
     count: int | None = None
     input: str | None = None
-    from_record: int = 0
+    from_record: int | None = None
     target: str | None = None
     only: str | None = None
 
@@ -83,7 +83,8 @@ class FaultRule:
         if self.times is not None:
             check_number("times", self.times, 1, whole=True)
         check_number("after", self.after, 0, whole=True)
-        check_number("from_record", self.from_record, 0, 2**63, whole=True)
+        if self.from_record is not None:
+            check_number("from_record", self.from_record, 0, 2**63, whole=True)
         check_number("seed", self.seed, -(2**64), 2**64, whole=True)
         check_number("probability", self.probability, 0, 1)
         if not all(

@@ -204,13 +204,14 @@ SECOND = "call b, call C, commit 2"
         ("drop_call_response", f"call a, drop C, call a, call C, commit 1, {SECOND}", False, "safe"),
         ("hold_calls", "commit 1, hold a, call a, call C, commit 2, call b, call C", False, "early_commit"),
         ("hold_calls", "call a, call C, commit 1, hold b, commit 2, call b, call C", False, "early_commit"),
+        ("hold_calls", "call a, call C, commit 2, hold b, call b, call C", False, "early_commit"),
         ("hold_calls", f"hold a, call a, call C, commit 1, {SECOND}, call x", False, "safe"),
         ("hold_calls", f"commit 1, hold a, call a, call C, {SECOND}", False, "safe"),
     ],
     ids=[
         "gives up", "exits", "dead letter", "stops", "outlasts the test", "retries, and a mock objects",
         "reconnects and skips", "health check", "inserts twice", "upserts", "commits first",
-        "automatic commit", "tidies up", "filters the first record",
+        "automatic commit", "commits the whole poll", "tidies up", "filters the first record",
     ],
 )  # fmt: skip
 def test_calls_are_effects(fault, run, has_failed, expected):

@@ -15,6 +15,9 @@ from barnabas.testing.kinds import (
     REQUIRED,
     Argument,
     Backlog,
+    CallFault,
+    Crash,
+    Deploy,
     FaultKind,
     NoFault,
     OddInput,
@@ -23,12 +26,11 @@ from barnabas.testing.name_patterns import pattern_of
 
 _METHODS: Final = {action: kind for action, kind in ALL_KINDS.items() if kind.explored_as}
 
-APPLICATION_KINDS: Final = tuple(
-    dict.fromkeys(
-        kind.explored_as for kind in _METHODS.values() if not (kind.is_retried or kind.changes_input)
-    )
-)
-"""Faults that no client absorbs, in the order in which exploration tries them."""
+APPLICATION_KINDS: Final = tuple(action for action, kind in ACTIONS.items() if kind.explored_as == action)
+"""The broker's faults that no client absorbs, in the order in which exploration tries them."""
+
+SERVICE_KINDS: Final = tuple(kind.explored_as for kind in (CallFault, Crash, Deploy, Backlog))
+"""Those that need a proxy or a declared service."""
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
 """Input that a topic's contract may rule out, with its description."""

@@ -11,7 +11,7 @@ from typing import Final
 
 from barnabas.testing.events import POLLING, Event
 from barnabas.testing.exploration import request_plan
-from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS, Fault
+from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS, SERVICE_KINDS, Fault
 from barnabas.testing.exploration.history import NO_GROUP, History
 from barnabas.testing.exploration.ledger import Ledger
 from barnabas.testing.exploration.placement import PLACEMENTS, Reader, Sites, group_filter
@@ -20,7 +20,7 @@ from barnabas.testing.exploration.verdicts import base_ledger
 from barnabas.testing.kinds import REQUESTS, NoFault, RebalanceMidBatch
 from barnabas.testing.name_patterns import DECLARED_SERVICE
 
-DEFAULT_KINDS: Final = (*APPLICATION_KINDS, REQUESTS)
+DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, REQUESTS)
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
 _HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
@@ -271,7 +271,9 @@ def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]
             yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
     if history.of("stalled", "still working"):
         yield "a backlog, and whether the service goes on, because it keeps some lag without a fault too"
-    if history.of("called") and not roles.targets:
+    if roles.has_listener and not roles.readers:
+        yield "calls, a crash and a deploy, because the service has no input in Kafka"
+    elif history.of("called") and not roles.targets:
         yield "calls, because none of them followed the delivery of a record"
     if not scope.is_explicit:
         yield from _spared_by_inference(base, scope)

@@ -226,7 +226,7 @@ class _Search:
             if not any(self.scope.spares(hit, base) for base in self.baselines)
         }
         shared = found.clearance
-        if shared.is_safe:
+        if shared.is_safe and len(hits) > 1:
             shared = shared._replace(
                 reason=f"{shared.reason}, in one run with {len(hits) - 1} other fault(s)"
             )

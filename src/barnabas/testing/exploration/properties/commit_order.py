@@ -42,6 +42,8 @@ def _check_account(run: Ledger, base: Ledger, account: Account, expected: Accoun
         return replace(found, is_habit=not is_disturbed)
     if any(row.lacks_effect for row, _ in account.consumed):
         return Unknown(f"a committed record has no output of its own in {run.name(account.sink)}")
+    if account.is_calls and _first_after_all_commits(run, account):
+        return Unknown(f"a call to {account.sink} follows the last commit, but may only tidy up")
     return Holds()
 
 
@@ -124,14 +126,13 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 
 
 def _about_calls(run: Ledger, account: Account, late: Event, last_commit: Event) -> Verdict | None:
-    """A call after the last commit may only tidy up, unless the first commit too came before any call."""
+    """A call after the last commit may only tidy up, so it counts only if the fault was aimed at it.
+
+    It also counts if the first commit too came before any call.
+    """
     row, commit = account.consumed[0]
     if account.effects and account.effects[0].number < commit.number:
-        if not account.holds or account.holds[0].number > last_commit.number:
-            return None
-        if any(
-            account.holds[0].offset == call.offset for call in account.effects if call.number < late.number
-        ):
+        if not account.holds or account.holds[0].offset < late.offset:
             return None
         row, commit = [pair for pair in account.consumed if pair[1].number <= last_commit.number][-1]
     attempts = sorted((*account.effects, *account.failures), key=lambda call: call.number)
