@@ -31,7 +31,7 @@ def build(version: str, bundles: Sequence[Bundle]) -> Files:
     files = libraries.sources("java", version, bundles)
     sources = {name.removeprefix(_SOURCES): text for name, text in files.items() if name.startswith(_SOURCES)}
     jars = {"": _compile(files) | _meta(libraries.licenses()), "-sources": sources}
-    built = _artifact(LIBRARY, version, _library_pom(files["pom.xml"], version, bundles), jars)
+    built = _artifact(LIBRARY, version, _library_pom(version, bundles), jars)
     for bundle in bundles:
         content = {f"barnabas/{bundle.archive.name}": bundle.archive.read_bytes()} | libraries.licenses(
             bundle
@@ -57,7 +57,7 @@ def _compile(files: Files) -> Files:
                 (Path(scratch) / name).parent.mkdir(parents=True, exist_ok=True)
                 (Path(scratch) / name).write_bytes(content)
             run(*_maven(), "--batch-mode", "--quiet", "-Dmaven.test.skip", "package", cwd=Path(scratch))
-            shutil.copy(next(Path(scratch).glob("target/*.jar")), folder / "library.jar")
+            shutil.copy(next(Path(scratch).glob(f"target/{LIBRARY}-*.jar")), folder / "library.jar")
 
     inputs = [hashlib.sha256(libraries.as_zip(files)).hexdigest()]
     with zipfile.ZipFile(cached("java", inputs, fill) / "library.jar") as jar:
@@ -71,13 +71,8 @@ def _maven() -> list[str | Path]:
     return ["mvn"] if found and int(found[1]) >= 17 else [*conda.tools("maven", "openjdk=17"), "mvn"]
 
 
-def _library_pom(source: bytes, version: str, bundles: Sequence[Bundle]) -> str:
-    """Return the POM's body: the dependencies that users need, and the profiles with the bundles."""
-    needed = [
-        [one.findtext(f"{{*}}{field}", "") for field in ("groupId", "artifactId", "version")]
-        for one in ElementTree.fromstring(source).iterfind("{*}dependencies/{*}dependency")
-        if one.find("{*}scope") is None
-    ]
+def _library_pom(version: str, bundles: Sequence[Bundle]) -> str:
+    """Return the POM's body. The bundles are its only dependencies, so a project can pin nothing else."""
 
     def profile(name: str, activation: str, chosen: Sequence[Bundle]) -> str:
         dependencies = _dependencies([(GROUP, _name(bundle), version) for bundle in chosen])
@@ -90,7 +85,7 @@ def _library_pom(source: bytes, version: str, bundles: Sequence[Bundle]) -> str:
             bundle.target.name, f"<os>{_SYSTEMS[bundle.target.os]}<arch>{arch}</arch></os>", [bundle]
         )
     own_license = "<licenses><license><name>Apache-2.0</name></license></licenses>"
-    return f"{own_license}{_dependencies(needed)}<profiles>{profiles}</profiles>"
+    return f"{own_license}<profiles>{profiles}</profiles>"
 
 
 def _coordinates(group: str, artifact: str, version: str) -> str:
