@@ -3,57 +3,21 @@
 import re
 import shutil
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
 from harness import toolchain
 from harness.console import reserved_port
-from harness.libraries import ROOT, Clone
+from harness.libraries import ROOT
+from tests.clients.java_projects import ONE_FAULT, PROJECTS, spring_project
 
-PROJECTS = Path(__file__).with_name("projects")
 RECIPES = (ROOT / "docs/guides/testing-containers.md").read_text()
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
 
 
-@pytest.fixture(scope="module")
-def clone(tmp_path_factory):
-    return Clone.at(tmp_path_factory.mktemp("a clone"))
-
-
-@pytest.fixture(scope="module")
-def version(clone):
-    """The version of the library, which is now in the local Maven repository."""
-    if shutil.which("mvn") is None:
-        raise toolchain.ToolchainMissingError("there is no mvn")
-    clone.shell("mvn -B install -DskipTests", "clients/java")
-    return re.search(r"<version>(.*)</version>", (clone.path / "clients/java/pom.xml").read_text())[1]
-
-
-def dependency(group, artifact, version=None):
-    version = f"<version>{version}</version>" if version else ""
-    return f"<dependency><groupId>{group}</groupId><artifactId>{artifact}</artifactId>{version}</dependency>"
-
-
 def recipe(heading):
     return re.search(rf"(?s)# {re.escape(heading)}\n.*?```java\n(.*?)```", RECIPES)[1]
-
-
-def spring_project(name, folder, version, boot, has_kafka_test):
-    project = shutil.copytree(PROJECTS / name, folder / "project")
-    dependencies = [
-        dependency("barnabas", "barnabas-junit", version),
-        dependency("org.springframework.boot", "spring-boot-starter-test"),
-        dependency("org.springframework.boot", "spring-boot-starter-kafka")
-        if boot >= "4"
-        else dependency("org.springframework.kafka", "spring-kafka"),
-    ]
-    if has_kafka_test:
-        dependencies.append(dependency("org.springframework.kafka", "spring-kafka-test"))
-    pom = (PROJECTS / "spring/pom.xml").read_text()
-    (project / "pom.xml").write_text(pom.format(boot=boot, dependencies="".join(dependencies)))
-    return project, project / "src/test/java/example"
 
 
 @pytest.mark.parametrize(
@@ -134,7 +98,8 @@ def test_the_recipe_for_a_service_connection_works(clone, version, tmp_path, boo
     )
     header = "package example;" + "".join(f"import {name};" for name in imports)
     (sources / "KafkaConfiguration.java").write_text(header + recipe("Spring Boot's `@ServiceConnection`"))
-    output = clone.shell("mvn -B test -Dtest=ServiceConnectionTest", project)
+    output = clone.shell(f"mvn -B test -Dtest=ServiceConnectionTest {ONE_FAULT}", project)
+    assert "1 fault(s) injected" in output, output
     assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in output
 
 
@@ -142,6 +107,7 @@ def test_the_recipe_for_quarkus_works(clone, version):
     example = clone.path / "examples/quarkus"
     assert recipe("Quarkus") in (example / "src/test/java/example/KafkaResource.java").read_text()
     assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in clone.shell("mvn -B test", example)
+    assert "1 fault(s) injected" in clone.shell(f"mvn -B test {ONE_FAULT}", example)
 
 
 def test_the_library_passes_its_tests_on_junit_5_8(clone, version):

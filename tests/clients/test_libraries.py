@@ -13,16 +13,10 @@ from pathlib import Path
 import pytest
 
 from harness import toolchain
-from harness.libraries import Clone
 
 PROGRAMS = Path(__file__).with_name("programs")
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
-
-
-@pytest.fixture(scope="module")
-def clone(tmp_path_factory):
-    return Clone.at(tmp_path_factory.mktemp("a clone"))
 
 
 def project(clone, tmp_path_factory, language):
@@ -55,7 +49,7 @@ def node(clone, tmp_path_factory):
 
 def test_ci_java_library_and_example_pass_their_tests(clone, java):
     strict = "rm -r target/classes target/test-classes; mvn -B test -Dmaven.compiler.failOnWarning"
-    assert "Tests run: 16, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
+    assert "Tests run: 21, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
     assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in clone.shell("mvn -B test", java)
 
 
@@ -170,8 +164,10 @@ def test_fault_exploration_finds_a_duplicate_record_only_without_idempotence(clo
 def test_junit_reruns_each_kind_of_test_and_reports_those_that_cannot_be_repeated(clone, java, tmp_path):
     folder = shutil.copytree(PROGRAMS.with_name("projects") / "reruns", tmp_path / "project")
     shutil.copy(java / "pom.xml", folder)
-    output = clone.shell("mvn -B test -Dbarnabas.explore -Dbarnabas.explore.timeout=20", folder, code=1)
-    assert "Tests run: 6, Failures: 2, Errors: 0" in output, output
+    options = "-Dbarnabas.explore.timeout=20 -Dbarnabas.explore.fork=false"
+    output = clone.shell(f"mvn -B test -Dbarnabas.explore {options}", folder, code=1)
+    assert "Tests run: 7, Failures: 1, Errors: 0" in output, output  # the seventh is the class
+    assert set(re.findall(r"RerunsTest\.(\w+): The test fails when", output)) == {"counts", "hangs"}
     assert output.count("not explored: it sent no request that a fault") == 3
     for text in "barnabas run --explore", "expected: <1> but was: <2>", "it did not finish within":
         assert text in output, output
@@ -187,7 +183,8 @@ def test_junit_says_so_when_it_has_explored_nothing(clone, java, tmp_path):
     output = clone.shell(f"{one} -Dbarnabas.explor -Dbarnabas.explore.kinds=all -Dbarnabas.version=1", folder)
     assert sorted(re.findall(r"(\S+) has no effect", output)) == ["barnabas.explor", "barnabas.explore.kinds"]
     output = clone.shell("mvn -B test -Dtest=RunsOnce -Dbarnabas.explore", folder, code=1)
-    assert "JUnit skipped the rerun" in output
+    assert re.search("new JVM, because a second run in this JVM failed: .*JUnit skipped the rerun", output)
+    assert "not explored: it sent no request" in output, output
 
 
 def test_npx_and_go_run_start_the_command_with_its_arguments_and_exit_code(clone, node, go):

@@ -35,7 +35,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @Inherited
 @Retention(RetentionPolicy.RUNTIME)
 @Target({ElementType.TYPE, ElementType.METHOD})
-@ExtendWith(BarnabasExtension.class)
+@ExtendWith({ExplorationExtension.class, BarnabasExtension.class})
 public @interface Barnabas {
   /** Topics to create, each as NAME or NAME:PARTITIONS. */
   String[] topics() default {};

@@ -69,11 +69,14 @@ final class BarnabasExtension
       }
     }
     prepareClass(context);
-    Exploration.beforeAll(context);
+  }
+
+  static boolean appliesTo(ExtensionContext test) {
+    return Stream.concat(Options.classes(test).stream(), Stream.of(test.getRequiredTestMethod()))
+        .anyMatch(element -> !Options.annotations(element).isEmpty());
   }
 
   private static void prepareClass(ExtensionContext context) {
-    Exploration.startClock();
     Fields.injectStatic(context);
     if (ClassBroker.isNeeded(context)) {
       ClassBroker.of(context);
@@ -96,7 +99,6 @@ final class BarnabasExtension
 
   @Override
   public void beforeEach(ExtensionContext context) {
-    Exploration.startClock();
     injectInstanceFields(context);
     shared(context).forEach(broker -> broker.send("clear_report", Map.of()));
   }
@@ -114,7 +116,6 @@ final class BarnabasExtension
   public void beforeTestExecution(ExtensionContext context) {
     injectInstanceFields(context);
     checkOptionsApply(context);
-    Exploration.isInTestMethod = true;
   }
 
   private static void injectInstanceFields(ExtensionContext context) {
@@ -260,9 +261,10 @@ final class BarnabasExtension
   // Before the AfterEach methods, whose clients need a working broker to close.
   @Override
   public void afterTestExecution(ExtensionContext context) {
-    Exploration.isInTestMethod = false;
-    if (Exploration.rerun != 0) {
-      Thread.interrupted(); // a rerun that was ended early must still clean up
+    Rerun.endBody();
+    TestBroker own = own(context);
+    if (Rerun.number() == 0 && own != null && own.hasService && !own.isClosed()) {
+      own.send("settle", Map.of()); // for `barnabas run --explore`, while the test's other servers are up
     }
     shared(context).forEach(TestBroker::recover);
   }
@@ -276,7 +278,6 @@ final class BarnabasExtension
     if (context.getExecutionException().isPresent()) { // a failed BeforeEach skips afterTestExecution
       shared(context).forEach(TestBroker::recover);
     }
-    Exploration.afterEach(context);
   }
 
   private static Throwable withReports(ExtensionContext context, Throwable failure) {

@@ -6,6 +6,7 @@ import java.lang.annotation.Inherited;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
+import org.junit.jupiter.api.extension.ExtendWith;
 
 /**
  * Adjusts what {@code -Dbarnabas.explore} does with a test, or with all tests of a class. Without that
@@ -15,9 +16,16 @@ import java.lang.annotation.Target;
 @Inherited
 @Retention(RetentionPolicy.RUNTIME)
 @Target({ElementType.TYPE, ElementType.METHOD})
+@ExtendWith(ExplorationExtension.class)
 public @interface Explore {
   /** Known findings, which do not fail the test: causes such as "early_commit", or faults. */
   String[] accept() default {};
+
+  /**
+   * Corrects the roles, each as ROLE=PATTERN. The role is service or test for a group or client id, and input,
+   * output or internal for a topic.
+   */
+  String[] roles() default {};
 
   /** Whether to explore the test. */
   boolean enabled() default true;

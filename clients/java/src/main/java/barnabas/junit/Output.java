@@ -84,6 +84,11 @@ final class Output {
     }
   }
 
+  /** Writes to the process's own standard error, since a build tool no longer reads System.err at exit. */
+  static void showAtExit(String text) {
+    new PrintStream(new FileOutputStream(FileDescriptor.err), true, UTF_8).println(text);
+  }
+
   static void warn(String text) {
     System.getLogger(TestBroker.class.getName()).log(System.Logger.Level.WARNING, text);
     showInGradle("barnabas: warning: " + text);

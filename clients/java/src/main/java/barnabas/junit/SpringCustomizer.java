@@ -32,9 +32,8 @@ import org.springframework.util.ClassUtils;
  * share a cached context.
  *
  * @param field the static field that has the broker, or null if the context starts and owns one
- * @param rerun gives each rerun of an exploration a context of its own
  */
-record SpringCustomizer(Options options, Field field, int rerun) implements ContextCustomizer {
+record SpringCustomizer(Options options, Field field) implements ContextCustomizer {
   private static final String SERVERS = "spring.kafka.bootstrap-servers";
   private static final Pattern ADDRESS_KEY =
       Pattern.compile("(?i)spring\\.(kafka|cloud\\.stream\\.kafka)\\..*(bootstrap.?servers|binder\\.brokers)]?");
@@ -66,7 +65,7 @@ record SpringCustomizer(Options options, Field field, int rerun) implements Cont
     if (isEmbedded || fields.size() > 1) {
       return null; // only the test knows which broker the application should use
     }
-    return new SpringCustomizer(Options.of(classes), fields.isEmpty() ? null : fields.get(0), Exploration.rerun);
+    return new SpringCustomizer(Options.of(classes), fields.isEmpty() ? null : fields.get(0));
   }
 
   /** Closes the cached context of a test class, if it has one, as DirtiesContext does. */
@@ -76,6 +75,11 @@ record SpringCustomizer(Options options, Field field, int rerun) implements Cont
 
   static TestBroker broker(ExtensionContext context) {
     return SpringExtension.getApplicationContext(context).getBean(LINK, Link.class).broker;
+  }
+
+  /** Returns the broker that an annotation gave a context, or null. */
+  static TestBroker linkedBroker(ApplicationContext context) {
+    return context.containsBean(LINK) ? context.getBean(LINK, Link.class).broker : null;
   }
 
   static Object bean(Class<?> type, ExtensionContext context) {
@@ -89,8 +93,7 @@ record SpringCustomizer(Options options, Field field, int rerun) implements Cont
   @Override
   public void customizeContext(ConfigurableApplicationContext context, MergedContextConfiguration merged) {
     ApplicationContext parent = merged.getParentApplicationContext();
-    TestBroker broker =
-        parent != null && parent.containsBean(LINK) ? parent.getBean(LINK, Link.class).broker : null;
+    TestBroker broker = parent == null ? null : linkedBroker(parent);
     if (broker == null || !options.equals(broker.options)) {
       broker = field == null ? options.start(context.getEnvironment()::resolvePlaceholders) : Fields.read(field, null);
       if (broker == null) {

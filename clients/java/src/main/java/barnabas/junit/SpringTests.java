@@ -43,6 +43,11 @@ final class SpringTests {
         .anyMatch(extension -> resource.equals(extension.getName().replace('.', '/') + ".class"));
   }
 
+  /** Closes the cached contexts of a test's classes, outermost first, if Spring runs them. */
+  static void discardContexts(List<Class<?>> classes) {
+    classes.stream().dropWhile(type -> !isSpringTest(type)).forEach(type -> SpringCustomizer.discard(type));
+  }
+
   static boolean contextOwnsBroker(ExtensionContext context) {
     return CONTEXT_OWNS_BROKER.getOrDefault(context.getRequiredTestClass(), false);
   }

@@ -32,6 +32,7 @@ public final class TestBroker extends Node implements AutoCloseable {
   final int defaultPartitions;
   final AtomicInteger classesInProgress = new AtomicInteger();
   volatile boolean isOwnedByATest;
+  volatile boolean hasService;
 
   private TestBroker(TestServer server, JsonObject started, Builder builder, Options options) {
     super(server, started.get("broker").getAsInt(), null);
@@ -171,6 +172,39 @@ public final class TestBroker extends Node implements AutoCloseable {
     Map<String, Object> all = new HashMap<>(params);
     all.put("timeout", timeoutSeconds);
     return send(method, all);
+  }
+
+  /**
+   * Starts a TCP proxy, through which a service's calls to a database or an HTTP server get faults.
+   *
+   * @param address HOST:PORT, or a URL such as {@code jdbc:postgresql://localhost:5432/shop}
+   * @return the same text with the proxy's host and port, for the service and not for the test's own calls
+   */
+  public String proxy(String address) {
+    return send("proxy", Map.of("address", address)).getAsString();
+  }
+
+  /** Starts a {@link #proxy(String)} with a name for reports and for the target of a fault. */
+  public String proxy(String address, String name) {
+    return send("proxy", Map.of("address", address, "name", name)).getAsString();
+  }
+
+  /** Starts the service under test as a process, with its own listener in KAFKA_BOOTSTRAP_SERVERS. */
+  public Service service(String... command) {
+    return service(List.of(command), Map.of());
+  }
+
+  /** Starts a {@link #service(String...)} with more environment variables. */
+  public Service service(List<String> command, Map<String, String> env) {
+    return service(command, env, Path.of(""));
+  }
+
+  /** Starts a {@link #service(String...)} with more environment variables, in a working directory. */
+  public Service service(List<String> command, Map<String, String> env, Path directory) {
+    Map<String, Object> params = Map.of("command", command, "env", env, "cwd", directory.toAbsolutePath().toString());
+    Service service = new Service(this, send("service", params).getAsJsonObject().get("service").getAsInt());
+    hasService = true;
+    return service;
   }
 
   /** Returns the nodes in the order of their ids, which count from 1. */
@@ -347,17 +381,18 @@ public final class TestBroker extends Node implements AutoCloseable {
 
     /** Starts the broker and returns once it serves clients. */
     public TestBroker start() {
-      Exploration.warnIfUnseen();
       return start(null);
     }
 
     TestBroker start(Options options) {
       TestServer server = TestServer.shared();
-      Map<String, JsonElement> arguments = new HashMap<>();
-      params.entrySet().forEach(entry -> arguments.put(entry.getKey(), entry.getValue()));
-      JsonObject started = server.call("start", arguments).getAsJsonObject();
+      JsonObject started = server.call("start", params.asMap()).getAsJsonObject();
       started.getAsJsonArray("warnings").forEach(warning -> Output.warn(warning.getAsString()));
-      return new TestBroker(server, started, this, options);
+      TestBroker broker = new TestBroker(server, started, this, options);
+      if (options != null) {
+        OpenBrokers.noteAnnotation(broker);
+      }
+      return broker;
     }
   }
 }

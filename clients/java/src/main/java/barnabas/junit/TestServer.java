@@ -22,7 +22,6 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Stream;
-import java.util.stream.StreamSupport;
 
 /** This JVM's {@code barnabas test-server}, which exits with all its brokers when the JVM does. */
 final class TestServer {
@@ -48,9 +47,14 @@ final class TestServer {
 
   static synchronized TestServer shared() {
     if (shared == null || shared.exited != null) {
-      shared = new TestServer(Program.find());
+      shared = Relay.UPSTREAM == null ? new TestServer(Program.find()) : new TestServer();
     }
     return shared;
+  }
+
+  /** Uses the server of another copy of this library, through its {@link Relay}. */
+  private TestServer() {
+    process = null;
   }
 
   TestServer(String program) {
@@ -64,10 +68,11 @@ final class TestServer {
     startDaemon(() -> readResponses(program));
   }
 
-  private static void startDaemon(Runnable work) {
+  static Thread startDaemon(Runnable work) {
     Thread thread = new Thread(work, "barnabas-test-server");
     thread.setDaemon(true);
     thread.start();
+    return thread;
   }
 
   private void readErrors() {
@@ -113,6 +118,24 @@ final class TestServer {
   }
 
   JsonElement call(String method, Map<String, ?> params) {
+    try {
+      JsonElement result = process == null ? Relay.call(method, params).get() : callProcess(method, params);
+      OpenBrokers.noteCall(this, method, params, result);
+      if (process != null && method.equals("start")) {
+        ExplorationResult.guardExit();
+      }
+      return result;
+    } catch (ExecutionException e) {
+      String type = e.getCause() instanceof BarnabasException failure ? failure.type() : "ServerError";
+      throw new BarnabasException(type, e.getCause().getMessage(), e.getCause().getCause());
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw new BarnabasException("InterruptedError", method + " was interrupted", e);
+    }
+  }
+
+  private JsonElement callProcess(String method, Map<String, ?> params)
+      throws ExecutionException, InterruptedException {
     long id = lastId.incrementAndGet();
     Object request = Map.of("jsonrpc", "2.0", "id", id, "method", method, "params", params);
     CompletableFuture<JsonObject> waiting = new CompletableFuture<>();
@@ -128,11 +151,6 @@ final class TestServer {
         throw new BarnabasException(type, method + ": " + error.get("message").getAsString(), null);
       }
       return response.get("result");
-    } catch (ExecutionException e) {
-      throw new BarnabasException("ServerError", exited.getMessage(), exited.getCause());
-    } catch (InterruptedException e) {
-      Thread.currentThread().interrupt();
-      throw new BarnabasException("InterruptedError", method + " was interrupted", e);
     } finally {
       pending.remove(id);
     }
@@ -157,9 +175,8 @@ final class TestServer {
     return tagged;
   }
 
-  // JsonArray.asList needs Gson 2.10, and the application may choose an older version.
   static Stream<JsonElement> stream(JsonElement array) {
-    return StreamSupport.stream(array.getAsJsonArray().spliterator(), false);
+    return array.getAsJsonArray().asList().stream();
   }
 
   static byte[] decode(JsonElement data) {

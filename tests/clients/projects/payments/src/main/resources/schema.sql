@@ -1,0 +1,2 @@
+create table payments (id varchar(100) primary key);
+create table notes (text varchar(100));
