@@ -26,6 +26,7 @@ nav:
       - docs/guides/testing.md
       - docs/guides/testing-python.md
       - docs/guides/testing-java.md
+      - docs/guides/testing-java-migration.md
       - docs/guides/testing-go.md
       - docs/guides/testing-node.md
       - docs/guides/distributing.md
@@ -71,6 +72,7 @@ nav:
       - docs/reference/exploration.md
       - docs/reference/exploration-results.md
       - docs/reference/test-server.md
+      - docs/reference/java.md
       - docs/reference/schema-registry.md
       - docs/reference/kafka-compatibility.md
       - docs/reference/clients.md

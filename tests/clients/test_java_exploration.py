@@ -58,7 +58,9 @@ def test_a_finding_fails_a_parallel_build_with_modules_and_its_replay_works(clon
     (tmp_path / "other").mkdir()
     (tmp_path / "other/pom.xml").write_text(pom.replace(">spring<", ">other<"))
     (tmp_path / "pom.xml").write_text(MODULES)
-    output = clone.shell(f"mvn -B test -pl project -Dtest=Duplicates,FieldTest {TWO_FAULTS}", tmp_path, code=1)
+    output = clone.shell(
+        f"mvn -B test -pl project -Dtest=Duplicates,FieldTest {TWO_FAULTS}", tmp_path, code=1
+    )
     assert output.count("2 fault(s) injected") == 4, output
     assert "[order, order]" in clone.shell(replay_command(output), tmp_path, code=1)
 
@@ -89,7 +91,9 @@ def test_a_jvm_that_explored_no_test_fails_and_its_advice_works(clone, version, 
     advice = re.search(r"started a broker and explored no test.*`(.*) --`", output)
     assert advice, output
     if boot >= "3":
-        assert "1 fault(s) injected" in clone.shell(f"{advice[1]} --explore-kinds requests --explore-budget 1 -- {test}", project)
+        assert "1 fault(s) injected" in clone.shell(
+            f"{advice[1]} --explore-kinds requests --explore-budget 1 -- {test}", project
+        )
         source = project / "src/test/java/SingletonTest.java"
         source.write_text(source.read_text().replace("class Single", "@barnabas.junit.Explore class Single"))
         assert "1 fault(s) injected" in clone.shell(f"{test} {ONE_FAULT}", project)
