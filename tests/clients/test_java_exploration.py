@@ -1,5 +1,6 @@
 """`-Dbarnabas.explore` in the builds that teams have: containers, databases, modules and old tools."""
 
+import json
 import re
 import shutil
 
@@ -91,9 +92,8 @@ def test_a_jvm_that_explored_no_test_fails_and_its_advice_works(clone, version, 
     advice = re.search(r"started a broker and explored no test.*`(.*) --`", output)
     assert advice, output
     if boot >= "3":
-        assert "1 fault(s) injected" in clone.shell(
-            f"{advice[1]} --explore-kinds requests --explore-budget 1 -- {test}", project
-        )
+        command = f"{advice[1]} --explore-kinds requests --explore-budget 1 -- {test}"
+        assert "1 fault(s) injected" in clone.shell(command, project)
         source = project / "src/test/java/SingletonTest.java"
         source.write_text(source.read_text().replace("class Single", "@barnabas.junit.Explore class Single"))
         assert "1 fault(s) injected" in clone.shell(f"{test} {ONE_FAULT}", project)
@@ -110,6 +110,14 @@ def test_a_database_outage_loses_a_record_unless_the_error_handler_is_patient(cl
     command = "mvn -B test -Dbarnabas.explore -Dbarnabas.explore.kinds=calls"
     output = clone.shell(f"{command} -Dtest=HastyTest", project, code=1)
     assert ("[lost]" in output, "fail_calls" in replay_command(output)) == (True, True), output
-    output = clone.shell(f"{command} -Dtest=PatientTest", project)
+    kept = tmp_path / "histories"
+    options = "-Dtest=PatientTest -Dbarnabas.explore.roles=input=payments"
+    output = clone.shell(f"BARNABAS_KEEP_HISTORIES='{kept}' {command} {options}", project)
     assert re.search(r"fail_calls\S*: safe", output), output
     assert "new JVM" not in output
+    without_fault = [json.loads(line) for line in min(kept.iterdir()).read_text().splitlines()]
+    assert [event["target"] for event in without_fault if event["kind"] == "called"] == ["dataSource"]
+    assert {event.get("group") for event in without_fault if event["kind"] == "declared"} == {
+        None,
+        "bookkeeping",
+    }
