@@ -1,3 +1,5 @@
+"""A copy of the libraries for each test module, and the Java library built from it."""
+
 import re
 import shutil
 
