@@ -520,6 +520,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "replica.hosted_partitions": {"HostedPartitions": {_LONG: "stale_entries"}},
     "storage.checkpoints.checkpoint_writes": {"CheckpointWrites": {_LONG: "newest"}},
     "storage.checkpoints.stale_entries": {"StaleEntries": {_LONG: "delays when_rewritten"}},
+    "coordinator.offsets.group_offsets": {"GroupOffsets": {".compat.coordinators": "deleted_topics"}},
     "coordinator.runtime.log_loader": {"LogLoader": {"": "bring_in=prefetch"}},
     "coordinator.runtime.runtime": {"CoordinatorRuntime": {"": "topic_is=set_topic"}},
     "coordinator.transactions.coordinator": {

@@ -8,3 +8,7 @@ from barnabas.replica.produce import AppendPartition
 
 def append_request(partition: Partition, batch: bytes, codec: Codec = Codec.NONE) -> AppendPartition:  # noqa: ARG001
     return AppendPartition(partition.topic, NULL_UUID, partition.partition, batch)
+
+
+class GroupOffsets:
+    deleted_topics = property(lambda self: {name: ids[-1] for name, ids in self.deleted_topic_ids.items()})

@@ -54,6 +54,7 @@ def txn_commit(
         partition_index=0, committed_offset=offset, committed_metadata=""
     )
     topic = messages.TxnOffsetCommitRequestTxnOffsetCommitRequestTopic(name=T, partitions=[partition])
+    topic.topic_id = more.pop("topic_id", NULL_UUID)
     request = messages.TxnOffsetCommitRequest(
         transactional_id="x", group_id=G, producer_id=producer_id, producer_epoch=0, topics=[topic], **more
     )
@@ -487,7 +488,23 @@ def test_offsets_of_a_deleted_topic_are_deleted_in_chunks() -> None:
         assert len(left) < 1_000
     groups.broker.pass_ms(100)
     assert not offsets.pending.has_group(G)
-    assert offsets.deleted_topics == {}
+    assert offsets.deleted_topic_ids == {}
+
+
+def test_a_later_chunk_of_a_deleted_topics_offsets_keeps_a_pending_one_of_its_successor() -> None:
+    groups = Groups()
+    groups.create_topic(T, T_ID, 1)
+    for start in reversed(range(0, 3_000, 500)):
+        commit(groups, dict.fromkeys(range(start, start + 500), 1))
+    groups.replay(messages.RemoveTopicRecord(topic_id=T_ID))
+    groups.broker.pass_ms(1)
+    groups.create_topic(T, OTHER_ID, 1)
+    txn_commit(groups, 5, topic_id=OTHER_ID)
+    groups.broker.pass_ms(100)
+    end(groups)
+    groups.broker.pass_ms(2_000)
+    assert fetched(groups) == {0: 5}
+    assert groups.shard(G).offsets.deleted_topic_ids == {}
 
 
 def test_deleting_a_topic_deletes_its_offsets() -> None:
@@ -500,7 +517,7 @@ def test_deleting_a_topic_deletes_its_offsets() -> None:
     groups.broker.pass_ms(1)
     assert list(groups.shard(G).offsets.committed.by_group[G]) == ["kept"]
     assert not groups.shard(G).offsets.pending.has_group(G)
-    assert groups.shard(G).offsets.deleted_topics == {}
+    assert groups.shard(G).offsets.deleted_topic_ids == {}
     groups.restart()
     assert list(groups.shard(G).offsets.committed.by_group[G]) == ["kept"]
 

@@ -11,8 +11,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Iterator, Mapping
-from itertools import islice
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from barnabas.base.errors import ApiError
@@ -34,6 +33,9 @@ TOMBSTONES_MAX: Final = 2_000
 
 SCANNED_OFFSETS_MAX: Final = 50_000
 """Offsets scanned per step, which takes about 15 ms."""
+
+_TRANSACTION_WAIT_MS: Final = 1_000
+"""Delay between the scans for a deleted topic's offsets that have to wait for the end of a transaction."""
 
 _EXPIRE: Final = "expire offsets"
 EXPIRE_MORE: Final = "expire more offsets"
@@ -118,40 +120,56 @@ def _is_expired(offset: CommittedOffset, group: Group, now_ms: int, retention_ms
 
 def schedule_drop(offsets: GroupOffsets, deleted: Mapping[str, bytes]) -> None:
     """Schedule the deletion of the offsets of deleted topics (name -> topic id)."""
-    offsets.deleted_topics.update(deleted)
-    offsets.context.timers.schedule(_DROP, 0, lambda _: drop_offsets_of_deleted_topics(offsets))
+    for name, topic_id in deleted.items():
+        earlier = offsets.deleted_topic_ids.get(name, (NULL_UUID,))
+        offsets.deleted_topic_ids[name] = (*earlier, topic_id)
+    _schedule_drop(offsets, 0)
+
+
+def _schedule_drop(offsets: GroupOffsets, delay_ms: int) -> None:
+    offsets.context.timers.schedule(_DROP, delay_ms, lambda _: drop_offsets_of_deleted_topics(offsets))
 
 
 def drop_offsets_of_deleted_topics(offsets: GroupOffsets) -> Outcome[None]:
     """Return the tombstones of deleted topics' offsets, including pending transactional ones.
 
-    Stops at TOMBSTONES_MAX and schedules the rest for later.
+    Stops at TOMBSTONES_MAX and schedules the rest for later. A tombstone has no topic id, and removes the
+    committed and all pending offsets of its key. So a key that also has an offset of a newer topic of that
+    name is skipped. One of the two is in a transaction, whose end leaves only one.
     """
-    deleted = dict(offsets.deleted_topics)
-    found = list(islice(_offsets_of_deleted_topics(offsets, deleted), TOMBSTONES_MAX))
-    gone = dict.fromkeys(found)
+    deleted = dict(offsets.deleted_topic_ids)
+    gone: dict[tuple[str, str, int], None] = {}
+    again_in_ms = None
+    for key in _offsets_of_deleted_topics(offsets, deleted):
+        sharing = offsets.committed.get(*key), *offsets.pending.get(*key)
+        if any(offset and offset.topic_id not in deleted[key[1]] for offset in sharing):
+            again_in_ms = _TRANSACTION_WAIT_MS
+            continue
+        gone[key] = None
+        if len(gone) == TOMBSTONES_MAX:
+            again_in_ms = _STAGGER_MS
+            break
 
     def appended(error: ApiError | None) -> None:
-        if error is None and len(found) == TOMBSTONES_MAX:
-            offsets.context.timers.schedule(
-                _DROP, _STAGGER_MS, lambda _: drop_offsets_of_deleted_topics(offsets)
-            )
-        elif error is None:
-            for name, topic_id in deleted.items():
-                if offsets.deleted_topics.get(name) == topic_id:
-                    del offsets.deleted_topics[name]
+        if error is not None or offsets.context.timers.is_scheduled(_DROP):
+            return
+        if again_in_ms is not None:
+            _schedule_drop(offsets, again_in_ms)
+            return
+        for name, topic_ids in deleted.items():
+            if offsets.deleted_topic_ids.get(name) == topic_ids:
+                del offsets.deleted_topic_ids[name]
 
-    records = [offset_tombstone(group_id, topic, partition) for group_id, topic, partition in gone]
-    return Outcome(records=records, appended=appended, is_atomic=False)
+    return Outcome(records=[offset_tombstone(*key) for key in gone], appended=appended, is_atomic=False)
 
 
 def _offsets_of_deleted_topics(
-    offsets: GroupOffsets, deleted: Mapping[str, bytes]
+    offsets: GroupOffsets, deleted: Mapping[str, Collection[bytes]]
 ) -> Iterator[tuple[str, str, int]]:
     """Yield (group, topic, partition) of deleted topics' committed and pending offsets, with repeats."""
     for table in (offsets.committed, *offsets.pending.tables()):
         for group_id, topics in table.by_group.items():
             for topic in deleted.keys() & topics.keys():
                 for partition, offset in topics[topic].items():
-                    if offset.topic_id in (NULL_UUID, deleted[topic]):
+                    if offset.topic_id in deleted[topic]:
                         yield group_id, topic, partition

@@ -119,6 +119,11 @@ class PendingOffsets:
         group = self._producers.setdefault(group_id, {})
         group.setdefault((topic, partition), set()).add(producer_id)
 
+    def get(self, group_id: str, topic: str, partition: int) -> Iterator[CommittedOffset]:
+        """Yield a partition's pending offsets, one for each transaction."""
+        for producer_id in self.partitions(group_id).get((topic, partition), ()):
+            yield self._by_producer[producer_id].by_group[group_id][topic][partition]
+
     def has_group(self, group_id: str) -> bool:
         return group_id in self._producers
 

@@ -21,7 +21,8 @@ class GroupOffsets:
         get_or_create: creates a memberless group for offsets of an unknown group.
 
     Attributes:
-        deleted_topics: name -> topic id of deleted topics whose offsets are still to be dropped.
+        deleted_topic_ids: by topic name, the ids whose offsets are still to be dropped, oldest first.
+            The null id stands for offsets that were stored without one.
         commits, expirations, deletions: offsets, counted since the shard was loaded.
     """
 
@@ -30,7 +31,7 @@ class GroupOffsets:
         "commits",
         "committed",
         "context",
-        "deleted_topics",
+        "deleted_topic_ids",
         "deletions",
         "expirations",
         "groups",
@@ -45,7 +46,7 @@ class GroupOffsets:
         self._get_or_create = get_or_create
         self.committed = OffsetTable()
         self.pending = PendingOffsets()
-        self.deleted_topics: dict[str, bytes] = {}
+        self.deleted_topic_ids: dict[str, tuple[bytes, ...]] = {}
         self.commits = 0
         self.expirations = 0
         self.deletions = 0
