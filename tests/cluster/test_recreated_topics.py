@@ -42,7 +42,11 @@ def commit(stage, offset, *, in_transaction):
         return lambda _: None
     name = f"txn-{offset}"
     given = stage.ask(1, m.InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=60_000))
-    producer = {"transactional_id": name, "producer_id": given.producer_id, "producer_epoch": given.producer_epoch}
+    producer = {
+        "transactional_id": name,
+        "producer_id": given.producer_id,
+        "producer_epoch": given.producer_epoch,
+    }
     request = requests.commit_in_transaction(stage.topic_id, "g", **producer)
     request.topics[0].partitions[0].committed_offset = offset
     assert not stage.result(1, request).error_code
@@ -57,7 +61,10 @@ def check_offsets(stage, expected):
     for _ in ("as it runs", "after a restart"):
         stage.run_for(7000)
         found = stage.result(stage.image.partition(OFFSETS, 0).leader, requests.offsets_of("g"))
-        assert (found.error_code, [one.partitions[0].committed_offset for one in found.topics]) == (0, expected)
+        assert (found.error_code, [one.partitions[0].committed_offset for one in found.topics]) == (
+            0,
+            expected,
+        )
         stage.stop(1), stage.start(1)
 
 
@@ -86,7 +93,9 @@ def test_a_second_deletion_does_not_end_the_cleanup_of_the_first(stage):
 def test_a_late_cleanup_of_share_state_keeps_that_of_the_new_topic(stage):
     def ask_about(kind, topic_id, **fields):
         data = getattr(m, f"{kind}ShareGroupStateRequestPartitionData")(**fields)
-        topic = getattr(m, f"{kind}ShareGroupStateRequest{kind}StateData")(topic_id=topic_id, partitions=[data])
+        topic = getattr(m, f"{kind}ShareGroupStateRequest{kind}StateData")(
+            topic_id=topic_id, partitions=[data]
+        )
         request = getattr(m, f"{kind}ShareGroupStateRequest")(group_id="s", topics=[topic])
         return stage.ask(1, request).results[0].partitions[0]
 

@@ -14,6 +14,7 @@ from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.config.settings import load_settings
 from barnabas.coordinator.transactions import markers
 from barnabas.diagnostics import local_fetches
+from barnabas.handlers.controller import api_55_describe_quorum
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -251,6 +252,33 @@ def test_r16_an_exhausted_throttle_holds_back_only_listed_replicas_outside_the_i
     throttle.count(TOPIC, 0, 1000)
     source.image.config.return_value = {f"{prefix}.replicas": listed}
     assert [throttle.holds_back(outsider.replica(1), node_id) for node_id in (2, 3)] == held
+
+
+@pytest.mark.parametrize(("side", "node_id"), [("leader", 1), ("follower", 2)])
+@pytest.mark.parametrize("rate", [10_000, 50_000])
+def test_r16_a_throttle_saves_nothing_up_while_it_is_idle(side, node_id, rate):
+    with Stage(replica_fetch_max_bytes=5100) as stage:
+        stage.create([(1,)], **{f"{side}_replication_throttled_replicas": "*"})
+        assert not any(stage.produce(bytes(5000)) for _ in range(10 * rate // 5000))
+        name = f"{side}.replication.throttled.rate"
+        stage.ask(node_id, requests.set_config(ConfigResourceType.BROKER, str(node_id), name, str(rate)))
+        stage.run_for(15_000)
+        began_ms = stage.now_ms
+        stage.ask(1, requests.reassign(TOPIC, 0, [1, 2]))
+        stage.wait_for_isr(1, 2)
+        assert 9500 <= stage.now_ms - began_ms <= 11_000
+
+
+def test_a_broker_fetches_the_metadata_log_with_its_directory_id(stage):
+    partitions = [m.DescribeQuorumRequestPartitionData()]
+    topics = [m.DescribeQuorumRequestTopicData(topic_name="__cluster_metadata", partitions=partitions)]
+    observers = stage.result(1, m.DescribeQuorumRequest(topics=topics)).observers
+    assert {one.replica_id: bytes(one.replica_directory_id) for one in observers} == {
+        node_id: broker.log_dirs[0] for node_id, broker in stage.image.brokers.items()
+    }
+    context = Mock(api_version=1, services=stage.services(CONTROLLER))
+    older = api_55_describe_quorum.handle(context, m.DescribeQuorumRequest(topics=topics))
+    assert len(requests.result(older.decode(older.encode(1), 1)).observers) == 3
 
 
 def produce_sequence(stage, node_id, sequence):

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.retries import next_backoff
-from barnabas.base.uuids import METADATA_TOPIC_ID
+from barnabas.base.uuids import METADATA_TOPIC_ID, NULL_UUID
 from barnabas.client.address import address_text
 from barnabas.client.errors import error_name
 from barnabas.cluster.last_run import MetadataPosition
@@ -48,6 +48,7 @@ class MetadataObserver:
         fail: receives the reason if this broker cannot be in this cluster; fetching then stops.
 
     Attributes:
+        directory_id: of the metadata log directory. With the node id, it identifies an observer (KIP-853).
         end_offset: everything below it is in the image.
         position: the last record in the image.
         expected: the last record applied before the restart; see `has_expected`.
@@ -66,6 +67,7 @@ class MetadataObserver:
     ) -> None:
         self.image = MetadataImage()
         self.cluster_id: str | None = None
+        self.directory_id = NULL_UUID
         self.kraft_version = 0
         self.end_offset = 0
         self.position = self.expected = MetadataPosition()
@@ -182,6 +184,7 @@ class MetadataObserver:
             last_fetched_epoch=last.epoch if last else self._last_epoch,
             partition_max_bytes=max_bytes,
             high_watermark=self._high_watermark,
+            replica_directory_id=self.directory_id,
         )
         return m.FetchRequest(
             cluster_id=self.cluster_id,
@@ -300,6 +303,7 @@ class MetadataObserver:
             current_leader_epoch=self.leader_epoch,
             snapshot_id=m.FetchSnapshotRequestSnapshotId(end_offset=end_offset, epoch=epoch),
             position=len(content),
+            replica_directory_id=self.directory_id,
         )
         request = m.FetchSnapshotRequest(
             cluster_id=self.cluster_id,

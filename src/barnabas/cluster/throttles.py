@@ -1,7 +1,8 @@
 """Replication throttles (KIP-73).
 
 All traffic of the listed replicas counts against the rate, but only replicas outside the ISR are held back,
-so a throttle never shrinks an ISR.
+so a throttle never shrinks an ISR. As in Kafka, the rate counts from the first byte after an idle window.
+While traffic flows, up to one sample is saved, because a fetch that is held back waits longer than it must.
 """
 
 from collections.abc import Callable
@@ -27,6 +28,7 @@ class ReplicationThrottle:
         self._now_ms = clock.monotonic_ms
         self._window = Window.of(settings, "replication.quota.window")
         self._bucket: Bucket | None = None
+        self._idle_from_ms = self._now_ms()
         self._read_rate()
         source.subscribe(self._metadata_changed)
 
@@ -39,7 +41,7 @@ class ReplicationThrottle:
         if not isinstance(rate, int):
             self._bucket = None
         elif self._bucket is None or self._bucket.rate != rate:
-            self._bucket = self._window.bucket(rate, self._now_ms())
+            self._bucket = Bucket(rate, window_s=self._window.sample_s, now_ms=self._now_ms())
 
     @property
     def is_set(self) -> bool:
@@ -70,12 +72,14 @@ class ReplicationThrottle:
         In-sync traffic cannot be slowed, so the debt is limited to one quota window.
         """
         bucket, window_ms = self._bucket, 1000 * self._window.samples * self._window.sample_s
-        if (
-            bucket is not None
-            and self._is_listed(topic, partition)
-            and bucket.wait_ms(self._now_ms()) <= window_ms
-        ):
-            bucket.take(size_bytes, self._now_ms())
+        if bucket is None or not self._is_listed(topic, partition):
+            return
+        now_ms = self._now_ms()
+        if now_ms >= self._idle_from_ms:
+            bucket.take(max(bucket.credit(now_ms), 0), now_ms)
+        self._idle_from_ms = now_ms + window_ms
+        if bucket.wait_ms(now_ms) <= window_ms:
+            bucket.take(size_bytes, now_ms)
 
     def counting(self, respond: Callable[[FetchOutcome], None]) -> Callable[[FetchOutcome], None]:
         """Wrap `respond` so that it first charges the records of a follower's fetch to the throttle."""

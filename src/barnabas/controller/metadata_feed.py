@@ -108,6 +108,7 @@ class MetadataFeed:
         state = self._observers[replica_id] = self._observers.pop(replica_id, new)
         if len(self._observers) > _OBSERVERS_MAX:
             del self._observers[next(iter(self._observers))]  # the one whose last fetch is oldest
+        state.replica_directory_id = bytes(wanted.replica_directory_id)
         state.log_end_offset = wanted.fetch_offset
         state.last_fetch_timestamp = self._clock.wall_ms()
         if wanted.fetch_offset == self._log.end_offset:

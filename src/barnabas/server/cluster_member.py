@@ -143,6 +143,8 @@ class ClusterMember:
             logs.lock_directories()  # otherwise after registering, because locking creates them
         admission = Admission(observer.image, node.node_id, logs.directories, plan.log_dirs)
         observer.expected = admission.position
+        ids = plan.log_dirs.directory_ids
+        observer.directory_id = ids.get(plan.log_dirs.metadata_dir) or next(iter(ids.values()))
         observer.start(plan.log_dirs.cluster_id if is_formatted else self._settings.cluster_id)
         self._run_until(lambda: observer.is_caught_up)
         directories.check(plan, observer.image)

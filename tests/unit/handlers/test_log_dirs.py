@@ -90,3 +90,11 @@ def defer_move_steps(services):
         threads_max=1,
     )
     return begun
+
+
+@pytest.mark.parametrize(("level", "is_reported"), [(29, False), (30, True)], ids=["4.2", "4.3"])
+def test_a_cordoned_directory_is_reported_from_metadata_version_4_3(peer, services, level, is_reported):
+    services.logs.directories[0].cordoned = True
+    services.image.features["metadata.version"] = level
+    results = peer.send(m.DescribeLogDirsRequest(topics=[]), 5).results
+    assert [one.is_cordoned for one in results] == [is_reported, False]

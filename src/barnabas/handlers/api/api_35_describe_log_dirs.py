@@ -9,7 +9,7 @@ Behaviour
 - offset_lag is how far a replica is behind the high watermark; 0 for a leader.
 - A future replica has its own entry with is_future_key. Its lag is relative to the current log's end.
 Versions
-- 3 top-level error; 4 total and usable bytes; 5 cordoned directories (KIP-1066)
+- 3 top-level error; 4 total and usable bytes; 5 cordoned directories (KIP-1066), from metadata version 4.3
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from collections.abc import Iterator
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.handlers.request import RequestContext
+from barnabas.metadata.snapshot_records import CORDONED_SINCE
 from barnabas.protocol import messages
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
@@ -56,7 +57,7 @@ def _describe(
         total_bytes=_UNKNOWN,
         usable_bytes=_UNKNOWN,
     )
-    result.is_cordoned = directory.cordoned
+    result.is_cordoned = directory.cordoned and context.services.image.metadata_version >= CORDONED_SINCE
     if not directory.online:
         result.error_code = ErrorCode.KAFKA_STORAGE_ERROR
         return result
