@@ -303,3 +303,32 @@ def test_doctor_takes_a_batch_from_a_copy_before_it_guesses_a_bit(data):
     overwrite(path, 68, bytes(a ^ b for a, b in zip(sound[68:72], noise, strict=True)))
     assert "other corruption does so once in" in run(CHECK, data)[1]
     assert (run(COPY_FROM, data)[0], path.read_bytes()) == (0, sound)
+
+
+@pytest.mark.parametrize("mode", ["drop-batches", "truncate"])
+def test_a_repair_of_one_partition_leaves_the_others_as_they_are(data, mode):
+    write(data, VALUES, ["other", "gone"])
+    shutil.rmtree(data / "gone-0")
+    for topic in ("orders", "other"):
+        overwrite(data / f"{topic}-0/{0:020d}.log", 76 + 60, b"corrupt")
+    before = {path: path.read_bytes() for path in data.glob("other-0/*")}
+    assert run(f"barnabas doctor {data} --repair {mode} --partition orders-0", data)[0] == 1
+    assert {path: path.read_bytes() for path in data.glob("other-0/*")} == before
+    assert read(data)[0] == (VALUES[:1] if mode == "truncate" else [VALUES[0], *VALUES[2:]])
+    assert read(data, "gone") is None
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "words"),
+    [
+        ("--partition orders-0", 2, "needs --repair"),
+        ("--repair drop-batches --partition orders", 2, "no partition 'orders'"),
+        ("--repair truncate --partition orders-0 --offsets 1-1", 2, "needs --repair drop-batches"),
+        ("--repair drop-batches --partition orders-0 --offsets 2-1", 2, "takes a range"),
+        ("--repair drop-batches --partition orders-0 --offsets 2-", 1, "not repaired"),
+    ],
+)
+def test_a_repair_with_a_wrong_scope_gives_up_nothing(data, options, code, words):
+    overwrite(segment := data / f"orders-0/{0:020d}.log", 76 + 60, b"corrupt")
+    found, output = run(f"barnabas doctor {data} {options}", data)
+    assert (found, words in output, b"corrupt" in segment.read_bytes()) == (code, True, True), output

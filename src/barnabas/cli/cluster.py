@@ -306,7 +306,12 @@ def recover(
         stuck = cluster.retry.run(recovery.survey, cluster.close)
         kept = [choice.broker if choice else None for choice in map(recovery.choice, stuck)]
         if output == "json":
-            print_json([asdict(one) | {"keep": broker} for one, broker in zip(stuck, kept, strict=True)])
+            print_json(
+                [
+                    asdict(one) | {"keep": broker, "discards_known": not one.unavailable}
+                    for one, broker in zip(stuck, kept, strict=True)
+                ]
+            )
         else:
             _print_stuck(stuck, kept)
         if execute:
@@ -344,8 +349,19 @@ def _print_stuck(stuck: list[StuckPartition], kept: list[int | None]) -> None:
     for one, broker in zip(stuck, kept, strict=True):
         for choice in one.choices:
             notes = ["leader"] * (choice.broker == one.leader) + ["kept"] * (choice.broker == broker)
-            counts = choice.end_offset, choice.discards, choice.discards_committed
-            rows.append([one.topic, one.partition, choice.broker, *counts, ", ".join(notes) or None])
+            counts: list[Cell] = [choice.discards, choice.discards_committed]
+            if one.unavailable:
+                counts = [f"at least {count}" if count else "unknown" for count in counts]
+            rows.append(
+                [
+                    one.topic,
+                    one.partition,
+                    choice.broker,
+                    choice.end_offset,
+                    *counts,
+                    ", ".join(notes) or None,
+                ]
+            )
         rows += [
             [one.topic, one.partition, down, None, None, None, "unavailable"] for down in one.unavailable
         ]
@@ -355,6 +371,10 @@ def _print_stuck(stuck: list[StuckPartition], kept: list[int | None]) -> None:
         print_table([Column(heading=heading) for heading in headings], rows)
     if any(one.unavailable and broker is None for one, broker in zip(stuck, kept, strict=True)):
         print_notice("an unavailable replica may be the most complete; start its broker, or use --without")
+    if any(one.unavailable and broker is not None for one, broker in zip(stuck, kept, strict=True)):
+        print_notice(
+            "an unavailable replica later discards all that the kept log lacks, which cannot be counted"
+        )
 
 
 def _run_recovery(recovery: Recovery, step: Callable[[], list[str]], wait_s: float) -> None:

@@ -2,6 +2,7 @@
 
 import logging
 import os
+import re
 import sys
 from typing import Any
 
@@ -13,8 +14,10 @@ from barnabas.cli.output import Column, counted, print_json, print_line, print_n
 from barnabas.cli.progress import size_text
 from barnabas.config.tiered_checks import store_problem
 from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine
-from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.remote import examine_remote
+from barnabas.offline.doctor.scope import Scope
+from barnabas.storage.repair.survey import NO_END
 from barnabas.tiered.store import StoreError, open_store
 
 _MODES = ("lossless", "drop-batches", "truncate")
@@ -27,6 +30,19 @@ _SHOWN_FINDINGS_MAX = 200
     "paths", metavar="DATA_DIR...", nargs=-1, required=True, type=click.Path(exists=False, file_okay=False)
 )
 @click.option("--repair", type=click.Choice(_MODES), help="Repair the problems found, in this mode.")
+@click.option(
+    "--partition",
+    "partitions",
+    metavar="TOPIC-N",
+    multiple=True,
+    help="With --repair: change only this partition's log. Can be repeated.",
+)
+@click.option(
+    "--offsets",
+    metavar="FIRST-[LAST]",
+    multiple=True,
+    help="With drop-batches and one --partition: give up nothing outside these offsets. Can be repeated.",
+)
 @click.option(
     "--copy-from",
     metavar="DIR",
@@ -72,6 +88,8 @@ def command(
     remote_region: str | None = None,
     copy_from: str | None = None,
     restore: str | None = None,
+    partitions: tuple[str, ...] = (),
+    offsets: tuple[str, ...] = (),
 ) -> None:
     """Check the log directories of a stopped broker for corruption, and repair them.
 
@@ -90,11 +108,13 @@ def command(
       barnabas doctor data
       barnabas doctor /disk1/kafka /disk2/kafka --output json
       barnabas doctor data --repair lossless
+      barnabas doctor data --repair drop-batches --partition orders-0
       barnabas doctor data --restore backup/orders-0
     """
     context = click.get_current_context()
     if (restore and (repair or copy_from)) or (copy_from and not repair):
         raise click.UsageError("use --restore alone, and --copy-from with --repair")
+    scope = _scope(repair, partitions, offsets)
     repair = "lossless" if restore else repair
     if live and repair:
         raise click.UsageError("--repair needs a stopped broker; it cannot be used with --live")
@@ -116,6 +136,7 @@ def command(
     finally:
         progress.done()
     try:
+        _require_partitions(found, partitions)
         examine_remote(
             found, open_store(remote_url, remote_endpoint, remote_region) if remote_url else None, jobs
         )
@@ -123,7 +144,13 @@ def command(
         code = EXIT_OK if found.is_clean else EXIT_FAILURE
         if repair is not None and (restore or copy_from or not found.is_clean):
             code = _repair(
-                found, repair, backup_to, output, copy=restore or copy_from, replaces=bool(restore)
+                found,
+                repair,
+                backup_to,
+                output,
+                copy=restore or copy_from,
+                replaces=bool(restore),
+                scope=scope,
             )
     except StoreError as error:
         print_notice(str(error))
@@ -133,8 +160,35 @@ def command(
     context.exit(code)
 
 
+def _scope(mode: str | None, partitions: tuple[str, ...], offsets: tuple[str, ...]) -> Scope:
+    if partitions and mode is None:
+        raise click.UsageError("--partition needs --repair")
+    if offsets and (mode != "drop-batches" or len(set(partitions)) != 1):
+        raise click.UsageError("--offsets needs --repair drop-batches and one --partition")
+    ranges = []
+    for text in offsets:
+        match = re.fullmatch(r"([0-9]{1,19})-([0-9]{0,19})", text)
+        if not match or not (named := range(int(match[1]), int(match[2]) + 1 if match[2] else NO_END)):
+            raise click.UsageError(f"--offsets takes a range such as 10-19 or 10-, not {text!r}")
+        ranges.append(named)
+    return Scope(partitions=partitions, offsets=ranges)
+
+
+def _require_partitions(found: Examination, names: tuple[str, ...]) -> None:
+    missing = (os.path.basename(one.file) for one in found.all_findings() if one.kind == "missing-log")
+    if unknown := set(names).difference(missing, (target.name for target, _ in found.partitions)):
+        raise click.UsageError(f"these directories have no partition {min(unknown)!r}; name it like orders-0")
+
+
 def _repair(
-    found: Examination, mode: str, backup_to: str | None, output: str, *, copy: str | None, replaces: bool
+    found: Examination,
+    mode: str,
+    backup_to: str | None,
+    output: str,
+    *,
+    copy: str | None,
+    replaces: bool,
+    scope: Scope,
 ) -> int:
     from barnabas.offline.doctor.repair import CannotRepairError, repair
     from barnabas.offline.doctor.restore import repair_from, restore_partition
@@ -144,9 +198,9 @@ def _repair(
         if copy is not None and replaces:
             done = restore_partition(found, os.path.abspath(copy), backup_to)
         elif copy is not None:
-            done = repair_from(found, os.path.abspath(copy), mode, backup_to)
+            done = repair_from(found, os.path.abspath(copy), mode, backup_to, scope)
         else:
-            done = repair(found, mode=mode, backup_to=backup_to)
+            done = repair(found, mode=mode, backup_to=backup_to, scope=scope)
     except (CannotRepairError, OSError) as error:
         for line in (str(error), *getattr(error, "__notes__", ())):
             print_notice(line)
@@ -217,8 +271,8 @@ def _show(found: Examination, output: str) -> None:
         if not loss.is_nothing and any(f.fix is Fix.DROP for f in report.damage):
             print_line(
                 f"{report.name}: --repair truncate would end it at offset {loss.first_offset} and lose "
-                f"{counted(loss.records, 'offset')}, {size_text(loss.size_bytes)}; "
-                f"--repair drop-batches would lose {_dropped_text(report)}"
+                f"{_loss_text([loss])}; "
+                f"--repair drop-batches would lose {_loss_text([one.loss for one in report.damage])}"
             )
     summary = _summary_json(found)
     print_line(
@@ -228,10 +282,11 @@ def _show(found: Examination, output: str) -> None:
     )
 
 
-def _dropped_text(report: PartitionReport) -> str:
-    losses = [finding.loss for finding in report.damage]
-    records = sum(loss.records for loss in losses if loss.records > 0)
-    return f"{counted(records, 'offset')}, {size_text(sum(loss.size_bytes for loss in losses))}"
+def _loss_text(losses: list[Loss]) -> str:
+    offsets = counted(sum(loss.records for loss in losses), "offset")
+    if any(loss.records < 0 for loss in losses):
+        offsets = "an unknown number of offsets"
+    return f"{offsets}, {size_text(sum(loss.size_bytes for loss in losses))}"
 
 
 def _row(finding: Finding) -> list[str | int | None]:

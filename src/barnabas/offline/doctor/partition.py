@@ -337,7 +337,7 @@ class _Examination:
             self._add_flaw(replace(found, severity=Severity.DAMAGE, file=path, cause=cause))
         elif self._ends_corrupt:
             return
-        elif is_lost or (not size and (due, HOLE) in self._findings):
+        elif is_lost or (due, 0 if size else HOLE) in self._findings:  # as the running broker has found
             gap = replace(missing(size, due, base, "offset-gap"), cause=cause)
             self._add_flaw(finding_of(gap, before.path, self._synced_to()))
         elif not self._target.compacted:

@@ -12,6 +12,7 @@ from barnabas.offline.doctor.batches import SegmentPlace, SegmentScan
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Patch, Severity
 from barnabas.offline.doctor.partition import EVERYTHING, METADATA_TOPIC, PartitionToExamine
 from barnabas.offline.doctor.rewriting import SegmentRewrite
+from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.storage.loading.verdict import State
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.replacement import base_offset_of, segments_in
@@ -56,6 +57,7 @@ def plan_repair(
     *,
     recover: bool = False,
     batches: Batches | None = None,
+    scope: Scope = UNLIMITED,
 ) -> Plan | None:
     """Return the repairs for a partition, or None if it needs none. Raises OSError.
 
@@ -63,6 +65,10 @@ def plan_repair(
         recover: also rebuild an intact log.
         batches: from another copy, for ranges that this one has lost.
     """
+    if not scope.has(target.name):
+        if not recover:
+            return None
+        mode = "lossless"
     verdict, findings = report.verdict, report.findings
     is_foreign = (
         any(f.kind == "partition-metadata" and f.fix is Fix.NONE for f in findings) and report.topic_id
@@ -100,8 +106,10 @@ def plan_repair(
         changes.truncate(losses)
     else:
         may_drop = plan.is_older_copy or (mode == "drop-batches" and target.topic != METADATA_TOPIC)
+        deleted_to = report.evidence.deleted_to if report.evidence else 0
         for loss in losses:
-            if not ((may_drop or loss.loss.first_offset in changes.batches) and changes.drop(loss)):
+            is_given_up = may_drop and scope.may_drop(loss, deleted_to)
+            if not ((is_given_up or loss.loss.first_offset in changes.batches) and changes.drop(loss)):
                 plan.rebuild = False
     changes.finish(fixable)
     return plan if plan.rebuild or plan.rewrites or plan.set_aside or plan.topic_id is not None else None

@@ -38,6 +38,7 @@ from barnabas.offline.doctor.rewriting import (
     SegmentRewrite,
     rewrite_segment,
 )
+from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
@@ -107,6 +108,7 @@ def repair(
     batches: Mapping[str, Batches] | None = None,
     restored: str | None = None,
     continued: Collection[str] = (),
+    scope: Scope = UNLIMITED,
 ) -> Repaired:
     """Back up the affected files, then apply the repairs that `mode` allows.
 
@@ -124,15 +126,14 @@ def repair(
     disk = OsDisk()
     done, staged = Repaired(), dict(batches or {})
     try:
-        if _repair_metadata(disk, found, mode, backup_to, done):
+        if _repair_metadata(disk, found, mode, backup_to, done, scope=scope):
             examine_locked(found, jobs=1)  # the topics' ids and configs are known now
-        if _put_back(disk, found, continued, backup_to, done):
+        if _put_back(disk, found, continued, backup_to, done, scope=scope):
             examine_locked(found, jobs=1)
         for target, report in found.partitions:
             if target.path not in staged:
-                staged[target.path] = (
-                    {} if mode == "truncate" else stage_lost(disk, found, target, report, None)
-                )
+                is_wanted = mode != "truncate" and scope.has(target.name)
+                staged[target.path] = stage_lost(disk, found, target, report, None) if is_wanted else {}
         for root in found.roots:
             with changing(root.path, backup_to, done) as backup:
                 mine = [pair for pair in found.partitions if os.path.dirname(pair[0].path) == root.path]
@@ -141,11 +142,11 @@ def repair(
                 }
                 needed = {
                     target.path: plan_repair(
-                        disk, target, report, modes[target.path], batches=staged[target.path]
+                        disk, target, report, modes[target.path], batches=staged[target.path], scope=scope
                     )
                     for target, report in mine
                 }
-                _repair_root(disk, found, root, needed, backup, mode, done)
+                _repair_root(disk, found, root, needed, backup, mode, done, scope)
     except (CannotRepairError, OSError) as error:
         for action in done.actions:
             error.add_note(f"{action.path}: {action.what}")
@@ -191,7 +192,7 @@ def create_backup(backup: Backup) -> None:
 
 
 def _repair_metadata(
-    disk: Disk, found: Examination, mode: str, backup_to: str | None, done: Repaired
+    disk: Disk, found: Examination, mode: str, backup_to: str | None, done: Repaired, *, scope: Scope
 ) -> bool:
     """Repair what keeps the metadata from being read, on which other repairs depend. True if anything was."""
     before = len(done.actions)
@@ -202,7 +203,7 @@ def _repair_metadata(
             write_meta_properties(disk, path, properties)
             done.record(f"{path}/{META_PROPERTIES}", "written with the ids of the metadata")
     for target, report in found.partitions if found.cluster.image is None else ():
-        if target.topic == METADATA_TOPIC and (plan := plan_repair(disk, target, report, mode)):
+        if target.topic == METADATA_TOPIC and (plan := plan_repair(disk, target, report, mode, scope=scope)):
             (root,) = (one for one in found.roots if one.path == os.path.dirname(target.path))
             with changing(root.path, backup_to, done) as backup:
                 _back_up(disk, root, [plan], (), backup)
@@ -212,13 +213,21 @@ def _repair_metadata(
 
 
 def _put_back(
-    disk: Disk, found: Examination, continued: Collection[str], backup_to: str | None, done: Repaired
+    disk: Disk,
+    found: Examination,
+    continued: Collection[str],
+    backup_to: str | None,
+    done: Repaired,
+    *,
+    scope: Scope,
 ) -> bool:
     """Put back the quarantined segments that reach further than their log. True if any were."""
     before = len(done.actions)
     for target, report in found.partitions:
         wanted = (one for one in report.findings if one.kind == QUARANTINE)
-        if any(one.fix is Fix.REBUILD or target.path in continued for one in wanted):
+        if scope.has(target.name) and any(
+            one.fix is Fix.REBUILD or target.path in continued for one in wanted
+        ):
             with changing(os.path.dirname(target.path), backup_to, done) as backup:
                 create_backup(backup)
                 _keep_files(disk, target.path, backup)
@@ -237,10 +246,12 @@ def _repair_root(  # noqa: PLR0917 - called once
     backup: Backup,
     mode: str,
     done: Repaired,
+    scope: Scope,
 ) -> None:
     mine = [(target, report) for target, report in found.partitions if target.path in needed]
     of_root = [finding for finding in root.findings if finding.fix in (Fix.REBUILD, Fix.SET_ASIDE)]
     missing = [finding for finding in root.findings if finding.kind == "missing-log" and mode != "lossless"]
+    missing = [one for one in missing if scope.has(os.path.basename(one.file)) and not scope.offsets]
     if not (of_root or missing or any(needed.values())):
         return
     plans = [
@@ -248,7 +259,9 @@ def _repair_root(  # noqa: PLR0917 - called once
         for target, report in mine
         if (
             plan := needed[target.path]
-            or plan_repair(disk, target, report, mode, recover=_needs_full_recovery(target, report))
+            or plan_repair(
+                disk, target, report, mode, recover=_needs_full_recovery(target, report), scope=scope
+            )
         )
     ]
     points = _recovery_points(root, mine)
@@ -257,7 +270,11 @@ def _repair_root(  # noqa: PLR0917 - called once
     planned = {plan.target.path for plan in plans if plan.rebuild}
     for target, report in mine:
         # The raised recovery points and the loss of the clean shutdown marker must hide nothing.
-        if target.path in planned or (report.verdict and report.verdict.state is State.DAMAGED):
+        # Where neither changes the verdict, a log that was not named stays online if it was.
+        point = points.get(TopicPartition(target.topic, target.partition))
+        is_left_alone = not scope.has(target.name) and point is not None and point == target.recovery_point
+        is_damaged = report.verdict is not None and report.verdict.state is State.DAMAGED
+        if target.path in planned or (is_damaged and not is_left_alone):
             _mark_rebuild(disk, target, report)
     for plan in filter(_is_changed, plans):
         reset_cleaner(disk, root, plan.target)

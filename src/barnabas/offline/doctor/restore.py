@@ -27,6 +27,7 @@ from barnabas.offline.doctor.repair import (
     reset_cleaner,
     set_offset,
 )
+from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
@@ -157,8 +158,12 @@ def batches_from(found: Examination, copy: str) -> dict[str, Batches]:
     }
 
 
-def repair_from(found: Examination, copy: str, mode: str, backup_to: str | None) -> Repaired:
+def repair_from(
+    found: Examination, copy: str, mode: str, backup_to: str | None, scope: Scope = UNLIMITED
+) -> Repaired:
     """Repair with a copy's batches. If that is the partition itself, continue its log from its quarantine."""
     own = [one.path for one, _ in found.partitions if os.path.realpath(one.path) == os.path.realpath(copy)]
+    if not own and not scope.has(str(key := _identify(OsDisk(), found, copy))):
+        raise CannotRepairError(f"{copy} is a copy of {key}, which --partition does not name")
     batches = None if own else batches_from(found, copy)
-    return repair(found, mode=mode, backup_to=backup_to, batches=batches, continued=own)
+    return repair(found, mode=mode, backup_to=backup_to, batches=batches, continued=own, scope=scope)

@@ -27,6 +27,8 @@ WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
 BASE_OFFSET, LEADER_EPOCH, ORDER = "batch-base-offset", "batch-leader-epoch", "batch-order"
 BIT, LOG_START, LOG_END = "batch-bit", "log-start", "log-end"
 
+NO_END = 2**63 - 1
+
 Found = tuple[int, BatchHeader, memoryview]
 """A batch's position, header and bytes."""
 
@@ -67,6 +69,13 @@ class Damage:
     has_batches: bool = False
     path: str = ""
     reason: str = ""
+
+    @property
+    def offsets(self) -> range:
+        """The offsets that may be lost. At the end of a stopped log, they reach to NO_END."""
+        if self.next_offset is None or self.kind == LOG_END:
+            return range(self.first_offset, NO_END)
+        return range(self.first_offset, self.next_offset)
 
     def __str__(self) -> str:
         last = "the end" if self.next_offset is None else self.next_offset - 1
