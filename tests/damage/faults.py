@@ -8,7 +8,7 @@ import pytest
 from barnabas.protocol.record_batch import HEADER_BYTES, crc_matches
 from barnabas.protocol.record_batch import parse_header as parse_batch_header
 from barnabas.storage.batch_scan import parse_head
-from tests.damage.world import ROOT
+from tests.damage.world import ROOT, files_of
 
 STOPS = ("clean", "killed")
 FAULTS = ("missing", "empty", "zeroed", "flipped", "cut", "stale")
@@ -109,3 +109,16 @@ def intact_batches(files, topic, log_start=0):
                 if is_whole and crc_matches(content, at, parse_batch_header(content, at)):
                     found.add(content[at + 17 : at + head.size])
     return found
+
+
+def batches_in_logs(world, topic, log_start=0):
+    """Return the intact batches with records that any replica's log has. A quarantine or stray is no log."""
+    found = set()
+    for disk in world.disks.values():
+        segments = {
+            path: content
+            for path, content in files_of(disk).items()
+            if path.startswith(f"{ROOT}/{topic}-0/") and path.endswith(".log")
+        }
+        found |= intact_batches(segments, topic, log_start)
+    return {batch for batch in found if any(batch[HEADER_BYTES - 21 : HEADER_BYTES - 17])}

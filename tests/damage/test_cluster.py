@@ -8,8 +8,9 @@ import pytest
 from barnabas.server.broker import StartError
 from barnabas.storage.deletions import remove_tree
 from tests.cluster.simulator import CONTROLLER
-from tests.damage.faults import FILES, METADATA, campaign, damaged, intact_batches, name_of
+from tests.damage.faults import FILES, METADATA, batches_in_logs, campaign, damaged, intact_batches, name_of
 from tests.damage.operator import advice, follow
+from tests.damage.replicas import corrupt
 from tests.damage.world import ROOT, World, files_of, resumed
 
 VICTIM = 1
@@ -55,6 +56,18 @@ def is_unprovable(kind, fault):
     )
 
 
+def follow_with_a_second_fault(world, key, command):
+    """Corrupt another log of the disk just before the command. Rarer cases are in test_advice.py."""
+    other = "__consumer_offsets" if key.topic == "orders" else "orders"
+    corrupt(world, VICTIM, DELETED_TO + 1, other)
+    before = {topic: batches_in_logs(world, topic, DELETED_TO) for topic in (key.topic, other)}
+    follow(world, VICTIM, command)
+    logs = world.services(VICTIM).logs
+    world.run_until(lambda: logs.statistics()["scrub_passes"] and world.is_in_sync(), every_ms=500)
+    for topic, batches in before.items():
+        assert batches <= batches_in_logs(world, topic), f"records have left every log of {topic}"
+
+
 def run_case(case, caplog):
     stop, kind, fault, _ = case
     earlier, files, expected, saved = history(stop)
@@ -82,7 +95,7 @@ def run_case(case, caplog):
             world.check_served()
             command = advice(caplog.text, key)
             assert command[0] == "mv"
-            follow(world, VICTIM, command)
+            follow_with_a_second_fault(world, key, command)
         world.run_until(lambda: world.is_in_sync() and not world.services(VICTIM).logs.registry.conditions)
         world.check_served(), world.check_derived()
         world.run_for(200)

@@ -1,7 +1,6 @@
 """How a damaged replica is repaired, also when others are damaged or away (R26, R27)."""
 
 import errno
-import re
 
 import pytest
 
@@ -12,7 +11,7 @@ from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC, Stage, values_of
-from tests.damage.operator import advice, follow
+from tests.damage.operator import advice, doctor, follow
 from tests.damage.replicas import (
     PATH,
     VALUES,
@@ -396,7 +395,7 @@ def test_r26_no_partition_is_handed_to_replicas_that_lack_their_first_segments(c
         scrub(stage, 1)
         stage.run_for(15_000)
         assert (stage.state.leader, values_of(stage.fetch(1, 4).records)[0]) == (1, VALUES[4])
-        assert "waits until the replica on broker 1 is repaired" in caplog.text
+        assert "broker 1 has offset 0" in caplog.text
 
 
 def test_r26_a_leader_that_blocks_a_follower_hands_over_although_writes_need_it():
@@ -452,7 +451,8 @@ def test_r26_the_only_eligible_replica_is_not_told_to_drop_what_the_others_have(
         stage.stop(3), stage.stop(2), stage.stop(1)
         corrupt(stage, 1, 3, at=0, content=bytes(30)), remove_segment(stage, 1, 0, ".index")
         stage.start(1), stage.start(2), stage.start(3), stage.run_for(3000)
-        assert advice(caplog.text, f"{TOPIC}-0") == ["barnabas", "cluster", "recover", "--without", "1"]
+        assert advice(caplog.text, f"{TOPIC}-0") == []
+        assert "broker 2 has offset 3; broker 3 has offset 3" in caplog.text
         stage.stop(1), stage.recover(without=[1])
         assert stage.values(stage.state.leader) == expected
 
@@ -463,12 +463,8 @@ def test_r26_a_replica_that_lost_its_end_keeps_what_its_damaged_leader_needs(cap
         corrupt(stage, 2, 20), corrupt(stage, 2, 4), scrub(stage, 2)
         stage.start(1), stage.run_for(3000)
         assert "`mv" not in caplog.text
-        follow(
-            stage,
-            1,
-            advice("\n".join(re.findall(".*from the leader.*", caplog.text)), f"{TOPIC}-0"),
-            tmp_path,
-        )
+        assert "--repair" not in caplog.text
+        stage.stop(1), doctor(stage, tmp_path, "truncate", 1, ["--partition", f"{TOPIC}-0"]), stage.start(1)
         stage.run_for(3000)
         assert consume(stage) == (VALUES[:20], E.CORRUPT_MESSAGE)
 

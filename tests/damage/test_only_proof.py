@@ -13,11 +13,12 @@ from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
-from harness.cluster import Cluster, eventually
+from harness.cluster import KAFKA, Cluster, eventually
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.cluster import requests
 from tests.damage.faults import SCRUB
+from tests.damage.operator import advice
 from tests.damage.world import consumed
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -187,14 +188,16 @@ def test_the_only_replica_with_the_first_segments_keeps_them_and_its_leadership(
 def test_a_damaged_follower_of_a_damaged_leader_keeps_its_log_and_stays_in_sync(tmp_path):
     with Cluster(tmp_path, overrides=SCRUB) as cluster:
         topic_id = fill_compacted(cluster)
-        leader, follower, _ = cluster.live
-        leader.properties["log.scrub.bytes.per.second"] = "0"
         without_cleaner(cluster)
-        assert cluster.leader("t") is leader
+        leader = cluster.leader("t")
+        follower, intact = (node for node in cluster.live if node is not leader)
         blank(segments(follower)[0], 5, 100), blank(segments(leader)[0], 2, 100)
         before = follower.log_bytes("t", 0)
         logged(follower, "is not repaired")
-        time.sleep(10)  # for a copy that must not come
+        eventually(lambda: cluster.leader("t") is intact, "the intact replica to lead", 60)
+        cluster.wait_in_sync("t")
+        time.sleep(10)  # for a copy or another election that must not come
+        assert cluster.leader("t") is intact
         assert (follower.log_bytes("t", 0), len(cluster.partitions("t")[0].isr_nodes)) == (before, 3)
         write(cluster, topic_id, b"later", key=b"later")
 
@@ -238,3 +241,77 @@ def test_a_closed_segment_that_is_removed_under_a_running_replica_is_restored(tm
         eventually(lambda: len(served(node, topic_id, 100)) == 100, "the replica to serve it")
         cluster.wait_in_sync("t")
         assert node.log_path.read_text().count("is repaired from") == 1
+
+
+def follow(node):
+    """Run the command of a broker's last message about t-0, as it stands."""
+    command = advice(node.log_path.read_text(), "t-0")
+    node.stop()
+    subprocess.run([sys.executable, "-m", *command], capture_output=True, check=True)
+    node.start()
+
+
+@pytest.mark.interop
+@pytest.mark.java
+def test_the_only_eligible_replica_gives_up_its_last_sector_and_no_more(tmp_path):
+    with Cluster(tmp_path, controllers=[KAFKA], overrides={"min.insync.replicas": "1"}) as cluster:
+        (node, behind, _), topic_id = cluster.live, cluster.create_topic("t", [(1, 2)])
+        for number in range(100):
+            if number == 10:
+                behind.stop()
+            write(cluster, topic_id, b"%03d" % number)
+        node.stop()
+        blank(segments(node)[0], 95)
+        node.start(), behind.start()
+        logged(node, "broker 2 has none of them; stop")
+        command = [sys.executable, "-m", "barnabas", "cluster", "recover", "-b", cluster.bootstrap]
+        listing = subprocess.run([*command, "--without", "1"], capture_output=True, text=True, check=True)
+        assert re.search("10 +unknown +unknown +kept", listing.stdout), listing.stdout
+        follow(node)
+        eventually(lambda: len(served(behind, topic_id, 1)) == 95, "the intact records", 60)
+        cluster.wait_in_sync("t")
+
+
+@pytest.mark.interop
+@pytest.mark.java
+def test_an_unclean_election_prefers_a_replica_that_has_handed_over_to_one_out_of_sync(tmp_path):
+    overrides = SCRUB | {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
+    with Cluster(tmp_path, controllers=[KAFKA], overrides=overrides) as cluster:
+        topic_id, (damaged, heir, behind) = fill_compacted(cluster), cluster.live
+        without_cleaner(cluster)
+        blank(segments(damaged)[0], 2, 100)
+        eventually(lambda: cluster.leader("t") is heir, "the handover", 60)
+        cluster.wait_in_sync("t")
+        behind.stop()
+        for number in range(40):
+            write(cluster, topic_id, b"later" + bytes(200), key=b"new %d" % number)
+        succeeds(cluster, "t", requests.set_config(2, "t", "leader.replication.throttled.replicas", "*"))
+        succeeds(cluster, "t", requests.set_config(4, "2", "leader.replication.throttled.rate", "0"))
+        behind.start()
+        heir.kill()
+        eventually(lambda: behind.log_bytes("t", 0).count(b"later") == 40, "the records", 60)
+
+
+@pytest.mark.interop
+@pytest.mark.java
+def test_a_segment_that_is_removed_on_every_machine_stops_no_broker(tmp_path):
+    with Cluster(tmp_path, controllers=[KAFKA]) as cluster:
+        topic_id, nodes = cluster.create_topic("t", retention_ms="-1", **SMALL), cluster.live
+        for number in range(100):
+            write(cluster, topic_id, b"%03d" % number)
+        without_cleaner(cluster)
+        first, end = (int(one.stem) for one in segments(nodes[0])[1:3])
+        for node in nodes:
+            segments(node)[1].unlink()
+        served(nodes[0], topic_id, first + 1)
+        for node in nodes:
+            logged(node, "drop-batches")
+        write(cluster, topic_id, b"later")
+        for node in nodes:
+            follow(node)
+            cluster.wait_in_sync("t")
+        for node in nodes:
+            eventually(
+                lambda: set(served(node, topic_id, 101)) == {*range(first), *range(end, 101)},
+                "the rest",
+            )

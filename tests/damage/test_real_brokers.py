@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 
+from barnabas.cluster.range_inquiry import list_offset_request
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
@@ -182,3 +183,30 @@ def test_runs_of_apache_kafka_and_of_earlier_releases_raise_no_alarm(tmp_path, s
         [sys.executable, "-m", "barnabas", "doctor", data], capture_output=True, text=True, check=False
     )
     assert not re.search("^(damage|start) ", done.stdout, re.MULTILINE), done.stdout
+
+
+def test_r26_no_command_gives_up_a_range_that_the_remote_tier_has(tmp_path):
+    (tmp_path / "store").mkdir()
+    tiers = {
+        "remote.log.storage.system.enable": "true",
+        "remote.log.storage.url": (tmp_path / "store").as_uri(),
+        "remote.log.manager.task.interval.ms": "200",
+    }
+    data, values = tmp_path / "data", [os.urandom(100_000) for _ in range(15)]
+    with (
+        BarnabasBroker(tmp_path / "1", data_dir=data, overrides=SCRUB | tiers) as broker,
+        Wire(broker.port) as wire,
+    ):
+        wire.make_topic("t", **{"segment.bytes": str(MIB), "remote.storage.enable": "true"})
+        for value in values:
+            wire.append("t", build_batch([value]))
+        last_tiered = list_offset_request(("t", 0), -5, -1, -1)
+        wait_until(lambda: requests.result(wire.ask(last_tiered, 9)).offset == 9, "the upload")
+        overwrite_batch(first := data / f"t-0/{0:020d}.log", 3)
+        wait_until(lambda: "is not repaired" in broker.log_path.read_text(), "the message")
+        assert "drop-batches" not in broker.log_path.read_text()
+        wire.ask(requests.set_config(2, "t", "local.retention.bytes", "1"), 1)
+        wait_until(lambda: not first.exists(), "local retention")
+        wait_until(lambda: values_of(wire.fetch("t", 3).records)[:1] == values[3:4], "the remote copy")
+        overwrite_batch(data / f"t-0/{10:020d}.log", 1)
+        wait_until(lambda: "--offsets 11-11 --partition t-0`" in broker.log_path.read_text(), "the command")

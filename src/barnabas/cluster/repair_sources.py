@@ -8,66 +8,30 @@ Apache Kafka responds in the same way, and a Barnabas replica that knows of dama
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Hashable, Mapping
 from functools import partial
-from typing import Any, Final
+from itertools import product
+from typing import Any
 
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.cluster.channel import OnResponse
 from barnabas.cluster.peers import Peers
+from barnabas.cluster.range_inquiry import HAS_NONE, fetch_range, inquire, list_offset_request
 from barnabas.controller.directory_changes import directory_of
-from barnabas.metadata.image import NO_LEADER, MetadataImage, PartitionImage
-from barnabas.protocol import messages as m
+from barnabas.metadata.image import MetadataImage, PartitionImage
+from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.replica.fetch import CONSUMER_REPLICA_ID, DEBUGGING_REPLICA_ID
 from barnabas.replica.replica_manager import ReplicaManager
+from barnabas.storage.batch_repair import header_at
 from barnabas.storage.log_registry import LogRegistry
 from barnabas.storage.offset_lookup import LATEST_TIMESTAMP
 from barnabas.storage.partition_directory import stray_name
 from barnabas.storage.repair.condition import Condition
 from barnabas.storage.repair.log_repair import Replicas
-from barnabas.storage.repair.ranges import NO_ROOM, LogChangedError, doctor_command
+from barnabas.storage.repair.ranges import NO_COMMAND, NO_ROOM, LogChangedError, doctor_command
 from barnabas.storage.repair.replacement import Source, fetch_sound, lacks_range
 from barnabas.storage.repair.survey import LOG_END, LOG_START
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import Steps, wait_for
-
-_MAX_WAIT_MS: Final = 200
-"""Time for a read from tiered storage."""
-
-
-def fetch_range(
-    send: Callable[[m.Message, OnResponse], None],
-    topic_id: bytes,
-    key: tuple[str, int],
-    offset: int,
-    max_bytes: int,
-    *,
-    replica_id: int = CONSUMER_REPLICA_ID,
-) -> Steps[bytes]:
-    """Return a replica's records from `offset`. Raises ApiError."""
-    partition = m.FetchRequestFetchPartition(
-        partition=key[1], fetch_offset=offset, partition_max_bytes=max_bytes
-    )
-    topic = m.FetchRequestFetchTopic(topic=key[0], topic_id=topic_id, partitions=[partition])
-    request = m.FetchRequest(max_wait_ms=_MAX_WAIT_MS, min_bytes=1, max_bytes=max_bytes, topics=[topic])
-    request.replica_state = m.FetchRequestReplicaState(replica_id=replica_id)
-    response = yield from wait_for(partial(send, request))
-    if response is None or not (response.error_code or response.responses):  # a throttled one is empty
-        raise ApiError(ErrorCode.NETWORK_EXCEPTION, "no response")
-    if code := response.error_code or response.responses[0].partitions[0].error_code:
-        raise ApiError(ErrorCode(code))
-    return bytes(response.responses[0].partitions[0].records or b"")
-
-
-def list_offset_request(
-    key: tuple[str, int], timestamp: int, leader_epoch: int, replica_id: int
-) -> m.Message:
-    """Return a follower's request for the start or the end of its leader's log."""
-    partition = m.ListOffsetsRequestListOffsetsPartition(
-        partition_index=key[1], current_leader_epoch=leader_epoch, timestamp=timestamp
-    )
-    topic = m.ListOffsetsRequestListOffsetsTopic(name=key[0], partitions=[partition])
-    return m.ListOffsetsRequest(replica_id=replica_id, topics=[topic])
 
 
 class ClusterReplicas(Replicas):
@@ -144,47 +108,60 @@ class ClusterReplicas(Replicas):
             for one, reply in replies.items()
             if reply is ErrorCode.CORRUPT_MESSAGE or (reply is ErrorCode.NONE and is_dispensable)
         }
-        advice = self._advice(key, condition, replies, is_dispensable)
-        hole = next((one for one in condition.left if one.kind == LOG_START), None)
-        if advice is None and hole and (log := self._logs.logs.get(key)):
-            for name, source in self.peers(key).items():
-                if not (yield from lacks_range(source, hole.first_offset, hole.next_offset or 0)):
-                    return f"it waits until the replica on broker {name} is repaired, which has them"
-            log.hole_is_final = True  # followers may now copy the gap
-        return advice
-
-    def _advice(
-        self,
-        key: TopicPartition,
-        condition: Condition,
-        replies: Mapping[Hashable, ErrorCode],
-        is_dispensable: bool,
-    ) -> str | None:
-        """Return how the other replicas can end the damage; None if every one lacks the ranges."""
+        condition.responses = {}
         state, root = self._image.partition(*key), self._logs.directory_of(key).path
-        roots = [one.path for one in self._logs.directories]
         if state is None or self._node_id not in state.replicas:
             return f"this broker no longer has that replica, so you may delete {root}/{key}"
         if any(condition.is_intact.get(one) for one in self.successors(state)):
-            if any(NO_ROOM in one.reason for one in condition.left):
-                return "free some disk space"
-            stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
-            command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
-            return f"if the disk has room for a second copy of the log, stop the broker and run `{command}`"
-        for one in (one for one in state.replicas if one != self._node_id):
-            reply = replies.get(one)
-            if reply is ErrorCode.KAFKA_STORAGE_ERROR:
-                command = doctor_command(roots, f"lossless --copy-from COPY/{key}")
-                return f"broker {one} is offline too, so copy its {key} into a directory COPY, {command}"
-            if reply is ErrorCode.NONE and state.leader == NO_LEADER:
-                command = f"barnabas cluster recover --without {self._node_id}"
-                return f"broker {one} has it, but may lack later records; stop the broker and run `{command}`"
-            is_lacking = reply in (ErrorCode.OFFSET_OUT_OF_RANGE, ErrorCode.CORRUPT_MESSAGE)
-            if not is_lacking and (is_dispensable or reply is not ErrorCode.NONE):
-                return f"it waits until broker {one} is in sync, or is no longer a replica"
-        if is_dispensable and [one.kind for one in condition.left] == [LOG_END]:
-            return f"to fetch the rest from the leader, {doctor_command(roots, 'truncate')}"
-        return None
+            return self._advice_to_copy(key, condition)
+        others = [one for one in state.replicas if one != self._node_id]
+        is_lost_everywhere = yield from self._inquire(key, condition, others)
+        yield from self._settle_hole(key, condition, others, is_lost_everywhere)
+        if is_lost_everywhere:
+            return None
+        offline = [one for one in others if replies.get(one) is ErrorCode.KAFKA_STORAGE_ERROR]
+        if offline and not condition.is_open:  # `doctor` leaves a log offline if it repairs only a part
+            roots = [directory.path for directory in self._logs.directories]
+            command = doctor_command(roots, f"lossless --copy-from COPY/{key}", key)
+            return f"broker {offline[0]} is offline too, so copy its {key} into a directory COPY, {command}"
+        return NO_COMMAND
+
+    def _advice_to_copy(self, key: TopicPartition, condition: Condition) -> str:
+        if any(NO_ROOM in one.reason for one in condition.left):
+            return "free some disk space"
+        root = self._logs.directory_of(key).path
+        stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
+        command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
+        return (
+            "a replica in sync is intact, so if the disk has room for a second copy of the log, stop the "
+            f"broker and run `{command}`, and keep that directory until the copy is in sync"
+        )
+
+    def _inquire(self, key: TopicPartition, condition: Condition, others: list[int]) -> Steps[bool]:
+        """Record what the others respond about each range; return whether every one lacks them all."""
+        topic_id, is_lost_everywhere = self._image.topics[key.topic].topic_id, True
+        for damage, one in product(condition.left, others):
+            response = "is not running"
+            if self._is_other(one):
+                response = yield from inquire(partial(self._peers.send, one), topic_id, key, damage.offsets)
+            condition.responses.setdefault(damage, []).append(f"broker {one} {response}")
+            is_misnamed = damage.has_batches and not damage.offsets
+            is_lost_everywhere &= response == HAS_NONE and not is_misnamed
+        return is_lost_everywhere
+
+    def _settle_hole(
+        self, key: TopicPartition, condition: Condition, others: list[int], is_lost_everywhere: bool
+    ) -> Steps[None]:
+        """Let followers copy the gap of missing first segments, if no replica can fill it."""
+        hole = next((one.offsets for one in condition.left if one.kind == LOG_START), None)
+        log, sources = self._logs.logs.get(key), self.peers(key)
+        if hole is None or log is None:
+            return
+        if not is_lost_everywhere:
+            for one in others:
+                if one not in sources or not (yield from lacks_range(sources[one], hole.start, hole.stop)):
+                    return
+        log.hole_is_final = True
 
     def _leader_end(self, key: TopicPartition) -> Steps[int]:
         """Return the leader's log end offset, or -1."""
@@ -213,5 +190,7 @@ def _reply_of(source: Source, condition: Condition) -> Steps[ErrorCode]:
                 return error.code
             continue  # it has deleted them, or they were never committed
         if not (last and batches) or (damage.kind == LOG_START and batches[0][0].base_offset >= stop):
+            return ErrorCode.OFFSET_OUT_OF_RANGE
+        if replaces_lost_records(header_at(batches[0][1])):
             return ErrorCode.OFFSET_OUT_OF_RANGE
     return ErrorCode.NONE

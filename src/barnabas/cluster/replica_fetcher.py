@@ -18,14 +18,15 @@ from barnabas.base.retries import next_backoff
 from barnabas.client.errors import error_name
 from barnabas.cluster.channel import Channel, OnResponse
 from barnabas.cluster.peers import Peers
-from barnabas.cluster.repair_sources import fetch_range, list_offset_request
+from barnabas.cluster.range_inquiry import fetch_range, list_offset_request
 from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.settings import Settings
 from barnabas.fetch.session import INITIAL_EPOCH, next_session_epoch
 from barnabas.metadata.recovery_configs import AcceptedLoss
 from barnabas.net.contracts import Timer
 from barnabas.protocol import messages as m
-from barnabas.protocol.record_batch import HEADER_BYTES, parse_header
+from barnabas.protocol.lost_offsets import empty_batch, replaces_lost_records
+from barnabas.protocol.record_batch import HEADER_BYTES, crc_matches, parse_header
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.replica.truncation import restart, truncate
@@ -288,6 +289,7 @@ class ReplicaFetcher:
                             yield from self._prepare_write(one)
                         if (start := _earlier_start(one.partition, data.records)) is not None:
                             yield from self._restart(one, start)
+                        data.records = _rest_of_dropped(one.partition.log, data.records) or data.records
                         try:
                             self._apply(one, data)
                         except _DoubtfulGapError:
@@ -537,3 +539,23 @@ def _earlier_start(partition: Partition, records: Any) -> int | None:
         if 0 <= base_offset < log.log_start_offset:
             return base_offset
     return None
+
+
+def _rest_of_dropped(log: Log, records: Any) -> bytes | None:
+    """If a log ends within offsets that its leader has given up, return an empty batch for the rest (R10).
+
+    The follower keeps the records that it has of them.
+    """
+    end = log.log_end_offset
+    if not records or len(records) < HEADER_BYTES or int.from_bytes(records[:8]) >= end:
+        return None
+    header = parse_header(records)
+    is_sound = header.size_bytes <= len(records) and crc_matches(records, 0, header)
+    if not is_sound or not replaces_lost_records(header) or header.last_offset < end:
+        return None
+    _log.warning(
+        "%s: the leader has given up offsets %d to %d; this replica keeps those below %d and skips the rest",
+        log.name, header.base_offset, header.last_offset, end,
+    )  # fmt: skip
+    epoch = max(header.partition_leader_epoch, log.leader_epochs.latest_epoch)
+    return empty_batch(end, header.last_offset, epoch)

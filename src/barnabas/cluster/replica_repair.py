@@ -1,7 +1,8 @@
 """Moves a cluster's damaged replicas through the states of `storage/repair/condition.py` (R26).
 
 A replica that must not lead reports its directory as lost. The controller then takes it out of the ISR and
-elects another. It goes on fetching, so it is soon in sync again, but it is not elected.
+elects another. One that has handed over then reports its directory again, or an unclean election would prefer
+a replica that is out of sync. Whenever it is elected, it hands over again if it can.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ _log = logging.getLogger(__name__)
 
 _INTERVAL_MS: Final = 100
 _STUCK_MS: Final = 10_000
+_PASSING_ON_MS: Final = 3_000
+"""How long a replica stays lost while a damaged successor hands over too, which would else elect it again."""
 _COORDINATOR_TOPICS: Final = "__consumer_offsets", "__transaction_state", "__share_group_state"
 
 
@@ -78,9 +81,16 @@ class ReplicaRepair:
             self._controller.quorum.connector.call_later(0, partial(self._step, self._ranges))
 
     def _attempted(self, key: TopicPartition) -> None:
-        """Host a replica whose log has just been repaired and opened."""
+        """Host a replica whose log has just been repaired and opened, and let a leader that stays serve."""
         if self._assigned(key) and key in self._logs.logs and key not in self._replicas.partitions.by_name:
             self._host(key)
+        partition, log, condition = (
+            self._assigned(key),
+            self._logs.logs.get(key),
+            self._logs.conditions.get(key),
+        )
+        if partition and log and condition and condition.may_lead and partition.leader == self._node_id:
+            log.hands_over &= self._should_hand_over(key, condition, partition)
         self.start()
 
     def _host(self, key: TopicPartition) -> None:
@@ -119,8 +129,11 @@ class ReplicaRepair:
         match condition.state:
             case State.OPEN if leader == own and self._should_hand_over(key, condition, partition):
                 _log.warning("%s hands over, because a replica in sync has what it cannot repair", key)
+                condition.heir = self._heir(condition, partition)
+                condition.lost_until_ms = self._replicas.clock.monotonic_ms() + _PASSING_ON_MS
+                self._logs.logs[key].hands_over = True
                 return State.HANDING_OVER
-            case State.HANDING_OVER if leader == NO_LEADER or not self._logs.logs[key].findings:
+            case State.HANDING_OVER if self._has_handed_over(key, condition, partition):
                 return State.RETURNING
             case State.RETURNING if leader != NO_LEADER and self._others.can_lead(partition, own):
                 return State.OPEN
@@ -133,11 +146,35 @@ class ReplicaRepair:
                 self._host(key)
         return condition.state
 
-    def _should_hand_over(self, key: TopicPartition, condition: Condition, partition: PartitionImage) -> bool:
-        """Whether the elections would end at an intact replica, as each damaged one hands over in turn."""
+    def _has_handed_over(self, key: TopicPartition, condition: Condition, partition: PartitionImage) -> bool:
+        log = self._logs.logs[key]
+        is_overdue = self._replicas.clock.monotonic_ms() >= condition.lost_until_ms
+        if partition.leader == self._node_id:
+            log.hands_over &= not is_overdue  # the controller may be away
+            return not log.findings
+        log.hands_over = True
+        return (
+            is_overdue
+            or partition.leader in (NO_LEADER, condition.heir)
+            or condition.heir not in partition.isr
+        )
+
+    def _heir(self, condition: Condition, partition: PartitionImage) -> int | None:
+        """Return the replica at which the elections would end, as each damaged one hands over in turn."""
         successors = self._others.successors(partition)
-        passing_on = (one for one in successors if condition.is_intact.get(one) is not False)
-        if not (condition.left and condition.is_intact.get(next(passing_on, None))):
+        return next((one for one in successors if condition.is_intact.get(one) is not False), None)
+
+    def _risks_unclean_election(self, key: TopicPartition, partition: PartitionImage) -> bool:
+        """Whether an out-of-sync replica would lead if the only successor failed before this rejoins."""
+        if not self._logs.logs[key].config.unclean_leader_election_enable:
+            return False
+        preferred = partition.replicas[: partition.replicas.index(self._node_id)]
+        return len(self._others.successors(partition)) == 1 and not set(preferred) <= set(partition.isr)
+
+    def _should_hand_over(self, key: TopicPartition, condition: Condition, partition: PartitionImage) -> bool:
+        if not (condition.left and condition.is_intact.get(self._heir(condition, partition))):
+            return False
+        if self._risks_unclean_election(key, partition):
             return False
         is_blocking = key.topic in _COORDINATOR_TOPICS or not set(self._others.peers(key)) <= set(
             partition.isr

@@ -247,8 +247,8 @@ class MetadataLog:
         except CorruptLogError as error:
             raise MetadataError(
                 f"the metadata log is damaged: {error.reason}; run `barnabas doctor {directory.path} "
-                "--repair lossless`. If that cannot restore it, restore a backup, or give up the later "
-                "changes with `--repair truncate`"
+                "--repair lossless`. If that cannot restore it, restore a backup, or see "
+                '"Finding and repairing corruption" in the manual'
             ) from error
 
     def become_leader(self) -> None:

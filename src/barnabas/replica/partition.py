@@ -324,8 +324,8 @@ class Partition:
                     log_start_offset,
                     diverging_epoch=diverging,
                 )
-        if log.findings and self._declines(params, fetch_offset):
-            return FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
+        if log.findings and (refusal := self._refusal(params, fetch_offset)) is not None:
+            return refusal
         if not log_start_offset <= fetch_offset <= log_end.message_offset:
             return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
         result = FetchPartitionResult(
@@ -362,6 +362,22 @@ class Partition:
         result.offset_metadata = bound if fetch_offset == bound_offset else log.offset_metadata(fetch_offset)
         result.aborted_transactions = () if is_read_committed else None
         return result
+
+    def _refusal(self, params: FetchParams, offset: int) -> FetchPartitionResult | None:
+        """Return a damaged log's error for a fetch that it must not serve (R26).
+
+        With the debugging id, the high watermark field has the end of a lost range that includes `offset`.
+        """
+        if self._declines(params, offset):
+            refusal = FetchPartitionResult(ErrorCode.CORRUPT_MESSAGE)
+            if params.replica_id == DEBUGGING_REPLICA_ID:
+                refusal.high_watermark = next(
+                    (one.stop for one in self.log.lost_offsets if offset in one), -1
+                )
+            return refusal
+        if self.log.hands_over and self.is_leader and not params.is_from_follower:
+            return FetchPartitionResult(ErrorCode.NOT_LEADER_OR_FOLLOWER)
+        return None
 
     def _declines(self, params: FetchParams, offset: int) -> bool:
         """Whether a follower would copy a hole, or another replica asks whether this one is intact (R26)."""

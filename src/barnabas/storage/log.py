@@ -52,7 +52,7 @@ from barnabas.storage.producer_state.states import (
     check_producer,
 )
 from barnabas.storage.remote_tier import RemoteTier
-from barnabas.storage.segment import LogSegment
+from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
 from barnabas.storage.segment_files import sync_files
 from barnabas.storage.segment_replacement import SegmentReplacement, SegmentReplacer
@@ -116,6 +116,8 @@ class Log:
         on_damage: called when a finding is added; see `report_damage`.
         repairs: rises with each repair, after which what failed on the log may try again.
         hole_is_final: no replica has what a HOLE lacks, so followers may copy the gap.
+        lost_offsets: the ranges of which the last repair found no intact batch.
+        hands_over: this replica has handed over, and will again if it is elected. Consumers wait for that.
         epochs_fit: False once the batches contradict the leader epoch cache. It then judges none of them.
     """
 
@@ -131,11 +133,13 @@ class Log:
         "findings",
         "first_unstable_offset",
         "flushes",
+        "hands_over",
         "hole_is_final",
         "is_idle",
         "leader_epochs",
         "log_end_offset_metadata",
         "log_start_offset",
+        "lost_offsets",
         "on_damage",
         "partition",
         "places_from",
@@ -201,7 +205,8 @@ class Log:
         self.findings: Mapping[tuple[int, int], str] = _NO_FINDINGS
         self.repairs = 0
         self.epochs_fit = True
-        self.hole_is_final = False
+        self.hole_is_final = self.hands_over = False
+        self.lost_offsets: Sequence[range] = ()
         self.on_damage: Callable[[Log, bool], None] | None = None
 
     def __repr__(self) -> str:
@@ -262,6 +267,13 @@ class Log:
             self.set_findings({**self.findings, at: reason})
             if self.on_damage is not None:
                 self.on_damage(self, rescan)
+
+    def report_if_removed(self, segment: LogSegment) -> bool:
+        """Record a finding if a segment's log file is gone from a directory that is still there."""
+        if not segment.is_removed():
+            return False
+        self.report_damage(f"{segment.path(LOG_SUFFIX)} is missing", at=(segment.base_offset, 0))
+        return True
 
     def set_findings(self, findings: Mapping[tuple[int, int], str]) -> None:
         self.findings = findings
@@ -337,6 +349,8 @@ class Log:
                     data = FetchDataInfo(self.log_end_offset_metadata)
                 else:
                     segment, position, size = found
+                    if segment.remembers(start_offset):
+                        segment.check_length(position, size)
                     data = log_read.cut_slice(
                         segment,
                         LogOffsetMetadata(start_offset, segment.base_offset, position),

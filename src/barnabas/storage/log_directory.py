@@ -2,7 +2,7 @@
 
 Every OSError on a log's files goes through `failed`, which takes the directory offline until the broker
 restarts, as in Kafka. Its partitions then return KAFKA_STORAGE_ERROR. A shortage of descriptors or memory is
-not a disk failure and leaves the directory online.
+not a disk failure and leaves the directory online. Nor is a segment that somebody has removed.
 """
 
 import errno
@@ -35,11 +35,13 @@ class LogDirectory:
         log_count: its open logs, maintained by the registry.
         is_full: it stays online, but takes no records from producers and no new logs; see `DiskSpace`.
         is_exhausted: it is so full that it takes none from coordinators either.
+        on_missing_file: given its path, reports it as damage of one log and returns the error to raise.
+            None makes it a failure of the directory.
     """
 
     __slots__ = (
         "_identity", "_on_failure", "cordoned", "disk", "failed_while", "failure", "ignores_case",
-        "is_exhausted", "is_full", "log_count", "path",
+        "is_exhausted", "is_full", "log_count", "on_missing_file", "path",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, path: str, on_failure: FailureListener | None = None) -> None:
@@ -51,6 +53,7 @@ class LogDirectory:
         self.ignores_case = False
         self.is_full = self.is_exhausted = False
         self.log_count = 0
+        self.on_missing_file: Callable[[str], ApiError | None] = lambda _: None
         self._on_failure = on_failure
         self._identity: tuple[int, int] | None = None
 
@@ -93,8 +96,11 @@ class LogDirectory:
     def failed(self, error: OSError, doing: str) -> ApiError:
         """Take the directory offline and return the error to raise. Only the first failure is reported.
 
-        A shortage of descriptors or memory leaves the directory online.
+        A shortage of descriptors or memory leaves the directory online, and so does a removed segment.
         """
+        is_removed = error.errno == errno.ENOENT and error.filename and self.online and not self.absence()
+        if is_removed and (finding := self.on_missing_file(str(error.filename))):
+            return finding
         if self.failure is None and error.errno not in SHORTAGES:
             self.failure, self.failed_while = error, doing
             if self._on_failure is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -26,11 +27,13 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager_config import LogManagerConfig
 from barnabas.storage.log_moves.placement import LogPlacement
-from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, stray_name
+from barnabas.storage.partition_directory import FUTURE_SUFFIX, delete_name, parse_name, stray_name
 from barnabas.storage.producer_state.limit import ProducerLimit
 from barnabas.storage.quarantine import quarantined_bytes
 from barnabas.storage.repair.condition import Condition, State
+from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.segment_cache import SegmentCache
+from barnabas.storage.swap_files import is_offset
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking
@@ -107,6 +110,8 @@ class LogRegistry:
         self.deletions = PendingDeletions(disk, run_housekeeping)
         self.deletions.on_error = self._on_unlink_error
         self.stale = StaleEntries(self.checkpoints)
+        for directory in directories:
+            directory.on_missing_file = self._file_is_missing
 
     # Logs --------------------------------------------------------------------------------------
 
@@ -317,6 +322,18 @@ class LogRegistry:
                 directory.failed(error, f"deleting {path}")
 
     # Damage ------------------------------------------------------------------------------------
+
+    def _file_is_missing(self, path: str) -> ApiError | None:
+        """Report the removal of an open log's segment, and return the error for whoever needed it."""
+        folder, name = os.path.split(path)
+        key, stem = parse_name(os.path.basename(folder)), name.removesuffix(LOG_SUFFIX)
+        if key is None or key not in self.logs or not is_offset(stem):
+            return None
+        segment = self.logs[key].segments.floor(int(stem))
+        if segment is None or not self.logs[key].report_if_removed(segment):
+            return None
+        code = ErrorCode.CORRUPT_MESSAGE if segment.sealed else ErrorCode.KAFKA_STORAGE_ERROR
+        return ApiError(code, f"{path} is missing")
 
     def _damage_found(self, damaged: Log, rescan: bool) -> None:
         advice = "" if self.config.repairs else f"; {repair_advice(damaged.directory.path)}"

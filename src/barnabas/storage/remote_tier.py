@@ -67,3 +67,6 @@ class RemoteTier(Protocol):
 
     def describe(self, offset: int) -> dict[str, Any]:
         """Return an offset's remote object, whether it is cached, and any error. Downloads nothing."""
+
+    def may_have(self, offsets: range) -> bool:
+        """Return False only if the manifest has been read, and lists none of these offsets."""

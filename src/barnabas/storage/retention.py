@@ -11,6 +11,7 @@ sealed segments are read on a worker thread (`segment_age.py`).
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -224,12 +225,15 @@ class Retention:
             if high_watermark is None or known.cleaning is not None:
                 return  # the cleaner queues the log again when it is done
             rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
-            if segments := of_unknown_age(known, high_watermark, rules, ages_per_read):
-                if not (yield from self._read_ages(key, known, segments)):
-                    return
-                continue
             try:
+                if segments := of_unknown_age(known, high_watermark, rules, ages_per_read):
+                    if not (yield from self._read_ages(key, known, segments)):
+                        return
+                    continue
                 dropped = delete_expired(known, high_watermark, rules, segments_max=SEGMENTS_PER_TURN)
+            except OSError as error:
+                log.error("%s", known.directory.failed(error, f"reading the age of a segment of {key}"))
+                return
             except ApiError as error:
                 log.error("retention of %s: %s", key, error)
                 return
@@ -253,6 +257,16 @@ class Retention:
         for segment, age in zip(segments, ages, strict=False):
             segment.learn_age(*age)
         if error is not None and (failed := segments[len(ages)]) in known.segments:  # else deleted meanwhile
+            if known.report_if_removed(failed):
+                failed.learn_age(self._written_by_ms(known, failed), failed.base_offset)
+                return True
             log.error("%s", known.directory.failed(error, f"reading the age of {failed!r}"))
             return False
         return True
+
+    def _written_by_ms(self, known: Log, removed: LogSegment) -> int:
+        """Return a time by which a removed segment was complete. Other replicas delete theirs with it."""
+        for later in known.segments.at_or_above(removed.base_offset + 1):
+            with suppress(OSError):
+                return later.mtime_ms
+        return self._clock.wall_ms()

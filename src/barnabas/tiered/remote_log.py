@@ -173,6 +173,14 @@ class RemoteLog:
                 self._context.chunks.finish(entry)
         return data
 
+    def may_have(self, offsets: range) -> bool:
+        history = self.task.history
+        if history is None or self.task.error is not None:
+            return True
+        return any(
+            one.base_offset < offsets.stop and offsets.start < one.end_offset for one in history.segments
+        )
+
     def describe(self, offset: int) -> dict[str, Any]:
         history = self.task.history
         segment = history.segment_at(offset) if history else None

@@ -144,6 +144,8 @@ class Durability:
             for segment in self._segments.from_floor(self.recovery_point):
                 if segment.base_offset >= end and segment.size and not self.is_cut_unsynced:
                     break
+                if segment.sealed and segment.is_removed():
+                    continue  # the later segments must still be synced
                 work.add_file(segment.leased)
                 if segment.sealed:
                     self._add_sealed(work, segment, producers)

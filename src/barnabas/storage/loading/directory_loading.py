@@ -272,7 +272,8 @@ class DirectoryLoading:
         if attempt.repaired:
             self.loaded.quarantined.add(key)
         if left := attempt.obstacles:
-            advice = doctor_advice(self._opening.roots or [self._directory.path], left)
+            roots = self._opening.roots or [self._directory.path]
+            advice = doctor_advice(roots, left, key, may_be_remote=config.remote_storage_enable)
             raise CorruptLogError(f"{error.reason}; not repaired: {left[0]}", advice) from error
         if not attempt.repaired:
             raise error
@@ -292,10 +293,12 @@ class DirectoryLoading:
         for key, point in (self._evidence.recovery_points or {}).items() if only_copy else ():
             is_renamed = any(key in other._renamed for other in all_loadings)
             if point > 0 and key not in seen and not is_renamed and only_copy and only_copy.had_log(key):
-                reason = (
-                    f"{root}/{key} is missing, although it was synced up to offset {point}; put it back, or "
-                    f"stop the broker and run `barnabas doctor {root} --repair drop-batches` to do without it"
-                )
+                from barnabas.storage.repair.ranges import doctor_command  # noqa: PLC0415 - rarely needed
+
+                reason = f"{root}/{key} is missing, although it was synced up to offset {point}; put it back"
+                if not self._opening.config_for(key.topic).remote_storage_enable:
+                    command = doctor_command(self._opening.roots or [root], "drop-batches", key)
+                    reason += f", or {command} to do without it"
                 self._mark_unopened(key, CorruptLogError(reason))
 
     def _log_recovery_start(self, requests: Sequence[ScanRequest]) -> None:

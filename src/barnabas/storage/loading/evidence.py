@@ -64,6 +64,7 @@ class DirectoryEvidence(NamedTuple):
             compacted=compacted,
             gapless_from=None if is_unbounded else max(point or 0, self.cleaner_offsets.get(key, 0)),
             gapless=(),
+            expires=config.delete,
             tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
         )
@@ -88,8 +89,7 @@ def with_own_evidence(
         if last_run is not None and log_notes.read_synced(disk, path, last_run):
             known_end = max(kept.end, evidence.known_end or 0) or evidence.known_end
             evidence = replace(evidence, known_end=known_end, noted_start=kept.start)
-    signs = (*LEFT_BY_SWAPS, *[log_notes.SYNCED_FILE] * (evidence.kept_start is None))
-    if not evidence.clean and any(name.endswith(signs) for name in names):
+    if not evidence.clean and _was_deleting(evidence, disk, path, names):
         evidence = replace(evidence, was_deleting=True)
     if log_notes.SEGMENTS_FILE in names:
         notes = log_notes.read_segments(disk, path)
@@ -104,6 +104,36 @@ def with_own_evidence(
             later = [int(stem) for stem in stems if stem > swapped and is_offset(stem) and stem not in left]
             evidence = replace(evidence, gapless_from=max([evidence.gapless_from, *later[:1]]))
     return evidence
+
+
+def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str]) -> bool:
+    """Whether a crash's leftovers show that the broker deleted the very segment before the first one.
+
+    Compaction, truncation and earlier retention leave `.deleted` files too, which explain nothing.
+    """
+
+    def bases(suffix: str) -> list[int]:
+        stems = (name.removesuffix(suffix) for name in names if name.endswith(suffix))
+        return [int(stem) for stem in stems if is_offset(stem)]
+
+    if evidence.expires and evidence.kept_start is None and log_notes.SYNCED_FILE in names:
+        return True  # the note of the new start is torn, or a full disk had no room for it
+    first = min(bases(LOG_SUFFIX), default=0)
+    deleted = [one for one in bases(LOG_SUFFIX + DELETED_SUFFIX) if one < first]
+    if any(one in deleted and one <= evidence.deleted_to for one in bases(LOG_SUFFIX + SWAP_SUFFIX)):
+        return True  # compaction was replacing the first segment
+    if not deleted or not evidence.expires:
+        return False
+    notes = log_notes.read_segments(disk, path)
+    before = next((one for one in reversed(notes) if one.next_base == first), None)
+    if before is None:  # a power failure took its note, or Apache Kafka closed it
+        is_noted = any(one.next_base > one.base_offset == max(deleted) for one in notes)
+        return not is_noted and not evidence.compacted and max(deleted) >= evidence.deleted_to
+    if before.base_offset not in deleted:
+        return False
+    sizes = [one.size for one in notes if one.next_base > one.base_offset == before.base_offset]
+    renamed = file_stem(path, before.base_offset) + LOG_SUFFIX + DELETED_SUFFIX
+    return len(sizes) == 1 or (disk.exists(renamed) and disk.size(renamed) not in sizes[:-1])
 
 
 def lost_segments(disk: Disk, path: str, names: Sequence[str]) -> list[int]:

@@ -559,8 +559,7 @@ def open_log(opening: OpeningLog) -> OpenResult:
 def repair_advice(root: str) -> str:
     return (
         f"stop the broker and run `barnabas doctor {root} --repair lossless`, naming any other log "
-        "directory of the broker after that one, or `--repair drop-batches` to give up "
-        "what that cannot restore"
+        "directory of the broker after that one; it lists what it cannot restore"
     )
 
 

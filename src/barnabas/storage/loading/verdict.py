@@ -34,7 +34,8 @@ class Evidence:
         closed_at: after a clean shutdown, the offset of its last producer snapshot.
         tiered: the log may start before its first segment.
         was_tiered: its first segments may have been deleted before its log start offset moved.
-        was_deleting: a crash has left renamed files or a torn note of the start, as retention does.
+        was_deleting: a crash has left signs that the broker deleted the segments before the first one.
+        expires: retention applies to it, or may.
     """
 
     clean: bool = False
@@ -53,6 +54,7 @@ class Evidence:
     restored: bool = False
     closed_at: int = 0
     was_deleting: bool = False
+    expires: bool = True
 
     @property
     def synced_to(self) -> int:

@@ -297,6 +297,8 @@ class LogCleaner:
                 yield from self._swap(run, result)
         except ApiError as failure:
             log.error("%s", failure)
+            if known.damage is not None and known.directory.online:  # such as a removed segment
+                self.trouble.mark_uncleanable(run.key, known, str(failure))
 
     def _off_loop(self, work: Work) -> Steps[OSError | None]:
         return wait_for(partial(self._run_blocking, work))
@@ -310,8 +312,7 @@ class LogCleaner:
                 high_watermark=self._registry.retention_high_watermark(run.key), producers=producers,
             )  # fmt: skip
         except OSError as error:
-            known.directory.failed(error, f"reading the segments of {known.name}")
-            return False
+            raise known.directory.failed(error, f"reading the segments of {known.name}") from error
         except ValueError as error:
             self.trouble.mark_uncleanable(run.key, known, str(error))
             return False

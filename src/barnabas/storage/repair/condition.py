@@ -3,8 +3,8 @@
     finding           it leads, cannot repair a range,
     -------> OPEN --- and an in-sync replica is intact ---> HANDING_OVER
              | ^                                                 |
-    segments | | the controller                                  | repaired,
-    are put  | | has its directory                               | or no leader is left
+    segments | | the controller                                  | another leads, it is
+    are put  | | has its directory                               | repaired, or none leads
     back     | |                                                 |
              | +-------------------- RETURNING <-----------------+
              v                        ^     ^
@@ -53,6 +53,8 @@ class Condition:
         is_busy: steps are working on its files.
         left: the ranges that the last attempt could not repair.
         is_intact: by broker, whether another replica serves those ranges or knows of damage of its own.
+        responses: what the other replicas have responded about each of those ranges.
+        heir, lost_until_ms: the intact replica that a handover is to reach, and how long that may take.
         seen: the partition epoch and the running replicas. A change starts another attempt.
         reported: the messages about `left` that are logged already.
     """
@@ -69,6 +71,9 @@ class Condition:
     pause_ms: int = 0
     left: "list[Damage]" = field(default_factory=list)
     is_intact: dict[Hashable, bool] = field(default_factory=dict)
+    responses: "dict[Damage, list[str]]" = field(default_factory=dict)
+    heir: int | None = None
+    lost_until_ms: int = 0
     seen: object = None
     reported: set[str] = field(default_factory=set)
 

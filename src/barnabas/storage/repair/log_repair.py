@@ -68,7 +68,7 @@ class Replicas:
         """Take a replica offline, so that its log can be closed."""
 
     def examine(self, key: TopicPartition, condition: Condition) -> Steps[str | None]:  # noqa: ARG002
-        """Find out which other replicas are intact. Return the advice, unless it is to run `doctor`."""
+        """Find out which other replicas are intact. Return the advice; None if all lack the ranges."""
         yield None
         return None
 
@@ -138,12 +138,25 @@ class LogRepair:
 
     def _report(self, key: TopicPartition, condition: Condition) -> Steps[None]:
         advice = yield from self.replicas.examine(key, condition)
-        advice = advice or doctor_advice([one.path for one in self._logs.directories], condition.left)
-        places = {f"{one.path} {one.position} {advice}": str(one) for one in condition.left}
-        for place, what in (places or {advice: condition.reason}).items():
-            if place not in condition.reported:
-                log.error("%s is not repaired: %s; %s", key, what, advice)
-        condition.reported = set(places or [advice])
+        advice = advice or self._doctor_advice(key, condition)
+        places = {} if condition.left else {advice: condition.reason}
+        for one in condition.left:
+            responses = condition.responses.get(one, [])
+            places[f"{one.path} {one.position} {responses} {advice}"] = "; ".join([str(one), *responses])
+        if new := [what for place, what in places.items() if place not in condition.reported]:
+            new[-1] += f"; {advice}"
+        for what in new:
+            log.error("%s is not repaired: %s", key, what)
+        condition.reported = set(places)
+
+    def _doctor_advice(self, key: TopicPartition, condition: Condition) -> str:
+        is_tiered = may_be_remote = self._manager.config_for(key.topic).remote_storage_enable
+        if (known := self._logs.logs.get(key)) is not None and known.remote is not None:
+            may_be_remote = any(known.remote.may_have(one.offsets) for one in condition.left)
+        return doctor_advice(
+            [one.path for one in self._logs.directories], condition.left, key,
+            has_copies=is_tiered or bool(condition.responses), may_be_remote=may_be_remote,
+        )  # fmt: skip
 
     # Open logs
 
@@ -181,6 +194,7 @@ class LogRepair:
         damaged = {base_offset for base_offset, _ in left}
         examined = [at for at in findings if at[0] not in damaged]
         self._logs.replace_findings(known, examined, {at: str(one) for at, one in left.items()})
+        known.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
         return list(left.values())
 
     def _ranges(self, key: TopicPartition, known: Log, segment: LogSegment) -> RangeRepair:

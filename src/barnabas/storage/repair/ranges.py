@@ -30,9 +30,10 @@ from barnabas.storage.repair.replacement import (
     base_offset_of,
     quarantined_segments,
 )
-from barnabas.storage.repair.survey import BASE_OFFSET, LEADER_EPOCH, ORDER, Damage
+from barnabas.storage.repair.survey import BASE_OFFSET, LEADER_EPOCH, NO_END, ORDER, Damage
 from barnabas.storage.segment import LOG_SUFFIX, file_stem
 from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
+from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Buffer, Disk
 from barnabas.system.page_cache import PAGE_BYTES
 from barnabas.timing.steps import Steps, in_thread
@@ -41,6 +42,7 @@ log = logging.getLogger(__name__)
 
 STAGED_SUFFIX = ".repair" + DELETED_SUFFIX
 NO_ROOM = "no room"
+NO_COMMAND = 'another copy may have records that this one has lost; see "A damaged replica" in the manual'
 _KEPT_BYTES_MAX = 64 * 1024 * 1024
 """Bad bytes that have a verified replacement are kept only while a partition's quarantine is smaller."""
 
@@ -286,15 +288,35 @@ def _name(source: Hashable) -> str:
     return f"broker {source}" if isinstance(source, int) else str(source)
 
 
-def doctor_command(roots: Sequence[str], mode: str) -> str:
-    return f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair {mode}`"
+def doctor_command(roots: Sequence[str], mode: str, key: TopicPartition | None = None) -> str:
+    options = mode if key is None else f"{mode} --partition {key}"
+    return f"stop the broker and run `barnabas doctor {shlex.join(roots)} --repair {options}`"
 
 
-def doctor_advice(roots: Sequence[str], left: Sequence[Damage]) -> str:
-    """Return the command that ends the damage, given all log directories and the ranges that are left."""
-    if left and all(damage.patches for damage in left):
-        return doctor_command(roots, "lossless")
-    command = doctor_command(roots, "drop-batches")
+def doctor_advice(
+    roots: Sequence[str],
+    left: Sequence[Damage],
+    key: TopicPartition | None = None,
+    *,
+    has_copies: bool = False,
+    may_be_remote: bool = False,
+) -> str:
+    """Return the command for ranges that no other replica has, given all log directories.
+
+    Args:
+        has_copies: other replicas or the remote tier may have what else the log has lost, unnoticed so far.
+        may_be_remote: the remote tier has not shown that it lacks the ranges.
+    """
+    if all(damage.patches for damage in left):
+        return doctor_command(roots, "lossless", key)
+    if may_be_remote:
+        return 'the remote tier may have them; see "A damaged replica" in the manual'
+    mode = "drop-batches"
+    if has_copies:
+        for offsets in (damage.offsets for damage in left):
+            last = "" if offsets.stop == NO_END else max(offsets.start, offsets.stop - 1)
+            mode += f" --offsets {offsets.start}-{last}"
     return (
-        f"{command}, which gives up all that the broker's logs have lost, unless --copy-from names a backup"
+        f"{doctor_command(roots, mode, key)}, which gives up the lost records, unless --copy-from names a "
+        "backup or a -stray directory that has them"
     )
