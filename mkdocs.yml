@@ -80,6 +80,7 @@ nav:
       - docs/reference/platforms.md
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
+      - docs/reference/corruption.md
   - Performance:
       - docs/performance.md
       - docs/benchmarks.md
