@@ -87,6 +87,12 @@ def test_r26_corruption_that_a_verified_fetch_finds_does_not_block_the_partition
         assert consume(stage) == (VALUES, E.NONE)
 
 
+def test_r26_a_verified_fetch_refuses_a_recent_batch_whose_length_is_destroyed():
+    with filled((1,), fetch_verify_crc="true") as stage:
+        corrupt(stage, 1, 29, at=8, content=bytes(4))
+        assert stage.fetch(1, 29).error_code == E.CORRUPT_MESSAGE
+
+
 def test_r26_a_corrupt_offset_commit_does_not_rewind_its_group():
     with Stage() as stage:
         stage.create()

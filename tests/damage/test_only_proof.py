@@ -310,8 +310,5 @@ def test_a_segment_that_is_removed_on_every_machine_stops_no_broker(tmp_path):
         for node in nodes:
             follow(node)
             cluster.wait_in_sync("t")
-        for node in nodes:
-            eventually(
-                lambda: set(served(node, topic_id, 101)) == {*range(first), *range(end, 101)},
-                "the rest",
-            )
+        rest = {*range(first), *range(end, 101)}
+        eventually(lambda: all(set(served(one, topic_id, 101)) == rest for one in nodes), "the rest", 60)

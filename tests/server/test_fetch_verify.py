@@ -198,20 +198,3 @@ def test_a_consumer_receives_no_corrupt_record_while_bits_flip_in_the_segment(
     finally:
         flipping.join()
     assert read_by_tls(served, DAMAGED) == (served.records, False)
-
-
-@pytest.mark.parametrize("value_bytes", [10, 300_000], ids=["copied", "sent from the file"])
-@pytest.mark.parametrize("length", [0, 13, -1, 2**31 - 1])
-def test_a_recent_batch_with_a_destroyed_length_is_refused_without_verification(
-    tmp_path, value_bytes, length
-):
-    with ThreadedBroker(tmp_path) as broker, Wire(broker.port) as wire:
-        wire.make_topic(DAMAGED)
-        for _ in range(2):
-            assert wire.produce_values(DAMAGED, [bytes(value_bytes)]) == 0
-            assert wire.fetch(DAMAGED, 0).records
-        with (tmp_path / f"{DAMAGED}-0/{0:020d}.log").open("r+b") as file:
-            file.seek(8)
-            file.write(struct.pack(">i", length) + bytes(20))  # too much for a repair
-        assert wire.fetch(DAMAGED, 0).error_code == CORRUPT_MESSAGE
-        assert wire.fetch(DAMAGED, 1).records

@@ -118,7 +118,7 @@ PyObject *list_requests(const Requests *requests, PyObject *grants);
 typedef struct {
     const Request *request;
     PyObject *grant, *segment, *position, *aborted;
-    int64_t high_watermark, last_stable_offset, log_start_offset, start, length, first_batch_size;
+    int64_t high_watermark, last_stable_offset, log_start_offset, start, length;
     bool is_recent, is_skipped;
 } Fetched;
 

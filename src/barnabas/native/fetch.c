@@ -87,10 +87,6 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
     SET_INT(read, records_bytes, f->records_bytes);
     bool responds = !waits && !PyErr_Occurred();
     PyObject *parts = responds ? encode_fetched(&f->response, f->fetched, f->count) : Py_NewRef(Py_None);
-    if (!parts && !PyErr_Occurred()) {
-        Py_XDECREF(read);
-        return Py_NewRef(TEXT("lookup"));
-    }
     SET(read, parts, Py_XNewRef(parts));
     if (!PyErr_Occurred()) count_read(f, !waits);
     if (PyErr_Occurred()) Py_CLEAR(read);

@@ -77,7 +77,6 @@ static Decline cut_slice(Fetched *f, const Bounds *bounds, int64_t max_bytes, bo
     *is_partial = length > 0 && limit < found.size;
     f->start = found.position;
     f->length = length > 0 && !*is_partial ? length : 0;
-    f->first_batch_size = found.size;
     f->is_recent = found.is_recent;
     f->position = tuple_like(bounds->metadata, 3, (int64_t[]){offset, base_offset, found.position});
     return NULL;

@@ -9,16 +9,7 @@ typedef struct {
     Writer out;
     PyObject *parts;
     int64_t copy_below, copy_bytes_left, copied_bytes, copies;
-    bool is_corrupt;
 } Encoder;
-
-enum { LENGTH_POSITION = 8, LENGTH_END = 12 };
-
-/* No lookup has read the header of a recent batch. The reference is LogSegment.check_length. */
-static void check_length(Encoder *e, const Fetched *f, const uint8_t *batch) {
-    Reader r = {{batch + LENGTH_POSITION, batch + LENGTH_END}, false, false};
-    e->is_corrupt |= LENGTH_END + get_int(&r, 4) != f->first_batch_size;
-}
 
 static bool copy_records(Encoder *e, const Fetched *f) {
     if (!f->is_recent || f->length >= e->copy_below || f->length > e->copy_bytes_left) return false;
@@ -28,7 +19,6 @@ static bool copy_records(Encoder *e, const Fetched *f) {
         e->out.size -= f->length;
         return false;
     }
-    if (f->length >= LENGTH_END) check_length(e, f, (const uint8_t *)room);
     e->copy_bytes_left -= f->length;
     e->copied_bytes += f->length;
     e->copies++;
@@ -38,8 +28,6 @@ static bool copy_records(Encoder *e, const Fetched *f) {
 static void put_records(Encoder *e, const Fetched *f) {
     put_length(&e->out, 4, f->length);
     if (f->length == 0 || copy_records(e, f) || !append_new(e->parts, take_bytes(&e->out))) return;
-    uint8_t start[LENGTH_END];
-    if (f->is_recent && read_cached(f->segment, f->start, start, LENGTH_END)) check_length(e, f, start);
     PyObject *slice = CALL(f->segment, "slice", "LL", (long long)f->start, (long long)f->length);
     e->out.failed |= !append_new(e->parts, slice);
 }
@@ -110,9 +98,8 @@ void release_slices(PyObject *parts) {
     PyErr_Restore(type, value, traceback);
 }
 
-/* Returns NULL without an exception if a batch is corrupt, which Python then reports. */
 PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, Py_ssize_t count) {
-    Encoder e = {response, {.compact = response->version >= FIRST_FLEXIBLE}, PyList_New(0), 0, 0, 0, 0, false};
+    Encoder e = {response, {.compact = response->version >= FIRST_FLEXIBLE}, PyList_New(0), 0, 0, 0, 0};
     if (!e.parts) return NULL;
     if (response->traffic != Py_None) e.copy_below = INT(response->traffic, zero_copy_min_bytes);
     e.copy_bytes_left = INT(response->grants, copy_bytes_max);
@@ -127,8 +114,8 @@ PyObject *encode_fetched(const FetchResponse *response, const Fetched *fetched, 
     put_no_tags(&e.out);
     append_new(e.parts, take_bytes(&e.out));
     PyMem_Free(e.out.bytes);
-    if (e.copies && !e.is_corrupt) count_copies(&e);
-    if (PyErr_Occurred() || e.is_corrupt) {
+    if (e.copies) count_copies(&e);
+    if (PyErr_Occurred()) {
         release_slices(e.parts);
         Py_CLEAR(e.parts);
     }

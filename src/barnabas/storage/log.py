@@ -349,8 +349,6 @@ class Log:
                     data = FetchDataInfo(self.log_end_offset_metadata)
                 else:
                     segment, position, size = found
-                    if segment.remembers(start_offset):
-                        segment.check_length(position, size)
                     data = log_read.cut_slice(
                         segment,
                         LogOffsetMetadata(start_offset, segment.base_offset, position),

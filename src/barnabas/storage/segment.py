@@ -14,7 +14,7 @@ from contextlib import suppress
 from functools import partial
 
 from barnabas.base.errors import ApiError
-from barnabas.protocol.record_batch import HEADER_BYTES, LOG_OVERHEAD_BYTES
+from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.storage import batch_scan, cold_lookup
 from barnabas.storage.indexes.index_pages import BY_OFFSET, BY_POSITION, IndexPages, ReadAt, has_pages
 from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex, last_entry_fits
@@ -475,16 +475,6 @@ class LogSegment:
             _, start = self.offset_index.lookup(offset)
             found = batch_scan.find_offset(file, start, self.size, offset)
         return None if found is None else (found.position, found.size)
-
-    def check_length(self, position: int, size: int) -> None:
-        """Raise CORRUPT_MESSAGE if a recent batch, which `find` did not read, no longer has its length.
-
-        It never waits for the disk, so it passes a batch that has left the page cache.
-        """
-        file = self.leased.file
-        start = file.try_read_at(position, LOG_OVERHEAD_BYTES)
-        if start and (length := int.from_bytes(start[8:], signed=True)) != size - LOG_OVERHEAD_BYTES:
-            raise batch_scan.corrupt(file, position, f"no batch header (length {length})")
 
     def _leads_past(self, start: int, offset: int, found: batch_scan.BatchPlace | None) -> bool:
         """Whether the index entry at position `start` is wrong, so that a scan from it may skip `offset`."""
