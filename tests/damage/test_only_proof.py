@@ -246,7 +246,9 @@ def test_a_closed_segment_that_is_removed_under_a_running_replica_is_restored(tm
 def follow(node):
     """Run the command of a broker's last message about t-0, as it stands."""
     command = eventually(lambda: advice(node.log_path.read_text(), "t-0"), "a command", 60)
-    node.stop()
+    node.process.terminate()
+    node.process.wait(60)  # with an offline log, the shutdown is unclean and its status is 1
+    node.kill()
     subprocess.run([sys.executable, "-m", *command], capture_output=True, check=True)
     node.start()
 
