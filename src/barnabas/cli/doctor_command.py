@@ -124,10 +124,7 @@ def command(
         raise click.UsageError(problem.replace("remote.log.storage.", "--remote-"))
     roots = list(dict.fromkeys(os.path.abspath(path) for path in paths))
     progress = _Progress(quiet=quiet)
-    # Log recovery's messages would mislead: its repairs here are either in memory or reported separately.
-    silenced = logging.root.manager.disable
-    logging.disable(logging.CRITICAL)
-    context.call_on_close(lambda: logging.disable(silenced))
+    _silence_logging(context)
     try:
         found = examine(roots, jobs=jobs, live=live, must_lock=repair is not None, tell=progress.update)
     except CannotExamineError as error:
@@ -143,21 +140,21 @@ def command(
         _show(found, output)
         code = EXIT_OK if found.is_clean else EXIT_FAILURE
         if repair is not None and (restore or copy_from or not found.is_clean):
-            code = _repair(
-                found,
-                repair,
-                backup_to,
-                output,
-                copy=restore or copy_from,
-                replaces=bool(restore),
-                scope=scope,
-            )
+            copy = restore or copy_from
+            code = _repair(found, repair, backup_to, output, copy=copy, replaces=bool(restore), scope=scope)
     except StoreError as error:
         print_notice(str(error))
         code = EXIT_USAGE
     finally:
         found.release()
     context.exit(code)
+
+
+def _silence_logging(context: click.Context) -> None:
+    # Log recovery's messages would mislead: its repairs here are either in memory or reported separately.
+    silenced = logging.root.manager.disable
+    logging.disable(logging.CRITICAL)
+    context.call_on_close(lambda: logging.disable(silenced))
 
 
 def _scope(mode: str | None, partitions: tuple[str, ...], offsets: tuple[str, ...]) -> Scope:

@@ -306,7 +306,7 @@ NAMES: dict[str, dict[str, str]] = {
     "replica.hosted_partitions": {_LONG: "DELETED_PER_TURN OPENED_PER_TURN TURN_MS"},
     "storage.checkpoints.stale_entries": {_LONG: "INLINE_LOGS_MAX", ".storage.log_registry": "log"},
     "storage.log_cleaner.cleaner": {_LONG: "LOGS_PASSED_PER_PIECE LOGS_PER_PIECE PRODUCER_STEPS_PER_PIECE"},
-    "coordinator.offsets.cleanup": {"": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX"},
+    "coordinator.offsets.cleanup": {"": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX", "itertools": "islice"},
     "coordinator.offsets.fetches": {
         "": "AnswerRoom=ResponseBudget",
         _LONG: "Steps fetch_all_in_steps",
