@@ -142,7 +142,7 @@ def test_exploration_finds_a_bug_after_a_restart_and_accepts_it_once_known(tmp_p
     accept = f"--explore-accept {found[0]} --explore-accept 'restart:Produce*' --explore-accept rebalance"
     done = shell(tmp_path, f"barnabas run --explore {accept} python app.py")
     for text in (
-        "accepted: drop_response:Produce\nexplore: accepted: restart:Produce",
+        "accepted: drop_response:Produce,after=1\nexplore: accepted: restart:Produce,after=1",
         "accepting rebalance matched no finding",
         "not explored: requests that get no faults: Metadata",
     ):

@@ -248,3 +248,16 @@ def test_a_service_that_stays_alive_must_reach_a_lag_of_zero(run, is_stuck):
 def test_only_progress_is_judged_after_a_backlog():
     run = f"{SINK}, fault @, backlog, seed a1 b2, read 2 4, commit 4, call a"
     assert ending("backlog,topic=orders", run, SINK) == "safe: the service goes on"
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ("left +10, call a +5", "stuck"),
+        ("call a +15", "not judged"),
+        ("left +10, call a +9, commit 3", "safe"),
+    ],
+)
+def test_a_batch_must_not_outlast_its_membership(steps, expected):
+    run = f"{SINK}, fault @, backlog, seed a1 b2, read 2 4, {steps}, still_working +5"
+    assert ending("backlog,topic=orders", run, SINK).startswith(expected)

@@ -112,7 +112,11 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     commits = [other.commit for other in run.rows[group] if other.commit and other.commit.number < end.number]
     since = max([run.hit, *commits], key=lambda event: event.number)
     is_rereading = sum(sent.number > since.number for sent in rereads) >= _REREADS_MIN
-    if is_rereading and end.time_ms - since.time_ms > _REREADING_MS:
+    is_overdue = end.time_ms - since.time_ms > _REREADING_MS
+    left = _left_while_working(run, group, since, end)
+    if left and is_overdue:
+        evidence = "lost its member while that was still working on the batch, as after max.poll.interval.ms"
+    elif is_rereading and is_overdue:
         evidence = f"was sent that record {len(row.deliveries)} times, and never committed it"
     elif end.kind == "stalled" and not _may_only_wait(
         run, base, group, end, sum(one.count for one in pending)
@@ -126,12 +130,25 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         group,
         *row.deliveries[:_REREADS_MIN],
         *commits[-1:],
+        left,
         end,
         harm=f"The service is stuck at {run.record_text(row.record)}.",
         sentence=f"{run.group_text(group)} {evidence}.",
         record=row.record,
         broader=("never_returns", *_OF_A_FAILED_TEST),
     )
+
+
+def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
+    """Return the event with which a member left during a backlog, if its effects went on without a commit."""
+    moves = run.history.of("joined", "left", "exited")
+    moves = [move for move in moves if since.number < move.number < end.number and move.group in (group, "")]
+    if not (run.history.of("backlog") and moves and moves[0].kind == "left"):
+        return None
+    left, until = moves[0], moves[1] if len(moves) > 1 else end
+    effects = (effect for account in run.accounts if group in account.groups for effect in account.effects)
+    is_working = any(left.time_ms + _SOON_MS < effect.time_ms <= until.time_ms for effect in effects)
+    return left if is_working and until.kind != "exited" else None
 
 
 def _may_only_wait(run: Ledger, base: Ledger, group: str, end: Event, pending: int) -> bool:
