@@ -17,7 +17,7 @@ from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.processes import wait_while
 from barnabas.testing.proxy import split_address
-from tests.support.user_commands import run
+from tests.support.user_commands import run, run_pytest
 
 
 @pytest.fixture
@@ -66,6 +66,7 @@ def call(address, request):
             ("postgresql+psycopg://a:p@s@", "::1", 5432, "/db?x=y@z"),
         ),
         ("jdbc:postgresql://localhost:1/db", ("jdbc:postgresql://", "localhost", 1, "/db")),
+        ("jdbc:x://localhost:1;password=p@s", ("jdbc:x://", "localhost", 1, ";password=p@s")),
         ("http://localhost", ("http://", "localhost", 80, "")),
     ],
 )
@@ -74,7 +75,8 @@ def test_only_the_host_and_port_of_an_address_change(address, parts):
 
 
 @pytest.mark.parametrize(
-    "address", ["", "a", "a:0", "a:70000", "x://u:secret@a", "redis://a:1,b:2", "host=a port=1"]
+    "address",
+    ["", "a", "a:0", "a:70000", "x://u:secret@a", "redis://a:1,b:2", "host=a port=1", "redis://u:1/secret@a"],
 )
 def test_an_address_without_one_host_and_port_is_refused_without_its_password(address):
     with pytest.raises(ValueError, match="the address") as raised:
@@ -231,3 +233,37 @@ def test_run_gives_the_proxy_to_the_service_alone_and_shows_its_output_after_a_f
     assert (done.returncode, done.stdout.count(echo.address)) == (3, 1), done.stdout
     assert (f"test {echo.address}" in done.stdout, "  service 127.0.0.1:" in done.stdout) == (True, True)
     assert "DB is not set" in run(*barnabas, *options, *test, cwd=tmp_path).stdout
+
+
+SCOPES = """
+import pytest
+
+@pytest.fixture(scope="session")
+def app(kafka_session_broker):
+    return kafka_session_broker.service(["sleep", "100"])
+
+@pytest.fixture
+def other(kafka_session_broker):
+    pass
+
+def test_first(other, request, kafka_session_broker):
+    request.getfixturevalue("app").own = kafka_session_broker.service(["sleep", "100"])
+
+def test_second(app):
+    assert (app.is_running, app.own.is_running) == (True, False)
+"""
+
+
+def test_a_service_ends_with_the_test_or_fixture_that_started_it(tmp_path):
+    (tmp_path / "test_it.py").write_text(SCOPES)
+    done = run_pytest(tmp_path)
+    assert "2 passed" in done.stdout, done.stdout
+
+
+def test_the_listener_for_services_has_one_brokers_own_settings():
+    jaas = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_a="b";'
+    own = {"sasl.enabled.mechanisms": "PLAIN", "listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas}
+    with KafkaBroker(
+        security="SASL_PLAINTEXT", sasl_mechanism="SCRAM-SHA-256", broker_config={1: own}
+    ) as kafka:
+        assert kafka.brokers[0].is_running

@@ -21,6 +21,9 @@ POLLING: Final = (
 )
 """How many of these a test sends depends on timing, so only the first is recorded and gets faults."""
 
+STREAMS_ASSIGNOR: Final = "stream"
+"""The detail of a join by Kafka Streams. That of any other member is `consumer`."""
+
 OLD_TIMESTAMPS: Final = "old timestamps"
 """The detail of a stored batch whose producer's state may expire at any time."""
 

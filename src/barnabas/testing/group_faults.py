@@ -9,7 +9,7 @@ from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches, parse_records
 from barnabas.testing.odd_batches import part_of
-from barnabas.testing.traffic import keep, topic_of, topics_in
+from barnabas.testing.traffic import groups_in, keep, topic_of, topics_in
 
 if TYPE_CHECKING:
     from barnabas.metadata.image import MetadataImage
@@ -37,22 +37,41 @@ def is_joining_or_leaving(key: int, request: Any) -> bool:
 
 
 class Replacements:
-    """The members whose partitions were taken. Their commits and heartbeats fail until they join again."""
+    """The members whose partitions were taken. Their commits and heartbeats fail until they join again.
+
+    After a refused commit, franz-go joins again but keeps its position. A member that must rewind therefore
+    stays replaced until it also looks up its offsets, or until one of its heartbeats has failed.
+    """
 
     def __init__(self) -> None:
         self._members: dict[tuple[str, str], FaultRule] = {}
         self._has_epochs: dict[tuple[str, str], bool] = {}
+        self._to_rewind: dict[tuple[str, str], bool] = {}
+        """Each with whether it has joined again."""
 
-    def add(self, request: Any, rule: FaultRule) -> None:
-        keep(self._members, (request.group_id, request.member_id), rule, _MEMBERS_MAX)
+    def add(self, request: Any, rule: FaultRule, *, must_rewind: bool = False) -> None:
+        member = request.group_id, request.member_id
+        if request.api_key not in COMMITS:
+            self._to_rewind.pop(member, None)
+        elif must_rewind and member not in self._members:
+            keep(self._to_rewind, member, False, _MEMBERS_MAX)
+        keep(self._members, member, rule, _MEMBERS_MAX)
 
     def rule_for(self, key: int, request: Any) -> FaultRule | None:
         """Follow a request, and return the rule that replaced its sender, if any."""
+        if key == ApiKey.OFFSET_FETCH:
+            for member, has_joined in list(self._to_rewind.items()):
+                if has_joined and member[0] in groups_in(request):
+                    del self._to_rewind[member]
+                    self._members.pop(member, None)
         if key not in (*COMMITS, *_WITH_EPOCHS, ApiKey.HEARTBEAT, ApiKey.JOIN_GROUP):
             return None
         member = request.group_id, request.member_id
         if key not in COMMITS:
             keep(self._has_epochs, member, key in _WITH_EPOCHS, _MEMBERS_MAX)
+        if key == ApiKey.JOIN_GROUP and member in self._to_rewind:
+            self._to_rewind[member] = True
+            return None
         if is_joining_or_leaving(key, request):
             self._members.pop(member, None)
         return self._members.get(member)
@@ -167,7 +186,7 @@ class BatchCut(Withholding):
             return False
         self.limit_ms = _WITHHELD_MS_MAX
         if is_joining_or_leaving(key, request):
-            self.is_over = self._rebalanced in (request.group_id, _ANY_GROUP)
+            self.is_over = request.group_id == self._rebalanced
             return False
         topics = [topic for name, topic in image.topics.items() if self._rule.covers(name)]
         is_read_elsewhere = bool(topics) and not any(
@@ -181,9 +200,21 @@ class BatchCut(Withholding):
 
 
 class Replay(BatchCut):
-    """A `BatchCut` that is due at the first commit after a delivery, or else at a later heartbeat."""
+    """A `BatchCut` that is due at the first commit after a delivery, or else at a later heartbeat.
+
+    It ends when a member has joined again and looks up its offsets.
+    """
 
     _first_heartbeat_ms: int | None = None
+    _rejoined: str | None = None
+
+    def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
+        if is_joining_or_leaving(key, request) and self._rebalanced in (request.group_id, _ANY_GROUP):
+            self._rejoined = request.group_id
+            return False
+        if key == ApiKey.OFFSET_FETCH and self._rejoined in groups_in(request):
+            self.is_over = True
+        return super().applies_to(key, request, image, node_id)
 
     @property
     def _has_delivered(self) -> bool:

@@ -7,7 +7,7 @@ import os
 import re
 import threading
 import warnings
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
 from functools import cached_property, partial
@@ -222,6 +222,7 @@ class _Kafka:
                 warnings.warn(text, stacklevel=3)
             for trial in self._trials:
                 cleanup.enter_context(trial(self))
+            cleanup.callback(self._calls.clear_rules)
             cleanup.callback(self._end_services_and_proxies)
             cleanup.callback(self.settle)
             self._apply_seed()
@@ -303,9 +304,6 @@ class _Kafka:
         shared["listener.security.protocol.map"] = (
             f"{INTERNAL_LISTENER}:PLAINTEXT,{SERVICE_LISTENER}:{protocol}"
         )
-        prefix = f"listener.name.{protocol.lower()}."
-        for key in [key for key in shared if key.startswith(prefix)]:
-            shared[f"listener.name.{SERVICE_LISTENER.lower()}.{key.removeprefix(prefix)}"] = shared[key]
         for number in range(self._size):
             node = Node(self._first_id + number, root, cleanup, on_change, self._port and self._port + number)
             self._nodes.append(node)
@@ -661,11 +659,15 @@ class _Kafka:
         self._services.append(service := Service(self, command, env, cwd))
         return service
 
-    def _end_services_and_proxies(self, services_kept: int = 0, proxies_kept: int = 0) -> None:
-        while len(self._services) > services_kept:
-            self._services.pop().stop()
-        while len(self._proxies) > proxies_kept:
-            self._proxies.pop().close()
+    def _end_services_and_proxies(self, chosen: Collection[object] | None = None) -> None:
+        for service in self._services[::-1]:
+            if chosen is None or service in chosen:
+                self._services.remove(service)
+                service.stop()
+        for proxy in self._proxies[::-1]:
+            if chosen is None or proxy in chosen:
+                self._proxies.remove(proxy)
+                proxy.close()
 
     def _variables(self) -> dict[str, str]:
         """Return the environment variables with which a program finds the broker."""

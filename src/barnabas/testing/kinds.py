@@ -264,7 +264,7 @@ def _refuse(broker: FaultDispatcher, incoming: Incoming, rule: FaultRule) -> Non
 
 
 def _replace_member(broker: FaultDispatcher, incoming: Incoming, rule: FaultRule) -> None:
-    broker.replacements.add(incoming.request, rule)
+    broker.replacements.add(incoming.request, rule, must_rewind=isinstance(rule.kind, Redeliver))
     broker.fail(incoming, rule, broker.replacements.error(incoming.key, incoming.request), True)
 
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.system.sockets import is_free, reserve_port
 from barnabas.testing.faults import Faults
-from barnabas.testing.node_settings import HOST, changed_settings, config_texts
+from barnabas.testing.node_settings import HOST, changed_settings, config_texts, of_service_listener
 from barnabas.testing.processes import TIMEOUT_S, NodeProcess, StartupError, now_s, wait_while
 
 if TYPE_CHECKING:
@@ -216,6 +216,7 @@ class Node:
         )
         self._log_path.touch()
         config = {**self._config, **self._changes, "node.id": self.node_id}
+        config |= of_service_listener(config)
         if len(self.log_dirs) > 1:
             if "," in str(self.data_dir):
                 raise StartupError(f"log_dirs needs a TMPDIR without a comma, unlike {self.data_dir}")

@@ -86,6 +86,17 @@ def changed_settings(given: object) -> dict[str, Any]:
     return config
 
 
+def of_service_listener(config: Mapping[str, object]) -> dict[str, object]:
+    """Return a copy of the settings of a broker's client listener, which is its first."""
+    listeners = str(config.get("listeners"))
+    if SERVICE_LISTENER not in listeners:
+        return {}
+    prefix, own = (
+        f"listener.name.{name.lower()}." for name in (listeners.partition(":")[0], SERVICE_LISTENER)
+    )
+    return {own + key.removeprefix(prefix): value for key, value in config.items() if key.startswith(prefix)}
+
+
 def _login_module(mechanism: str) -> str:
     name = "plain.Plain" if mechanism == "PLAIN" else "scram.Scram"
     return f"org.apache.kafka.common.security.{name}LoginModule required"

@@ -16,7 +16,7 @@ from barnabas.testing.calls import Call, Calls
 from barnabas.testing.node_settings import HOST
 
 _ADDRESS: Final = re.compile(
-    r"(?P<before>(?:(?P<scheme>[A-Za-z][\w+.:-]*)://(?:[^/?#]*@)?)?)"
+    r"(?P<before>(?:(?P<scheme>[A-Za-z][\w+.:-]*)://(?:[^/?#;]*@)?)?)"
     r"(?P<host>\[[0-9A-Fa-f:.]+\]|[\w.-]+)(?::(?P<port>[0-9]{1,5}))?(?P<after>(?:[/?#;].*)?)"
 )
 _DEFAULT_PORTS: Final = {
@@ -37,6 +37,8 @@ def split_address(address: str) -> tuple[str, str, int, str]:
     """
     if not (found := _ADDRESS.fullmatch(address)):
         raise ValueError("the address must be HOST:PORT, or a URL with one host")
+    if "@" in re.split("[?;]", found["after"])[0] and not (found["scheme"] or "").startswith("http"):
+        raise ValueError("the address has an @ after its host; write a / or # in a password as %2F or %23")
     scheme, _, driver = (found["scheme"] or "").lower().rpartition(":")[2].partition("+")
     port = int(found["port"] or _DEFAULT_PORTS.get(scheme, 0))
     if not 0 < port < 2**16 or driver == "srv":

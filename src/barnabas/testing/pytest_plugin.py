@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -196,24 +196,34 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Generator[None, Any, None]:
     """End a fixture's services and proxies with that fixture, while the servers that it needs still run."""
-    endings = _endings(request.config)
+    earlier = _unowned(request.config)
     yield
-    for ending in endings:
-        fixturedef.addfinalizer(ending)
+    if own := _unowned(request.config) - earlier:
+        _owned(request.config).update(own)
+        fixturedef.addfinalizer(partial(_end, request.config, own))
 
 
-def _endings(config: pytest.Config) -> list[Callable[[], None]]:
-    """Return the functions that end the services and proxies that are started from now on."""
-    return [
-        partial(kafka._end_services_and_proxies, len(kafka._services), len(kafka._proxies))
-        for kafka in _in_use(config).values()
-    ]
+def _owned(config: pytest.Config) -> set[object]:
+    """Return the services and proxies that end with a fixture."""
+    owned: set[object] = vars(config).setdefault("_barnabas_owned", set())
+    return owned
+
+
+def _unowned(config: pytest.Config) -> set[object]:
+    running = {part for kafka in _in_use(config).values() for part in (*kafka._services, *kafka._proxies)}
+    return running - _owned(config)
+
+
+def _end(config: pytest.Config, chosen: set[object]) -> None:
+    _owned(config).difference_update(chosen)
+    for kafka in _in_use(config).values():
+        kafka._end_services_and_proxies(chosen)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
-    for ending in _endings(item.config):
-        item.addfinalizer(ending)
+    if _in_use(item.config):
+        item.addfinalizer(lambda: _end(item.config, _unowned(item.config)))
     if list(_used_by(item)) == ["kafka_session_broker"] and item.get_closest_marker("barnabas"):
         pytest.fail("a marker cannot change kafka_session_broker; override kafka_session_options", False)
     if "kafka_session_broker" in _used_by(item):

@@ -22,7 +22,7 @@ from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
 from barnabas.system.file_calls import open_for_append
-from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, Event
+from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, STREAMS_ASSIGNOR, Event
 from barnabas.testing.node_settings import SERVICE_LISTENER
 from barnabas.testing.traffic import RecentTraffic, groups_in, keep, structs, topic_of, topics_in
 
@@ -74,6 +74,12 @@ def _fingerprint(record: Record) -> tuple[str, str]:
     key = bytes(record.key or b"")
     is_text = len(key) <= _KEY_BYTES_MAX and key.isascii() and key.decode().isprintable()
     return key.decode() if is_text else f"#{digest(key)}", digest(record.value)
+
+
+def _joined(request: Any) -> Event:
+    assignors = [protocol.name for protocol in getattr(request, "protocols", ())]
+    is_streams = STREAMS_ASSIGNOR in assignors or request.api_key == ApiKey.STREAMS_GROUP_HEARTBEAT
+    return Event(kind="joined", group=request.group_id, detail=STREAMS_ASSIGNOR if is_streams else "consumer")
 
 
 class Recorder:
@@ -218,13 +224,15 @@ class Recorder:
                             )
                         )
             case ApiKey.JOIN_GROUP:
-                self.write(Event(kind="joined", group=request.group_id))
+                self.write(_joined(request))
             case ApiKey.LEAVE_GROUP:
                 self.write(Event(kind="left", group=request.group_id))
             case ApiKey.CONSUMER_GROUP_HEARTBEAT | ApiKey.STREAMS_GROUP_HEARTBEAT if (
                 request.member_epoch <= 0
             ):
-                self.write(Event(kind="left" if request.member_epoch else "joined", group=request.group_id))
+                self.write(
+                    Event(kind="left", group=request.group_id) if request.member_epoch else _joined(request)
+                )
         return None
 
     def _note_seeks(

@@ -14,7 +14,7 @@ from barnabas.testing.kinds import ALL_KINDS
 from tests.bugs.record import HOLD, REFUSE
 from tests.support.histories import ending, history, verdicts
 
-START = "seed a1 b2, request detail=JoinGroup, joined, read 0 2"
+START = "seed a1 b2, request detail=JoinGroup, joined detail=consumer, read 0 2"
 SERIAL = f"{START}, store a1, commit 1, store b2, commit 2"
 REBALANCE, REDELIVER = (f"{one}:1,topic=orders,group=billing" for one in ("rebalance_mid_batch", "redeliver"))
 
@@ -39,7 +39,9 @@ def test_each_explored_fault_has_a_placement():
     assert PLACEMENTS.keys() == {action for action, kind in ALL_KINDS.items() if kind.explored_as}
 
 
-@pytest.mark.parametrize("topic", ["prices", "price-changelog", "price-repartition", "_prices", "retry"])
+@pytest.mark.parametrize(
+    "topic", ["prices", "price-changelog", "billing-price-changelog", "price-repartition", "_prices", "retry"]
+)
 def test_the_name_of_an_output_does_not_excuse_an_early_commit(topic):
     steps = f"{START}, commit 2, fault, store a1 b2 >{topic}"
     assert ending(f"hold_output,topic={topic}", steps, steps) == "early_commit"
@@ -203,9 +205,9 @@ SECOND = "call b, call C, commit 2"
         ("drop_call_response", f"call a, drop C, call a, call C, commit 1, {SECOND}", True, "duplicates"),
         ("drop_call_response", f"call a, drop C, call a, call C, commit 1, {SECOND}", False, "safe"),
         ("hold_calls", "commit 1, hold a, call a, call C, commit 2, call b, call C", False, "early_commit"),
-        ("hold_calls", "call a, call C, commit 1, hold b, commit 2, call b, call C", False, "early_commit"),
-        ("hold_calls", "call a, call C, commit 2, hold b, call b, call C", False, "early_commit"),
-        ("hold_calls", f"hold a, call a, call C, commit 1, {SECOND}, call x", False, "safe"),
+        ("hold_calls", "call a, call C, commit 1, hold b, commit 2 +5, call b, call C", False, "early"),
+        ("fail_call", "call a, call C, commit 2, fail b, exited", True, "early_commit"),
+        ("hold_calls", "call a, call C, commit 1, call b, commit 2, hold C, call C", False, "not judged"),
         ("hold_calls", f"commit 1, hold a, call a, call C, {SECOND}", False, "safe"),
     ],
     ids=[
@@ -261,3 +263,40 @@ def test_only_progress_is_judged_after_a_backlog():
 def test_a_batch_must_not_outlast_its_membership(steps, expected):
     run = f"{SINK}, fault @, backlog, seed a1 b2, read 2 4, {steps}, still_working +5"
     assert ending("backlog,topic=orders", run, SINK).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "has_failed", "expected"),
+    [
+        ("drop_call_response", "call a, drop C, call a, call C, test_ended, call b +1, call C", True, "dupl"),
+        ("drop_call_response", "call a, drop C, test_ended +3, call a +1, call b, call C", True, "not"),
+        ("fail_calls", "fail a, store a1 >dead, commit 1, fail b", True, "not judged"),
+        ("fail_calls", "fail a, store y8 z9 >alerts, commit 1, fail b", True, "not judged"),
+        ("deploy_at_call", "call a, call C, exited, call p, call p", False, "not judged"),
+        (REDELIVER, "call a, call C, read 0 2, call u, call b, call C", True, "redelivery"),
+        (REDELIVER, "call a, call C, call b, call C, test_ended, read 0 2, call a", False, "not judged"),
+    ],
+    ids=["ends at a duplicate", "times out", "one letter for two", "alerts", "others", "updates", "late"],
+)  # fmt: skip
+def test_calls_that_differ_are_never_safe_by_their_number(fault, run, has_failed, expected):
+    result = ending(fault, f"{START}, fault @, {run}, commit 2, settled", SINK, has_failed=has_failed)
+    assert result.startswith(expected)
+
+
+@pytest.mark.parametrize("order", ["{read}, {commit}, {work}", "{read}, {work}, {commit}"])
+def test_a_group_without_calls_is_not_blamed_for_those_of_another(order):
+    other = {"read": "seed c3 >clicks, read 0 1 >clicks @stats", "commit": "commit 1 >clicks @stats"}
+    base = order.format(work=f"{START}, call a, call b, commit 2", **other)
+    run = "{read}, {work}, {commit}".format(work=f"{START}, fault @, fail a", **other)
+    assert ending("fail_call", run, base, has_failed=True).startswith("not judged")
+
+
+def test_a_replay_may_name_a_topic_that_looks_random():
+    steps = f"{START}, commit 2, store a1 b2 >zip-12345"
+    assert ending("none,topic=zip-12345", steps, steps) == "early_commit"
+
+
+@pytest.mark.parametrize(("output", "expected"), [("a1 b9", "failure"), ("a8 b9", "not judged")])
+def test_a_changed_value_explains_a_failed_test_unless_values_may_be_random(output, expected):
+    run = f"{START}, fault, store {output}, commit 2"
+    assert ending(REBALANCE, run, SERIAL, has_failed=True).startswith(expected)

@@ -166,6 +166,10 @@ class History:
             self._of[kinds] = [one for one in self.events if one.kind in kinds]
         return self._of[kinds].copy()
 
+    def general_name(self, text: str) -> str:
+        """Return the name that a fault's filter has here, whether that is a real name or a pattern."""
+        return next((general for general, name in self.names.items() if name == text), pattern_of(text))
+
     def first(self, *kinds: Kind) -> Event | None:
         return next(iter(self.of(*kinds)), None)
 

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import accumulate
 from typing import Final
 
 from barnabas.testing.events import Event, Kind
@@ -19,7 +20,9 @@ _JOIN_MS: Final = 2_000
 """A client that leaves sooner after its JoinGroup has given up, and has not waited for the broker."""
 
 _LAST_EFFECT_MS: Final = 250
-"""A test that counts effects fails at a duplicate, just before the service's last effect."""
+"""A test that ends this close to an effect has reacted to that, and has not run out of time."""
+
+_CALLS_PER_EFFECT_MAX: Final = 4
 
 
 def weight(attempt: Event) -> int:
@@ -259,7 +262,7 @@ class Ledger:
     def test_gave_up(self) -> bool:
         """Whether the test failed while a service that outlives it still had effects to come."""
         end = self.history.first("test ended")
-        if not (end and self.has_failed):
+        if not (end and self.has_failed) or self._ended_at_full_count(end):
             return False
         for sent in self.history.of("delivered"):
             if sent.number > end.number and sent.topic in self.roles.readers and self.history.of("settled"):
@@ -272,6 +275,21 @@ class Ledger:
                 if is_routine and finish and finish.number < effect.number:
                     continue
                 if effect.time_ms > end.time_ms + _LAST_EFFECT_MS:
+                    return True
+        return False
+
+    def _ended_at_full_count(self, end: Event) -> bool:
+        """A test that waits for a number of effects ends at a duplicate, before the service is done."""
+        for account, expected in self.beside_base():
+            counts = accumulate(map(weight, account.effects))
+            full = [
+                effect
+                for effect, count in zip(account.effects, counts, strict=True)
+                if count >= expected.count
+            ]
+            for effect in full[: _CALLS_PER_EFFECT_MAX if account.is_calls else 1]:
+                is_at_once = effect.number < end.number and end.time_ms - effect.time_ms < _LAST_EFFECT_MS
+                if is_at_once and account.count > expected.count:
                     return True
         return False
 

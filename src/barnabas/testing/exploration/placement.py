@@ -15,7 +15,7 @@ from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.ledger import Account, Ledger
 from barnabas.testing.exploration.linking import rows_by_key
-from barnabas.testing.exploration.properties import NO_LOSS, ORDER, PROGRESS
+from barnabas.testing.exploration.properties import COMMIT_ORDER, NO_LOSS, ORDER, PROGRESS
 from barnabas.testing.exploration.properties.commit_order import early_commit
 from barnabas.testing.kinds import ACTIONS
 
@@ -184,7 +184,7 @@ def _take_partitions(sites: Sites, fault: Fault) -> Queues:
         offsets, totals = dict[tuple[str, int], int](), list[int]()
         for commit in commits:
             offsets[commit.place] = commit.offset
-            if sum(offsets.values()) > max(totals, default=0):
+            if sum(offsets.values()) > (totals[-1] if totals else 0):
                 totals.append(sum(offsets.values()))
         # A group that may start at the end skips its records unless its first commit has succeeded.
         positions = [*(totals[1:2] if history.joins_first(topic) else ()), *totals[-1:]]
@@ -228,9 +228,18 @@ def _hold_calls(sites: Sites, fault: Fault) -> Queues:
     for account in sites.targets:
         if account.has_commits:
             held = replace(fault, target=account.sink, arguments=_hold_for(sites.base, account))
-            uses = Counter(call.detail for call in account.effects)
-            with_data = [call for call in account.effects if uses[call.detail] == 1] or account.effects
-            yield [held, _at_call(held, with_data[-1])]
+            yield [held, _at_call(held, _last_call_with_data(account))]
+
+
+def _last_call_with_data(account: Account) -> Event:
+    uses = Counter(call.detail for call in account.effects)
+    return ([call for call in account.effects if uses[call.detail] == 1] or account.effects)[-1]
+
+
+def _fail_call(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.targets:
+        calls = _last_call_with_data(account), *_calls_of_first_record(account)
+        yield [_at_call(fault, call) for call in calls]
 
 
 def _at_calls_of_first_record(sites: Sites, fault: Fault) -> Queues:
@@ -269,6 +278,7 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         _hold_output,
         "Each output topic is held for 2 seconds at its first and last record. Unless its consumer commits "
         "as it goes, the hold also lasts 6 seconds, which outlasts an automatic commit.",
+        tests=(NO_LOSS, COMMIT_ORDER),
         aims_at=_EARLY,
     ),
     "refuse_output": Placement(
@@ -312,7 +322,10 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         aims_at=_LOST,
     ),
     "hold_calls": Placement(
-        _hold_calls, "The first and the last call to each target is held, as output is.", aims_at=_EARLY
+        _hold_calls,
+        "The first and the last call to each target is held, as output is.",
+        tests=(NO_LOSS, COMMIT_ORDER),
+        aims_at=_EARLY,
     ),
     "drop_call_response": Placement(
         _at_calls_of_first_record,
@@ -320,7 +333,7 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         aims_at=(*_TWICE, "stuck"),
     ),
     "fail_call": Placement(
-        _at_calls_of_first_record, "Each of those calls fails once.", aims_at=(*_LOST, "stuck")
+        _fail_call, "Each of those calls fails once, and so does the last call.", aims_at=(*_LOST, "stuck")
     ),
     "crash": Placement(
         _before_last_record,

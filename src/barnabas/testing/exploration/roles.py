@@ -14,7 +14,7 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
 
-from barnabas.testing.events import Event
+from barnabas.testing.events import STREAMS_ASSIGNOR, Event
 from barnabas.testing.exploration.history import NO_GROUP, History, Progress
 
 SERVICE, TEST, INPUT, OUTPUT, INTERNAL = ROLES = ("service", "test", "input", "output", "internal")
@@ -124,11 +124,14 @@ class _Known:
         for group in groups:
             if role := _given_role(given, history.names[group], SERVICE, TEST):
                 self.groups[group], is_given = role, True
+        # The history of an earlier release does not say how a member joined.
+        plain = {join.group for join in history.of("joined") if join.detail not in ("", STREAMS_ASSIGNOR)}
+        applications = [history.names[group] for group in groups - plain]
         for topic in {event.topic for event in history.of("seeded", "stored", "delivered")}:
             name = history.names[topic]
             if role := _given_role(given, name, INPUT, OUTPUT, INTERNAL):
                 self.topics[topic], is_given = role, True
-            elif name in _SYSTEM_TOPICS or any(_is_of_streams(name, history.names[one]) for one in groups):
+            elif name in _SYSTEM_TOPICS or any(_is_of_streams(name, each) for each in applications):
                 self.topics[topic] = INTERNAL
         is_declared = self.has_listener or bool(history.of("declared"))
         self.names_service = is_declared or SERVICE in self.groups.values()
@@ -273,6 +276,19 @@ def _commits_while_running(history: History, topic: str) -> bool:
     return not left or left.kind != "left" or left.time_ms - commits[0].time_ms > _CLOSING_MS
 
 
+def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:
+    """Return each target with the groups that had uncommitted input at its calls, or else the latest."""
+    callers: dict[str, frozenset[str]] = {}
+    latest = frozenset[str]()
+    for _, event, progress in history.replay():
+        if event.kind == "delivered":
+            latest = readers.get(event.topic, latest)
+        elif event.kind == "called" and event.offset and latest:
+            busy = {group for group, topic, _ in progress.open if group in readers.get(topic, ())}
+            callers[event.target] = callers.get(event.target, frozenset()).union(busy or latest)
+    return callers
+
+
 @lru_cache(maxsize=16)
 def roles_of(history: History, given: GivenRoles = ()) -> Roles:
     """Return the roles, given the history of a run without a fault."""
@@ -310,11 +326,10 @@ def roles_of(history: History, given: GivenRoles = ()) -> Roles:
             inputs.append(topic)
         elif role == OUTPUT:
             outputs[topic] = frozenset(flow.causes.get(topic, ()))
-    callers = frozenset[str]().union(*readers.values())
     return Roles(
         inputs=inputs,
         outputs=outputs,
-        targets={call.target: callers for call in calls if callers},
+        targets=_callers(history, readers) if calls else {},
         internal={
             topic
             for topic, role in known.topics.items()

@@ -14,7 +14,7 @@ from barnabas.testing.exploration.fault import NO_FAULT, Fault
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.ledger import Ledger
 from barnabas.testing.exploration.placement import PLACEMENTS
-from barnabas.testing.exploration.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
+from barnabas.testing.exploration.properties import NO_LOSS, ONCE, ORDER, PROGRESS, PROPERTIES
 from barnabas.testing.exploration.properties.loss import NOT_COMMITTED
 from barnabas.testing.exploration.properties.result import (
     NO_EFFECT,
@@ -33,7 +33,15 @@ EARLY: Final = ("early_commit", "commit_ahead")
 OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
 """Which of these a service that commits early shows in a run depends on a race."""
 
-_EXPLANATIONS: Final = ("expired_producer", "duplicates", "lost", "missing", "redelivery", "failure")
+_EXPLANATIONS: Final = (
+    "expired_producer",
+    "duplicates",
+    "early_commit",
+    "lost",
+    "missing",
+    "redelivery",
+    "failure",
+)
 """The causes that can explain a failed test, the most specific first."""
 
 
@@ -138,6 +146,17 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
     return [replace(found[0], is_from_test=True, link=None, broader=broader)]
 
 
+def _why_replay_shows_nothing(run: Ledger) -> str:
+    if not run.redelivery:
+        return "no record was delivered again"
+    if end := run.history.first("test ended"):
+        for account, expected in run.beside_base():
+            repeated = [effect for effect in account.effects if effect.number > run.redelivery.number]
+            if account.count > expected.count and repeated and repeated[0].number > end.number:
+                return "an effect was repeated only after the test had ended, so the test could not check it"
+    return ""
+
+
 def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) -> Clearance:
     """A run is safe if the properties that its fault tests hold, and nothing is violated."""
     excuse = _excuse(run) if run.has_failed else ""
@@ -155,7 +174,10 @@ def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) 
                 return Clearance(
                     False, f"it shows {verdict.cause}, but this fault is not the one to confirm that"
                 )
-            settled[name], known = Unknown(verdict.harm), f"; but it shows the known {verdict.cause} too"
+            settled[name], known = (
+                Unknown(verdict.harm, applies=False),
+                f"; but it shows the known {verdict.cause} too",
+            )
     placement = PLACEMENTS[run.fault.method]
     is_spread = run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
     for name in (ORDER,) if is_spread else placement.tests:
@@ -165,10 +187,11 @@ def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) 
     if run.has_failed and not is_spread:
         if run.fault.spec.changes_input:
             return Clearance(False, "the application dealt with the input, and the test's own check failed")
-        if not (note or (run.test_gave_up and run.history.of("settled") and not run.redelivery)):
+        is_only_late = run.test_gave_up and run.history.of("settled") and isinstance(settled[ONCE], Holds)
+        if not (note or is_only_late):
             return Clearance(False, excuse or "the test failed, but the ledger shows nothing wrong")
-    if placement.redelivers and not (run.redelivery or note):
-        return Clearance(False, "no record was delivered again")
+    if placement.redelivers and not note and (reason := _why_replay_shows_nothing(run)):
+        return Clearance(False, reason)
     held = [name for name, result in settled.items() if isinstance(result, Holds)]
     reason = ", ".join(f"{name} ({note})" if name == NO_LOSS and note else name for name in held)
     workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
@@ -198,7 +221,7 @@ def counterparts(
     """
     pairs = []
     for run in runs:
-        if not (run.of("fault") or (not fault.is_injected and fault.topic in run.names)):
+        if not (run.of("fault") or (not fault.is_injected and run.general_name(fault.topic) in run.names)):
             continue
         found = [base for base in baselines if base.fixture == run.fixture]
         found = [base for base in found if len(base.events) > len(base.of("ended", "test ended"))]
@@ -236,7 +259,8 @@ def assess(
     for history, bases in counterparts(fault, runs, baselines):
         candidates = []
         for base in (base_ledger(one, roles) for one in bases):
-            run = Ledger(history, base.roles, fault, base, has_failed=has_failed)
+            general = replace(fault, topic=history.general_name(fault.topic))
+            run = Ledger(history, base.roles, general, base, has_failed=has_failed)
             candidates.append(_assess_ledger(run, established))
         brokers.append(_agreed(candidates) if candidates else incomplete)
         is_excused |= bool(candidates) and not any(one.verdicts for one in candidates)

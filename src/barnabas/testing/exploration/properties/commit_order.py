@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from dataclasses import replace
 from itertools import accumulate
+from typing import Final
 
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.ledger import Account, Ledger, weight
@@ -20,6 +21,9 @@ from barnabas.testing.exploration.properties.result import (
 )
 from barnabas.testing.exploration.rows import Row
 
+_TIMER_MS_MIN: Final = 500
+"""A commit this long after a call was held does not follow from work that was done before."""
+
 
 def check(run: Ledger, base: Ledger) -> Result:
     return combine(_check_account(run, base, account, expected) for account, expected in run.beside_base())
@@ -27,11 +31,11 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 def _check_account(run: Ledger, base: Ledger, account: Account, expected: Account) -> Observation:
     if not account.has_commits:
-        return Unknown(f"no commit can be compared with {run.name(account.sink)}")
+        return Unknown(f"no commit can be compared with {run.name(account.sink)}", applies=False)
     if run.roles.internal:
-        return Unknown("an internal topic may hold the output that is still to come")
+        return Unknown("an internal topic may hold the output that is still to come", applies=False)
     if run.may_be_diverted(account):
-        return Unknown("some records went another way, as through a retry topic")
+        return Unknown("some records went another way, as through a retry topic", applies=False)
     found = early_commit(run, account, expected)
     if not found and early_commit(base, expected, expected):
         found = _stopped_ahead(run, account, expected)
@@ -126,19 +130,21 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
 
 
 def _about_calls(run: Ledger, account: Account, late: Event, last_commit: Event) -> Verdict | None:
-    """A call after the last commit may only tidy up, so it counts only if the fault was aimed at it.
-
-    It also counts if the first commit too came before any call.
-    """
+    """A call after the last commit may only tidy up, or be a pool's. It takes one of three more signs."""
     row, commit = account.consumed[0]
-    if account.effects and account.effects[0].number < commit.number:
-        if not account.holds or account.holds[0].offset < late.offset:
-            return None
+    commits_first = not account.effects or commit.number < account.effects[0].number
+    hold = next((call for call in account.holds if call.offset == late.offset), None)
+    commits_on_timer = hold is not None and last_commit.time_ms - hold.time_ms > _TIMER_MS_MIN
+    has_failed = any(call.number >= late.number for call in account.failures)
+    if not (commits_first or commits_on_timer or has_failed):
+        return None
+    if not commits_first:
         row, commit = [pair for pair in account.consumed if pair[1].number <= last_commit.number][-1]
     attempts = sorted((*account.effects, *account.failures), key=lambda call: call.number)
     following = next(call for call in attempts if call.number > commit.number)
     calls = frozenset(call.detail for call in attempts if call.number >= late.number)
-    return replace(_about_row(run, account, row, commit, following), calls=calls)
+    found = _about_row(run, account, row, commit, following)
+    return replace(found, calls=calls, is_from_test=not (commits_first or commits_on_timer))
 
 
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:

@@ -45,6 +45,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
             yield Unknown(NO_EFFECT)
     for account, expected in run.beside_base():
         yield _lost(run, base, account, expected)
+        yield _changed_output(run, base, account)
         yield _whereabouts(run, account, expected)
     for topic in run.missing:
         yield _fewer_records(run, base, topic)
@@ -191,7 +192,9 @@ def _lost_call(run: Ledger, account: Account, expected: Account) -> Verdict | No
     if not (account.consumed and expected.shapes - account.shapes):
         return None
     calls = frozenset(call.detail for call in expected.effects)
-    if given_up := _given_up(account, expected):
+    # Of several groups, the one that commits may not be the one that calls.
+    is_attributed = len(account.groups) == 1 or run.is_finished(account.groups)
+    if is_attributed and (given_up := _given_up(account, expected)):
         row, failure, commit = given_up
         is_row_known = not _calls_before(account, commit) or account.consumed[-1][1] is not commit
         return violation(
@@ -254,7 +257,8 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
         refusal,
         later,
         harm=f"A record of {run.name(account.sink)}{key} is lost.",
-        sentence="It was refused and is stored nowhere, and its producer went on without sending it again.",
+        sentence="It was refused and is stored nowhere, and its producer went on without sending it again. "
+        "This assumes that the producer did not report the error to its caller.",
         advice="Check the result of each send. Keep a failed record for a retry, or report the error to "
         "whoever supplied it.",
     )
@@ -303,6 +307,26 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
     return replace(found, link=link_of(run, account)) if account and not run.fault.spec.is_retried else found
 
 
+def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | None:
+    """An output has another value, as when state is lost. Equal ones show that its values are not random."""
+    records = run.history.records.get(account.sink, ())
+    expected = {record.value for record in base.history.records.get(account.sink, ())}
+    changed = [record for record in records if record.value not in expected]
+    if not (run.hit and 0 < len(changed) < len(records)) or run.may_be_diverted(account):
+        return None
+    return violation(
+        run,
+        "failure",
+        run.hit.detail,
+        changed[0].event,
+        run.last_commit(account.groups),
+        harm=f"The output for {run.record_text(changed[0])} is wrong.",
+        sentence="Its value differs from that without the fault, and the test failed.",
+        advice="Commit no input whose result is only in memory, and restore state after a rebalance.",
+        is_from_test=True,
+    )
+
+
 def _dead_letters(run: Ledger, account: Account) -> dict[str, int]:
     """Return the topics that got records after a failed attempt, which the service has not consumed again."""
 
@@ -317,7 +341,9 @@ def _dead_letters(run: Ledger, account: Account) -> dict[str, int]:
     consumed = {commit.topic for commit in run.history.end.commits if commit.group in account.groups}
     found, base = {}, run.base.history
     for topic, count in run.surplus.items():
-        is_new = not base.end.visible[topic]
+        # A letter may wrap its record, but one with a key and a value of its own is something else.
+        has_keys = any(record.key for record in run.history.records.get(topic, ()))
+        is_new = not base.end.visible[topic] and (copies(run.history, topic) > 0 or not has_keys)
         has_more_copies = not run.redelivery and copies(run.history, topic) > copies(base, topic)
         if topic not in consumed and (is_new or has_more_copies):
             found[topic] = count
@@ -331,14 +357,18 @@ def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Un
     if lacking <= 0:
         if uncovered and not run.may_be_diverted(account):
             return Unknown(f"the count is complete, but nothing shows {run.effect_text(account, uncovered)}")
-        if not (account.is_calls and account.failures and expected.shapes - account.shapes):
+        has_trouble = account.failures or run.history.of("exited", "call unanswered")
+        if not (account.is_calls and has_trouble and expected.shapes - account.shapes):
             return Holds()
+    if account.is_calls:  # in records, as dead letters are counted
+        share = (expected.shapes - account.shapes).total() / expected.count
+        lacking = max(1, round(share * run.base.input_count(account.groups)))
     dead_letters = _dead_letters(run, account)
-    if sum(dead_letters.values()) >= (1 if account.is_calls else lacking) and not run.is_unread(
-        account.groups
-    ):
+    if sum(dead_letters.values()) >= lacking and not run.is_unread(account.groups):
         return Holds(f"what is missing went to {', '.join(map(run.name, dead_letters))}")
     short = f"{name} has {account.count} of {expected.count} {'calls' if account.is_calls else 'records'}"
+    if account.count >= expected.count:
+        return Unknown(f"the calls to {name} differ from those without the fault")
     if not account.has_commits:
         return Unknown(f"{short}, and no commit shows whether the rest would be sent again")
     if run.is_finished(account.groups):

@@ -184,7 +184,7 @@ def _redelivered(run: Ledger) -> Verdict | None:
     if not again or run.fault.spec.is_retried or again.topic not in run.roles.readers:
         return None
     is_retry = run.history.of("refused", "call failed", "call unanswered")
-    if run.roles.targets or (is_retry and any(map(run.may_be_diverted, run.accounts))):
+    if is_retry and (run.roles.targets or any(map(run.may_be_diverted, run.accounts))):
         return None
     groups = run.roles.readers[again.topic]
     return violation(

@@ -121,7 +121,8 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     elif end.kind == "stalled" and not _may_only_wait(
         run, base, group, end, sum(one.count for one in pending)
     ):
-        evidence = "has lag, and the service is alive, but it did nothing more after the fault was over"
+        seconds = (end.time_ms - run.hit.time_ms) // 1000
+        evidence = f"is idle with lag {seconds} s after the fault began, although the service is alive"
     else:
         return None
     return violation(

@@ -91,7 +91,7 @@ def combine(observations: Iterable[Observation]) -> Result:
     notes = [observation.note for observation in seen if isinstance(observation, Holds)]
     rest: Holds | Unknown
     if doubts:
-        rest = doubts[0]
+        rest = max(doubts, key=lambda doubt: doubt.applies)
     elif notes:
         rest = Holds(next(filter(None, notes), ""))
     else:
