@@ -202,16 +202,41 @@ class BatchCut(Withholding):
 class Replay(BatchCut):
     """A `BatchCut` that is due at the first commit after a delivery, or else at a later heartbeat.
 
-    It ends when a member has joined again and looks up its offsets.
+    It ends when a member has joined again and looks up its offsets. A broker that is not the coordinator
+    ends it when a consumer fetches its first records again.
     """
 
-    _first_heartbeat_ms: int | None = None
-    _rejoined: str | None = None
+    def __init__(self, rule: FaultRule) -> None:
+        super().__init__(rule)
+        self.limit_ms = _WITHHELD_MS_MAX
+        self._joined_ms: int | None = None
+        self._rejoined: str | None = None
+        self._fetch_offsets: dict[tuple[str, int], int] = {}
+        self._delivered_from: dict[tuple[str, int], int] = {}
+
+    def cut(self, response: Any, image: MetadataImage, now_ms: int) -> bool:
+        is_cut = super().cut(response, image, now_ms)
+        for topic in response.responses:
+            for partition in topic.partitions:
+                place = topic_of(topic, image), partition.partition_index
+                if partition.records and place in self._fetch_offsets:
+                    self._delivered_from.setdefault(place, self._fetch_offsets[place])
+        return is_cut
+
+    def _follow_fetch(self, request: Any, image: MetadataImage) -> None:
+        for topic in request.topics:
+            name = topic_of(topic, image)
+            for partition in topic.partitions if self.covers(name) else ():
+                keep(self._fetch_offsets, (name, partition.partition), partition.fetch_offset, _MEMBERS_MAX)
+                if partition.fetch_offset == self._delivered_from.get((name, partition.partition)):
+                    self.is_over = True
 
     def applies_to(self, key: int, request: Any, image: MetadataImage, node_id: int) -> bool:
         if is_joining_or_leaving(key, request) and self._rebalanced in (request.group_id, _ANY_GROUP):
             self._rejoined = request.group_id
             return False
+        if key == ApiKey.FETCH and self._joined_ms is None:
+            self._follow_fetch(request, image)
         if key == ApiKey.OFFSET_FETCH and self._rejoined in groups_in(request):
             self.is_over = True
         return super().applies_to(key, request, image, node_id)
@@ -222,16 +247,17 @@ class Replay(BatchCut):
 
     def is_too_early(self, incoming: Incoming) -> bool:
         key, request = incoming.key, incoming.request
+        if key != ApiKey.FETCH and any(map(self._rule.covers_group, incoming.groups)):
+            self._joined_ms = self._joined_ms or incoming.now_ms
         if key in COMMITS:  # a commit at assignment, as Spring makes, has no records to deliver again
             offsets = (one.committed_offset for topic in request.topics for one in topic.partitions)
             is_own = request.member_id and any(map(self._rule.covers, incoming.topics))
             return not (is_own and (self._has_delivered or any(offset > 0 for offset in offsets)))
         if key not in (ApiKey.HEARTBEAT, *_WITH_EPOCHS) or is_joining_or_leaving(key, request):
             return False
-        self._first_heartbeat_ms = self._first_heartbeat_ms or incoming.now_ms
         if self._has_delivered and self._cut_ms is None:
             return True
-        return incoming.now_ms < (self._cut_ms or self._first_heartbeat_ms) + _WORKING_MS
+        return incoming.now_ms < (self._cut_ms or self._joined_ms or incoming.now_ms) + _WORKING_MS
 
     def interrupts_output(self) -> bool:
         """Follow a Produce request of the service, and return whether it is the first after a delivery."""
