@@ -176,6 +176,8 @@ class ReplicaRepair:
             return False
         if self._risks_unclean_election(key, partition):
             return False
+        if condition.heir is not None:
+            return True  # it has handed over before, and was elected only because it reported its directory
         is_blocking = key.topic in _COORDINATOR_TOPICS or not set(self._others.peers(key)) <= set(
             partition.isr
         )
