@@ -262,9 +262,13 @@ NATIVE_DEBIAN_PACKAGES = ("g++", "make", "pkg-config", "zlib1g-dev", "libzstd-de
 
 
 @functools.cache
-def conda_program(package: str, program: str) -> Path:
-    """Return the path of a conda-forge program, installed once. Raises ToolchainMissingError."""
-    target = cache_dir() / f"conda-{package}".replace("=", "-")  # `env` takes such a path for a variable
+def conda_program(package: str, program: str, folder: Path | None = None) -> Path:
+    """Return the path of a conda-forge program, installed once in `folder` or else in the cache.
+
+    Raises ToolchainMissingError.
+    """
+    name = f"conda-{package}".replace("=", "-")  # `env` takes such a path for a variable
+    target = (folder or cache_dir()) / name
     with _locked(target.name):
         if not (target / "installed").exists():
             if shutil.which("micromamba") is None:

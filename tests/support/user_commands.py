@@ -13,9 +13,9 @@ def run(*command, cwd=None, **variables):
     )
 
 
-def run_pytest(directory, *arguments):
+def run_pytest(directory, *arguments, **variables):
     plugins = ["-p", "barnabas.testing.pytest_plugin", "-p", "no:cacheprovider"]
     # In the shared temporary folder, pytest would delete earlier runs' files, which can take minutes.
     with tempfile.TemporaryDirectory() as temporary:
         command = [sys.executable, "-m", "pytest", *plugins, f"--basetemp={temporary}", *arguments]
-        return run(*command, cwd=directory, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+        return run(*command, cwd=directory, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1", **variables)
