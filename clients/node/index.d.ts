@@ -170,6 +170,16 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
   waitUntilInSync(options?: WaitOptions): Promise<void>;
   /** The leader of a partition in a cluster, by default of partition 0. */
   leader(topic: string, partition?: number): Promise<BrokerNode>;
+  /**
+   * Forwards to a database or another server, so that calls to it can get faults. `address` is HOST:PORT or a
+   * URL, and the result is the same text with the proxy's host and port. `name` is for reports and `target`.
+   */
+  proxy(address: string, options?: { name?: string }): Promise<string>;
+  /**
+   * Starts a process that finds the broker in KAFKA_BOOTSTRAP_SERVERS. It stops when the broker closes, and the
+   * broker's report includes its output.
+   */
+  service(command: string[], options?: ServiceOptions): Promise<Service>;
   /** Returns to the topics, records and users of the startup, with no groups or faults. */
   reset(): Promise<void>;
   /** Resumes and restarts all nodes, removes all faults and undoes changed settings. Data stays. */
@@ -182,6 +192,26 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
   use<Result>(body: (broker: Broker) => Result | Promise<Result>): Promise<Result>;
   /** Removes the broker and its data. */
   close(): Promise<void>;
+}
+
+export interface ServiceOptions {
+  /** Adds to the environment that the tests had when their first broker started. */
+  env?: Record<string, string | undefined>;
+  /** The working directory, by default the test's. */
+  cwd?: string;
+}
+
+/** The program under test, in its own process. */
+export interface Service {
+  /** What it has printed, across restarts. */
+  output(): Promise<string>;
+  isRunning(): Promise<boolean>;
+  /** Sends SIGTERM and waits for the exit. */
+  stop(): Promise<void>;
+  /** Crashes it with SIGKILL. */
+  kill(): Promise<void>;
+  /** Starts it again, after stopping it if it is running. */
+  restart(): Promise<void>;
 }
 
 /** Which requests a rule applies to. Counts are per node. */
@@ -198,6 +228,16 @@ export interface Filter {
   seed?: number;
 }
 
+/** The options of all faults. Each takes some of them. */
+export interface FaultOptions extends Filter {
+  /** The name of a proxy. */
+  target?: string;
+  /** Begins at the request that stores or commits this record, counted from 1. */
+  fromRecord?: number;
+  /** How many records to deliver first. */
+  records?: number;
+}
+
 /** An installed fault. It lasts until it is removed or its broker stops. */
 export interface Rule {
   /** How many requests it has affected. */
@@ -206,45 +246,85 @@ export interface Rule {
 }
 
 /** APIs and errors have Kafka's names, such as "Produce" and "NOT_ENOUGH_REPLICAS". */
+// prettier-ignore
 export interface Faults {
-  /** Closes the connection without handling the request. */
-  dropRequest(api: string, filter?: Filter): Promise<Rule>;
-  /** Handles the request, then closes the connection instead of responding. */
-  dropResponse(api: string, filter?: Filter): Promise<Rule>;
-  /** Handles the request, then restarts the broker instead of responding. */
-  restart(api: string, filter?: Filter): Promise<Rule>;
-  /** Returns an error without handling the request. */
-  error(api: string, error: string | number, filter?: Filter): Promise<Rule>;
-  /** Handles the request, but responds late. */
-  delay(api: string, ms: number, filter?: Filter): Promise<Rule>;
-  /** Responds with a throttle time, and holds the connection's next request that long. */
-  throttle(api: string, ms: number, filter?: Filter): Promise<Rule>;
-  /** Fails produce requests and offset commits with the errors of a failed write. */
-  diskFull(filter?: Filter): Promise<Rule>;
-  /** Rebalances a group, by default any, at its next heartbeat. */
-  rebalance(group?: string, options?: { times?: number }): Promise<Rule>;
-  /** Stores no produce request for a while, from the first one on. */
-  holdOutput(ms: number, filter?: Omit<Filter, "group">): Promise<Rule>;
-  /** Fails produce requests with INVALID_RECORD, which no client retries. */
-  refuseOutput(filter?: Omit<Filter, "group">): Promise<Rule>;
-  /** Delivers only the first records of `input`, by default 1, refuses the last one's output once, and goes on. */
-  refuseAlone(topic: string, input: string, options?: { records?: number }): Promise<Rule>;
-  /** Stores the records of a produce request, but responds late. */
-  lateResponse(ms: number, filter?: Omit<Filter, "group">): Promise<Rule>;
-  /** Treats a member that commits as replaced until it rejoins, by default once. */
-  takePartitions(filter?: Filter): Promise<Rule>;
-  /** Delivers some records of a topic, by default 1, and withholds the rest until a group has rebalanced. */
-  rebalanceMidBatch(topic: string, options?: { records?: number; group?: string }): Promise<Rule>;
-  /** Leaves offsets unused before and within each batch of a topic. */
-  addGaps(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
-  /** Puts an aborted copy of a record before and within each batch of a topic. */
-  addAborted(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
-  /** Puts a record with a null value before and within each batch of a topic. */
-  addTombstones(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
-  /** Puts a value that cannot be decoded before and within each batch of a topic. */
-  addPoison(topic: string, filter?: Omit<Filter, "topic" | "group">): Promise<Rule>;
-  /** Gives a topic more partitions, by default 2, now or when it is created. */
+  // Generated by `python -m tools.generate.fault_wrappers`. Edit testing/kinds.py instead.
+
+  /**
+   * From the first produce request on, store none for this long. A commit meanwhile comes too
+   * early.
+   */
+  holdOutput(ms: number, options?: Pick<FaultOptions, "topic" | "clientId" | "after" | "times" | "probability" | "seed" | "fromRecord">): Promise<Rule>;
+  /** Fail produce requests with INVALID_RECORD, which no client retries. */
+  refuseOutput(options?: Pick<FaultOptions, "topic" | "clientId" | "after" | "times" | "probability" | "seed" | "fromRecord">): Promise<Rule>;
+  /**
+   * Treat a member that commits as replaced until it rejoins, so that it reads records again.
+   * Once.
+   */
+  takePartitions(options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed" | "fromRecord">): Promise<Rule>;
+  /**
+   * Deliver some records of a topic, refuse their commit, and withhold the rest until they come
+   * again. By default, `records` is 1.
+   */
+  redeliver(topic: string, options?: Pick<FaultOptions, "records" | "group">): Promise<Rule>;
+  /**
+   * Deliver some records of a topic, and withhold the rest until a group has rebalanced. By
+   * default, `records` is 1.
+   */
+  rebalanceMidBatch(topic: string, options?: Pick<FaultOptions, "records" | "group">): Promise<Rule>;
+  /**
+   * Deliver only the first records of an input topic, refuse the output of the last once, and go
+   * on. By default, `records` is 1.
+   */
+  refuseAlone(topic: string, input: string, options?: Pick<FaultOptions, "records">): Promise<Rule>;
+  /** Store the records of a produce request, but respond only after this long. */
+  lateResponse(ms: number, options?: Pick<FaultOptions, "topic" | "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Close the connection without handling the request. */
+  dropRequest(api: string, options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Handle the request, then close the connection instead of responding. */
+  dropResponse(api: string, options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Handle the request, then restart the broker instead of responding. In a cluster, leaders move. */
+  restart(api: string, options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Return an error, such as NOT_ENOUGH_REPLICAS, without handling the request. */
+  error(api: string, error: string | number, options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /**
+   * Rebalance a group at its next heartbeat. A KIP-848 member loses its partitions and rejoins. By
+   * default, `times` is 1.
+   */
+  rebalance(group?: string, options?: Pick<FaultOptions, "times">): Promise<Rule>;
+  /** Put an aborted copy of a record before and within each batch that is written to a topic. */
+  addAborted(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Put a record with a null value before and within each batch that is written to a topic. */
+  addTombstones(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Put an undecodable value, or an unknown schema id, before and within each batch of a topic. */
+  addPoison(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Leave offsets unused before and within each batch that is written to a topic. */
+  addGaps(topic: string, options?: Pick<FaultOptions, "clientId" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Give a topic more partitions, now or when it is created. By default, `count` is 2. */
   addPartitions(topic: string, count?: number): Promise<Rule>;
+  /** Handle the request, but respond late. */
+  delay(api: string, ms: number, options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Respond with a throttle time, and hold the connection's next request that long. */
+  throttle(api: string, ms: number, options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** Fail produce requests and offset commits with the errors of a failed write. */
+  diskFull(options?: Pick<FaultOptions, "topic" | "clientId" | "group" | "after" | "times" | "probability" | "seed">): Promise<Rule>;
+  /** From the first call through a proxy on, forward none for this long. */
+  holdCalls(ms: number, options?: Pick<FaultOptions, "target" | "after">): Promise<Rule>;
+  /** Close the connection of a call through a proxy without forwarding it. Once. */
+  failCall(options?: Pick<FaultOptions, "target" | "after" | "times">): Promise<Rule>;
+  /**
+   * From the first call through a proxy on, fail each for this long, as in an outage of its
+   * server.
+   */
+  failCalls(ms: number, options?: Pick<FaultOptions, "target" | "after">): Promise<Rule>;
+  /**
+   * Forward a call through a proxy, then close its connection instead of returning the response.
+   * Once.
+   */
+  dropCallResponse(options?: Pick<FaultOptions, "target" | "after" | "times">): Promise<Rule>;
+
+  // End of the generated code.
+
   /** Moves the broker's time forward, so that sessions, transactions and records expire. */
   advanceClock(ms: number): Promise<void>;
   /** Removes all rules. */

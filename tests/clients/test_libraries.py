@@ -60,7 +60,7 @@ def test_ci_go_library_and_example_pass_lint_and_their_tests(clone, go):
 
 
 def test_ci_node_library_and_example_pass_their_tests(clone, node):
-    assert " pass 14\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
+    assert " pass 16\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
     assert " pass 2\n" in clone.shell("node --test node.test.mjs", node)
 
 
