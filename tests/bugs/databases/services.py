@@ -81,13 +81,14 @@ def command(program):
     return [sys.executable, str(FOLDER / "python" / program)]
 
 
-def run_test(name, directory, server_url, *options, **variables):
-    """Run a service's ordinary test with options of pytest, in a new database."""
-    program, test = SERVICES[name]
+def run_test(name, directory, server_url, *options, test=None, **variables):
+    """Run a service's ordinary test, or a `test` of triggers.py, with options of pytest in a new database."""
+    program, ordinary_test = SERVICES[name]
+    shutil.copy(FOLDER / "triggers.py", directory)
     shutil.copy(FOLDER / "ordinary.py", directory / "test_payments.py")
     done = run_pytest(
         directory,
-        f"test_payments.py::{test}",
+        f"triggers.py::{test}" if test else f"test_payments.py::{ordinary_test}",
         *options,
         SERVICE_COMMAND=json.dumps([*command(program), name]),
         TEST_DATABASE_URL=create_database(server_url),

@@ -1,0 +1,50 @@
+"""Tests that set up by hand what a report describes, to show that a bug which exploration misses is real."""
+
+import json
+import threading
+from contextlib import closing
+
+import psycopg2
+import test_payments as ordinary
+
+pytestmark, sql, api = ordinary.pytestmark, ordinary.sql, ordinary.api
+
+INSERT = "INSERT INTO outbox (account, body) VALUES ('north', %s)"
+
+
+def test_follows_ids(sql, kafka_broker):
+    first, *others = map(json.dumps, ordinary.PAYMENTS)
+    kafka_broker.service(ordinary.COMMAND, env={"DATABASE_URL": ordinary.DATABASE_URL})
+    with closing(psycopg2.connect(ordinary.DATABASE_URL)) as late, late:
+        late.cursor().execute(INSERT, [first])
+        for body in others:
+            sql(INSERT, body)
+        kafka_broker.wait_for_records("payments", 2)
+    assert len(ordinary.when_complete(lambda: kafka_broker.records("payments"))) == 3
+
+
+def test_dies_on_empty(sql, kafka_broker):
+    kafka_broker.produce("payments", "")
+    ordinary.test_stores(sql, kafka_broker)
+
+
+def test_resends_too_large(sql, kafka_broker):
+    sql(INSERT, "x" * 2_000_000)
+    ordinary.test_publishes(sql, kafka_broker)
+
+
+def test_no_timeout(api, kafka_broker):
+    first_call, ended = threading.Lock(), threading.Event()
+
+    class HangsOnce(ordinary.Api):
+        def do_POST(self):
+            if first_call.acquire(blocking=False):
+                ended.wait()
+            else:
+                super().do_POST()
+
+    api.RequestHandlerClass = HangsOnce
+    try:
+        ordinary.test_forwards(api, kafka_broker)
+    finally:
+        ended.set()
