@@ -27,6 +27,7 @@ AREAS = {
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",
     "java_twins": "bugs/test_no_false_alarms_java.py",
+    "databases": "bugs/databases",
     "interop": "interop oracle",
     "librdkafka": "interop/test_librdkafka_suite.py",
     "streams": "interop/test_exactly_once_streams.py interop/test_stream_processing.py",

@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from contextlib import closing
 
 import psycopg2
@@ -48,3 +49,20 @@ def test_no_timeout(api, kafka_broker):
         ordinary.test_forwards(api, kafka_broker)
     finally:
         ended.set()
+
+
+def test_commits_whole_poll(sql, kafka_broker):
+    sql("ALTER TABLE payments ADD CONSTRAINT failing CHECK (id = 1)")
+    ordinary.pay(kafka_broker)
+    service = kafka_broker.service(ordinary.COMMAND, env={"DATABASE_URL": ordinary.DATABASE_URL})
+    while service.is_running:
+        time.sleep(0.1)
+    sql("ALTER TABLE payments DROP CONSTRAINT failing")
+    service.restart()
+    assert len(ordinary.when_complete(lambda: sql("SELECT id FROM payments"))) == 3
+
+
+def test_polls_too_much(sql, kafka_broker):
+    kafka_broker.produce("payments", *map(json.dumps, ordinary.PAYMENTS * 80))
+    kafka_broker.service(ordinary.COMMAND, env={"DATABASE_URL": ordinary.DATABASE_URL})
+    kafka_broker.wait_until_consumed("accounts", "payments", timeout=60)

@@ -1,0 +1,100 @@
+"""What exploration finds and misses in services with PostgreSQL or HTTP calls, as the manual says."""
+
+import re
+
+import pytest
+
+from barnabas.testing.exploration.planning import DEFAULT_KINDS
+from harness.postgres import running_postgres
+from harness.toolchain import TESTS
+from tests.bugs.databases.services import BUGS, TWINS, run_test
+
+pytestmark = pytest.mark.timeout(1800)
+
+FOUND = {
+    "credits_again": ("crash", "duplicates", 1),
+    "thread_dies": ("calls", "stuck", 1),
+    "fires_and_forgets": ("refuse_output", "lost", 1),
+    "auto_commits": ("calls", "early_commit", 1),
+    "no_inbox": ("crash", "duplicates", 1),
+    "ends_at_kafka_error": ("take_partitions", "stuck", 1),
+    "container_stops": ("calls", "stuck", 1),
+    "reads_on": ("calls", "stuck", 1),
+    "clears_buffer": ("calls", "lost", 1),
+    "retries_in_memory": ("calls", "early_commit", 1),
+}
+"""A bug -> a default kind that finds it, the cause, and how many faults of that kind it takes."""
+
+MISSED = (
+    "follows_ids",
+    "dies_on_empty",
+    "resends_too_large",
+    "no_timeout",
+    "commits_whole_poll",
+    "polls_too_much",
+)
+
+TWIN_FAULTS = 8
+"""At least one of each kind that reaches the application."""
+
+
+@pytest.fixture(scope="session")
+def postgres():
+    with running_postgres() as url:
+        yield url
+
+
+def each(names):
+    """Parametrize a slow test by service. Any worker can take any of them."""
+    marks = [pytest.mark.slow, pytest.mark.interop]
+    cases = [
+        pytest.param(name, marks=[*marks, pytest.mark.xdist_group(f"databases-{name}")]) for name in names
+    ]
+    return pytest.mark.parametrize("name", cases)
+
+
+def exploring(kinds, budget):
+    return "--kafka-explore", f"--kafka-explore-kinds={kinds}", f"--kafka-explore-budget={budget}"
+
+
+def test_the_manual_lists_every_report_with_its_result():
+    assert sorted([*FOUND, *MISSED]) == sorted(BUGS)
+    assert {kind for kind, _, _ in FOUND.values()} <= set(DEFAULT_KINDS)
+    page = (TESTS.parent / "docs/reference/exploration-results.md").read_text()
+    section = page.partition("## Services with a database")[2].partition("\n## ")[0]
+    results = {name: f"`{cause}`, by `{kind}`" for name, (kind, cause, _) in FOUND.items()}
+    assert re.findall(r"(?m)^\| \[`(\w+)`\]\(https://github.com/(\S+)\) .*\| (.*) \|$", section) == [
+        (name, bug.report, results.get(name, "Missed")) for name, bug in BUGS.items()
+    ]
+
+
+@each(FOUND)
+def test_a_bug_is_found_by_its_kind_with_its_cause(name, tmp_path, postgres):
+    kind, cause, budget = FOUND[name]
+    found = run_test(name, tmp_path, postgres, *exploring(kind, budget))
+    assert (found.code, {cause for _, cause in found.findings}) == (1, {cause}), found.output
+
+
+@each(MISSED)
+def test_a_missed_bug_is_real_and_its_twin_does_not_have_it(name, tmp_path, postgres):
+    twin = run_test(BUGS[name].twin, tmp_path, postgres, test=f"test_{name}")
+    assert twin.code == 0, twin.output
+    bug = run_test(name, tmp_path, postgres, test=f"test_{name}")
+    assert " 1 failed in " in bug.output, bug.output
+
+
+@each(TWINS)
+def test_a_twin_gets_no_false_alarm(name, tmp_path, postgres):
+    kinds = ",".join(kind for kind in DEFAULT_KINDS if kind != "requests")
+    found = run_test(name, tmp_path, postgres, *exploring(kinds, TWIN_FAULTS))
+    assert (found.code, found.findings) == (0, []), found.output
+    has_input = TWINS[name][1] != "test_publishes"
+    assert found.output.count(": safe: ") >= (6 if has_input else 3), found.output
+
+
+@pytest.mark.exhaustive
+@each([*TWINS, *MISSED])
+def test_a_whole_exploration_reports_nothing_about_a_twin_or_a_missed_bug(name, tmp_path, postgres):
+    found = run_test(name, tmp_path, postgres, "--kafka-explore")
+    assert (found.code, found.findings) == (0, []), found.output
+    assert found.faults >= 15, found.output
