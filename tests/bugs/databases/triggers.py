@@ -38,7 +38,7 @@ def test_no_timeout(api, kafka_broker):
     first_call, ended = threading.Lock(), threading.Event()
 
     class HangsOnce(ordinary.Api):
-        def do_POST(self):
+        def do_POST(self):  # noqa: N802
             if first_call.acquire(blocking=False):
                 ended.wait()
             else:
