@@ -22,10 +22,12 @@ FOUND = {
     "reads_on": ("calls", "stuck", 1),
     "clears_buffer": ("calls", "lost", 1),
     "retries_in_memory": ("calls", "early_commit", 1),
+    "polls_too_much": ("backlog", "stuck", 1),
+    "commits_whole_poll": ("calls", "early_commit", 4),
 }
 """A bug -> a default kind that finds it, the cause, and how many faults of that kind it takes."""
 
-MISSED = (
+MISSED_AT_FIRST = (
     "follows_ids",
     "dies_on_empty",
     "resends_too_large",
@@ -33,6 +35,7 @@ MISSED = (
     "commits_whole_poll",
     "polls_too_much",
 )
+MISSED = [name for name in MISSED_AT_FIRST if name not in FOUND]
 
 TWIN_FAULTS = 8
 """At least one of each kind that reaches the application."""
@@ -75,7 +78,7 @@ def test_a_bug_is_found_by_its_kind_with_its_cause(name, tmp_path, postgres):
     assert (found.code, {cause for _, cause in found.findings}) == (1, {cause}), found.output
 
 
-@each(MISSED)
+@each(MISSED_AT_FIRST)
 def test_a_missed_bug_is_real_and_its_twin_does_not_have_it(name, tmp_path, postgres):
     twin = run_test(BUGS[name].twin, tmp_path, postgres, test=f"test_{name}")
     assert twin.code == 0, twin.output
