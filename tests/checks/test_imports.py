@@ -26,6 +26,7 @@ SUBJECTS = {
     "tests/server/test_experiments.py": "tools.demo",
     "tests/unit/cli/test_commands.py": "tools.generate",
     "tests/unit/config/test_configs.py": "tools.generate",
+    "tests/unit/testing/test_fault_wrappers.py": "tools.generate",
     "tests/unit/testing/test_kinds.py": "tools.generate",
     "tests/unit/test_rules.py": "tools.generate",
     "tests/unit/web/test_families.py": "tools.generate",
