@@ -1,4 +1,4 @@
-"""The cost of the seven application requests inside the broker, without sockets.
+"""The cost of the seven application requests, and of commits, inside the broker, without sockets.
 
     python -m benchmarks.micro.hot_path [--only TEXT] [--profile | --instructions]
 
@@ -20,6 +20,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import NamedTuple
 
 from barnabas import native
 from barnabas.config.settings import load_settings
@@ -31,6 +32,21 @@ from barnabas.server.broker import Broker
 from barnabas.system.region import FileSlice
 from benchmarks.traffic import HEADLINE, VERSIONS, BenchmarkError, Fetch, Produce, checked
 from harness.wire import LENGTH_BYTES, frame_of
+
+
+class Commit(NamedTuple):
+    partitions: int
+
+    def request(self, _topic_id: bytes) -> m.Message:
+        offsets = [
+            m.OffsetCommitRequestOffsetCommitRequestPartition(partition_index=index, committed_offset=1000)
+            for index in range(self.partitions)
+        ]
+        topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name="orders", partitions=offsets)
+        return m.OffsetCommitRequest(group_id="billing", topics=[topic])
+
+
+CASES = HEADLINE | {"OffsetCommit, 1 partition": Commit(1), "OffsetCommit, 12 partitions": Commit(12)}
 
 
 class Sink(ClientConnection):
@@ -72,7 +88,7 @@ def repeat(broker: Broker, request: m.Message, count: int) -> float:
 
 
 @contextmanager
-def prepared(shape: Produce | Fetch) -> Iterator[tuple[Broker, m.Message]]:
+def prepared(shape: Produce | Fetch | Commit) -> Iterator[tuple[Broker, m.Message]]:
     with tempfile.TemporaryDirectory() as directory:
         overrides = [f"log.dirs={directory}", "listeners=PLAINTEXT://127.0.0.1:0"]
         broker = Broker(load_settings(files=[], environ={}, overrides=overrides))
@@ -82,6 +98,8 @@ def prepared(shape: Produce | Fetch) -> Iterator[tuple[Broker, m.Message]]:
             topic_id = broker.image.topics["orders"].topic_id
             for request in shape.contents(topic_id) if isinstance(shape, Fetch) else ():
                 repeat(broker, request, 1)
+            if isinstance(shape, Commit):
+                repeat(broker, m.FindCoordinatorRequest(key="billing"), 1)
             yield broker, shape.request(topic_id)
         finally:
             broker.stop(now=True)
@@ -109,12 +127,12 @@ def main() -> None:
     if options.instructions and not shutil.which("valgrind"):
         parser.error("--instructions needs Valgrind")
     print(native.fallback_notice or "C extension in use")
-    for name in [options.only] if options.only in HEADLINE else [n for n in HEADLINE if options.only in n]:
+    for name in [options.only] if options.only in CASES else [n for n in CASES if options.only in n]:
         if options.instructions:
             extra = instructions(name, 100 + options.requests) - instructions(name, 100)
             print(f"{name:52}{extra // options.requests:10,} instructions", flush=True)
             continue
-        with prepared(HEADLINE[name]) as (broker, request):
+        with prepared(CASES[name]) as (broker, request):
             runs = [repeat(broker, request, options.requests) for _ in range(options.runs)]
             print(f"{name:52}{statistics.median(runs):7.1f} us median {min(runs):7.1f} best", flush=True)
             if options.profile:

@@ -200,3 +200,8 @@ FETCH_DAMAGE_REMEMBERED_MAX = 1024
 
 The oldest is evicted first.
 """
+
+
+def kept_key(name: str) -> str:
+    """Return a key of bounded length for a name from a peer. It is valid only in this process."""
+    return name if len(name) <= KEPT_NAME_CHARS_MAX else f"{name[:KEPT_NAME_CHARS_MAX]}{hash(name):x}"

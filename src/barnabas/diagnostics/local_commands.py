@@ -23,6 +23,7 @@ from barnabas.base.errors import ApiError, ProtocolError
 from barnabas.timing.steps import StepRunner, Steps, wait_for
 
 if TYPE_CHECKING:
+    from barnabas.diagnostics.progress import ProgressSampler
     from barnabas.handlers.dispatch import Dispatcher
     from barnabas.handlers.services import Services
     from barnabas.net.connection import Connection
@@ -35,12 +36,15 @@ _log = logging.getLogger("barnabas.handlers.local_commands")
 
 COMMANDS: Final[Mapping[str, str]] = {
     "activity": "activity",
+    "client_history": "group_history",
     "explain": "explain",
     "explain_share": "explain_share",
     "faults": "faults",
     "fetch_sessions": "fetch_sessions",
     "fetches": "fetches",
+    "group_history": "group_history",
     "health": "health",
+    "sought_groups": "group_history",
     "statistics": "statistics",
 }
 """Command -> NAME. The module `local_NAME` in this package has a function named after the command."""
@@ -62,6 +66,9 @@ class LocalServices:
     cold_reads: ColdReads | None
     tls: Mapping[str, ListenerTls] = field(default_factory=dict)
     disk_space: Callable[[], dict[str, dict[str, int]]] = dict
+    progress: ProgressSampler | None = None
+    batch_timestamps: dict[tuple[bytes, int, int], int] = field(default_factory=dict)
+    """By topic id, partition and offset: what the last scrape read. At most one for each committed offset."""
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]

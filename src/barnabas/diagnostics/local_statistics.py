@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from barnabas import __version__
 from barnabas.diagnostics.group_statistics import _json, group_statistics, json_rows, share_statistics
+from barnabas.diagnostics.lag_times import lag_time_rows
 from barnabas.diagnostics.transaction_statistics import transaction_statistics
 from barnabas.replica.partition_state import PartitionState
 
@@ -54,7 +55,10 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
     yield b',"cluster":' + _json(_count_image(services.image))
     yield b',"groups":'
     yield from group_statistics(services, with_rows=arguments.get("partitions", True))
-    yield b',"shares":'
+    yield b',"lag_times":['
+    if services.made_groups is not None and arguments.get("partitions", True):
+        yield from lag_time_rows(local)
+    yield b'],"shares":'
     yield from share_statistics(services, with_rows=arguments.get("partitions", True))
     yield b',"transactions":'
     yield from transaction_statistics(services)

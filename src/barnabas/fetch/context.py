@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
+    from barnabas.fetch.history import FetchHistory
     from barnabas.fetch.service import FetchService
     from barnabas.fetch.session_cache import FetchSessionCache
     from barnabas.metadata.image import MetadataImage
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol import messages
-    from barnabas.replica.fetch import FetchOutcome
+    from barnabas.replica.fetch import FetchOutcome, FetchPartition
     from barnabas.security.authorizer import Authorizer
     from barnabas.security.resources import Operation, Resource
     from barnabas.timing.steps import Steps
@@ -23,6 +24,7 @@ class _Services(Protocol):
     clock: Clock
     image: MetadataImage
     fetches: FetchService
+    fetch_history: FetchHistory
     fetch_sessions: FetchSessionCache
 
 
@@ -65,6 +67,8 @@ class FetchContext(Protocol):
     def log_entry(self) -> _LogEntry | None: ...
 
     def allows(self, operation: Operation, resource: Resource, name: str = ...) -> bool: ...
+
+    def note_fetch_errors(self, failed: Iterable[tuple[FetchPartition, int]]) -> None: ...
 
     def admit_follower(self) -> bool: ...
 

@@ -106,7 +106,7 @@ class FastFetches:
             self._update_followers(params, read)
         if read.parts is not None:
             self._replicas.fetch_reasons[FetchReason.ENOUGH_BYTES if may_wait else FetchReason.NO_WAIT] += 1
-            self.respond(context, params, session, read)
+            self.respond(context, params, session, read, requests)
             return None
         parked = ParkedFastFetch(self, context, params, read.requests, session, permitted)
         reading = None if session is None else session.reading
@@ -144,6 +144,11 @@ class FastFetches:
         except (ApiError, OSError, ValueError):  # from a segment or its indexes; the Python path reports it
             return Decline.STORAGE
 
+    def decode_topics(self, version: int, encoded: bytes) -> Sequence[FetchPartition]:
+        """Return the partitions of a fetch that stayed encoded; none if a topic has been deleted since."""
+        decoded = self.native.decode_fetch_topics(self.grants, version, encoded)
+        return () if isinstance(decoded, str) else decoded
+
     def _update_followers(self, params: FetchParams, read: Read) -> None:
         now_ms = self._replicas.clock.monotonic_ms()
         for request, partition, position in zip(read.requests, read.partitions, read.positions, strict=True):
@@ -163,12 +168,17 @@ class FastFetches:
         params: FetchParams,
         session: FetchSession | None,
         result: Read,
+        requested: Requests = (),
     ) -> None:
         """Send the response of `read`, and record in the session which offsets were sent (F37)."""
         assert result.parts is not None
         self.paths[None] += 1
         if params.is_from_follower:
             self._replicas.replication_bytes_out += result.records_bytes
+        else:
+            context.services.fetch_history.note(
+                context, params, requested, result.offsets, session, result.records_bytes
+            )
         if session is not None:
             requests, partitions, positions = result.requests, result.partitions, result.positions
             session.move_to_end(result.with_records)
@@ -233,5 +243,5 @@ class ParkedFastFetch(PendingFetch):
         if isinstance(result, str):
             fast.paths[result] += 1
             return False
-        fast.respond(context, params, session, result)
+        fast.respond(context, params, session, result, requests)
         return True

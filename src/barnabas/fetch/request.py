@@ -142,7 +142,16 @@ class PendingFetch:
         permitted: the topic ACLs against which the fast path checked them.
     """
 
-    __slots__ = ("_context", "_epoch", "_failed", "_from_follower", "_permitted", "_session", "readable")
+    __slots__ = (
+        "_context",
+        "_epoch",
+        "_failed",
+        "_from_follower",
+        "_params",
+        "_permitted",
+        "_session",
+        "readable",
+    )
 
     readable: Requested
     _failed: Failed
@@ -158,6 +167,7 @@ class PendingFetch:
         asked: object = None,  # noqa: ARG002 - accepted for compatibility
     ) -> None:
         self._context = context
+        self._params = params
         self._session = session
         self._from_follower = in_order = params.is_from_follower
         if isinstance(request, list):
@@ -247,6 +257,8 @@ class PendingFetch:
                 permitted = permitted_topics(context, self._from_follower)
                 if permitted is not self._permitted:
                     outcome = without_revoked(outcome, permitted)
+            if not self._from_follower:
+                self._note(outcome)
             partitions, results = outcome.partitions, outcome.results
             if session is not None:
                 partitions, results = session.select_changed(partitions, results, self._failed)  # type: ignore[arg-type]
@@ -260,6 +272,13 @@ class PendingFetch:
             # The session may have recorded offsets that the client never receives.
             context.services.fetch_sessions.close(session_id)
             write_internal_error(context, outcome.partitions)
+
+    def _note(self, outcome: FetchOutcome) -> None:
+        """Keep a consumer's offsets and errors for `explain group`."""
+        context = self._context
+        failed = context.services.fetch_history.note_outcome(context, self._params, outcome, self._session)
+        if failed or self._failed:
+            context.note_fetch_errors(chain(failed, self._failed))
 
     def _open_session(self, outcome: FetchOutcome) -> int:
         context = self._context

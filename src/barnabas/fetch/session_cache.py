@@ -135,6 +135,9 @@ class FetchSessionCache:
                 excess -= size
         return excess <= 0
 
+    def get(self, session_id: int) -> FetchSession | None:
+        return self._shard(session_id).sessions.get(session_id)
+
     def resume(
         self, session_id: int, epoch: int, *, uses_topic_ids: bool
     ) -> tuple[FetchSession | None, ErrorCode]:

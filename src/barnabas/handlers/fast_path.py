@@ -44,6 +44,7 @@ class FastPath:
         self.native = native
         self.produces = FastProduces(native, services, python_path, run_decompression)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
+        services.fetch_history.decode = self._fetches.decode_topics
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:
         """Offer a request, whose body starts at `offset`, to the C extension.

@@ -250,6 +250,7 @@ class MeteredContext(RequestContext):
         throttle_ms, key = max(((wait_ms, key) for key, wait_ms in self._waits.items()), default=(0, ""))
         if throttle_ms:
             self._metering.mute(self.connection, key, throttle_ms)
+            self.services.refusals.note_throttle(self, throttle_ms)
             if self.log_entry is not None:
                 self.log_entry.throttled(key, throttle_ms)
         return throttle_ms

@@ -5,8 +5,9 @@ here to be encoded, timed and logged.
 """
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
@@ -14,6 +15,7 @@ from barnabas.base.limits import INLINE_ENTRIES_MAX
 from barnabas.handlers import request_times
 from barnabas.handlers.abortable import Abortable, EvictedError
 from barnabas.handlers.brokers import broker_endpoint
+from barnabas.handlers.refusals import PER_REQUEST_MAX
 from barnabas.net.pipeline import Pipeline
 from barnabas.protocol import frames, messages
 from barnabas.protocol.structures import Struct
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
     from barnabas.handlers.services import Services
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol.messages import ApiSpec, Message
+    from barnabas.replica.fetch import FetchPartition
 
 _log = logging.getLogger(__name__)
 
@@ -56,6 +59,7 @@ class RequestContext:
 
     Attributes:
         client_id: empty if the client sent none.
+        group_id: set by `serve`, and only for the requests of group members.
         parked_us: when its handler returned without a response; -1 if it did not.
         responded_us: when its response was ready; unset until then.
         log_entry: its future line in the request log; None while that is off.
@@ -66,6 +70,7 @@ class RequestContext:
         "client_id",
         "connection",
         "correlation_id",
+        "group_id",
         "log_entry",
         "parked_us",
         "received_us",
@@ -136,6 +141,12 @@ class RequestContext:
         self.served = self.served.for_followers()
         return not replication.leader_throttle.is_set
 
+    def note_fetch_errors(self, failed: "Iterable[tuple[FetchPartition, int]]") -> None:
+        for asked, code in islice(failed, PER_REQUEST_MAX):
+            self.services.refusals.note(
+                self, code, topic=asked.topic, partition=asked.partition, offset=asked.fetch_offset
+            )
+
     def wait_within_login(self, wait_ms: int) -> int:
         """Return `wait_ms`, shortened so that a long poll ends when the connection's SASL session expires."""
         sasl = self.connection.sasl
@@ -158,6 +169,8 @@ class RequestContext:
             ProtocolError: from the handler.
         """
         route = self.served.route
+        if self.served.is_of_members:
+            self.group_id: str | None = request.group_id  # type: ignore[attr-defined]
         try:
             response = (self.services.guarded_handle or route.handle)(self, request)
         except ProtocolError:
@@ -250,6 +263,8 @@ class RequestContext:
         try:
             if self.log_entry is not None:
                 self.log_entry.answered(response)
+            if self.served.is_of_members:
+                self.services.refusals.note_response(self, response)
             parts = response.encode_parts(self.api_version, self.served.pack_header(self.correlation_id))
         except Exception:
             _release_slices(response)

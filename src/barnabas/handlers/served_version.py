@@ -3,8 +3,10 @@
 from typing import TYPE_CHECKING
 
 from barnabas.base.limits import INLINE_ENTRIES_MAX
+from barnabas.handlers.refusals import MEMBER_APIS
 from barnabas.handlers.request_times import RequestTimes
 from barnabas.handlers.seats import Seats
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.frames import response_header_packer
 from barnabas.timing.steps import StepRunner
 
@@ -33,6 +35,8 @@ class ServedVersion:
         "decode",
         "followers",
         "inline_entries_max",
+        "is_commit",
+        "is_of_members",
         "pack_header",
         "route",
         "seats",
@@ -51,6 +55,8 @@ class ServedVersion:
         fitting = [one for one in bound.chunkings if one.first_version <= api_version]
         self.chunking = fitting[-1] if fitting else None
         self.route = route
+        self.is_of_members = route.spec.key in MEMBER_APIS
+        self.is_commit = route.spec.key in (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT)
         is_served = api_version in route.versions
         self.decode: Codec | None = route.request.decoder(api_version) if is_served else None
         self.pack_header = response_header_packer(route.spec.key, api_version)

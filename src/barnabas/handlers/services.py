@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
+from barnabas.fetch.history import FetchHistory
+from barnabas.handlers.refusals import Refusals
 from barnabas.handlers.request_log import RequestLog
 
 if TYPE_CHECKING:
@@ -90,6 +92,8 @@ class Services:
     fetches: FetchService = None  # type: ignore[assignment]
     advertised: dict[str, Endpoint] = field(default_factory=dict)
     request_log: RequestLog = field(default_factory=RequestLog)
+    fetch_history: FetchHistory = field(default_factory=FetchHistory)
+    refusals: Refusals = field(default_factory=Refusals)
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
     metering: Metering | None = None
@@ -124,6 +128,7 @@ class Services:
         """Cancel a closed connection's waiting requests, and drop its quota and share session state (F31)."""
         if self.replicas is not None:  # a controller has none
             self.replicas.connection_gone(connection)
+            self.fetch_history.connection_gone(connection.id)
         if self.metering is not None:
             self.metering.connection_gone(connection)
         if self.made_shares is not None:

@@ -50,6 +50,9 @@ class Extension(Protocol):
     def decode_fetch(
         self, grants: Grants, frame: Buffer, offset: int, version: int, fetch_max_bytes: int, /
     ) -> DecodedFetch | str: ...
+    def decode_fetch_topics(
+        self, grants: Grants, version: int, encoded: bytes, /
+    ) -> list[FetchPartition] | str: ...
     def fetch(
         self,
         grants: Grants,

@@ -69,6 +69,19 @@ static void describe(const Fetch *f, PyObject *read) {
     }
 }
 
+/* The reference is FetchHistory.note_outcome in fetch/history.py. */
+static PyObject *pack_offsets(const Fetch *f) {
+    int64_t pair[2];
+    PyObject *packed = PyBytes_FromStringAndSize(NULL, f->count * (Py_ssize_t)sizeof pair);
+    char *at = packed ? PyBytes_AsString(packed) : NULL;
+    for (const Fetched *one = f->fetched; at && one < f->fetched + f->count; one++, at += sizeof pair) {
+        pair[0] = one->request->offset;
+        pair[1] = one->length ? one->high_watermark : -1;
+        memcpy(at, pair, sizeof pair);
+    }
+    return packed;
+}
+
 static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
     Decline decline = get_requests(&f->requests, f->response.grants, f->response.version, requests);
     if (!decline && !PyErr_Occurred()) {
@@ -85,6 +98,7 @@ static PyObject *serve(Fetch *f, PyObject *requests, bool may_wait) {
     PyObject *read = new_instance(SLOT(f->response.grants, read));
     if (waits || f->response.session_id || IS_TRUE(f->params, is_from_follower)) describe(f, read);
     SET_INT(read, records_bytes, f->records_bytes);
+    if (!waits && !PyErr_Occurred()) SET(read, offsets, pack_offsets(f));
     bool responds = !waits && !PyErr_Occurred();
     PyObject *parts = responds ? encode_fetched(&f->response, f->fetched, f->count) : Py_NewRef(Py_None);
     SET(read, parts, Py_XNewRef(parts));

@@ -209,3 +209,12 @@ PyObject *decode_fetch(PyObject *Py_UNUSED(module), PyObject *args) {
     if (PyErr_Occurred()) Py_CLEAR(result);
     return result;
 }
+
+PyObject *decode_fetch_topics(PyObject *Py_UNUSED(module), PyObject *args) {
+    PyObject *grants, *encoded;
+    int version;
+    if (!PyArg_ParseTuple(args, "OiS", &grants, &version, &encoded)) return NULL;
+    PyObject *result = decode_topics(grants, version, encoded);
+    if (PyErr_Occurred()) Py_CLEAR(result);
+    return result;
+}

@@ -16,6 +16,7 @@ static PyMethodDef functions[] = {
     {"append_fetched", append_fetched, METH_VARARGS, "See replica/grants.py."},
     {"append_built", append_built, METH_VARARGS, "See replica/grants.py."},
     {"decode_fetch", decode_fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
+    {"decode_fetch_topics", decode_fetch_topics, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"fetch", fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"available_bytes", available_bytes, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"encode_latest_offsets", encode_latest_offsets, METH_VARARGS, "See handlers/api/api_02_list_offsets.py."},

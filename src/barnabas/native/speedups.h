@@ -94,5 +94,6 @@ PyObject *produce(PyObject *module, PyObject *args);
 PyObject *append_fetched(PyObject *module, PyObject *args);
 PyObject *append_built(PyObject *module, PyObject *args);
 PyObject *decode_fetch(PyObject *module, PyObject *args);
+PyObject *decode_fetch_topics(PyObject *module, PyObject *args);
 PyObject *fetch(PyObject *module, PyObject *args);
 PyObject *available_bytes(PyObject *module, PyObject *args);

@@ -158,6 +158,9 @@ class Reactor:
         """All listeners, including closed ones."""
         return tuple(self._acceptor.listeners)
 
+    def connection_ids(self) -> set[str]:
+        return {connection.id for connection in self._connections.values()}
+
     def limit_connections(self, limits: ConnectionLimits) -> None:
         """Change the connection count and rate limits, keeping open connections and the other limits."""
         self._acceptor.limit(limits)

@@ -76,14 +76,25 @@ class Read:
 
     Attributes:
         parts: the response, or None if the fetch must wait.
+        offsets: with a response, `fetch.history.OFFSETS` for each request.
         partitions, positions: for each request, its partition and the position of its fetch offset.
         with_records: the session's requests that had records.
         at_end: the indexes of the session's requests that have read everything committed.
     """
 
-    __slots__ = ("at_end", "partitions", "parts", "positions", "records_bytes", "requests", "with_records")
+    __slots__ = (
+        "at_end",
+        "offsets",
+        "partitions",
+        "parts",
+        "positions",
+        "records_bytes",
+        "requests",
+        "with_records",
+    )
 
     parts: list[Buffer | FileSlice] | None
+    offsets: bytes
     records_bytes: int
     requests: list[Any]
     partitions: tuple[Partition, ...]

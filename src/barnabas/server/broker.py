@@ -26,6 +26,7 @@ from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.source import MetadataSource
 from barnabas.coordinator.transactions.producer_ids import ProducerIds
 from barnabas.diagnostics.local_commands import LocalCommands, LocalServices
+from barnabas.diagnostics.progress import ProgressSampler
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.dispatch import Dispatcher, decode_and_serve
@@ -569,6 +570,8 @@ class Broker:
         """Open the admin socket. Clients do not need it, so a failure is only logged."""
         if not isinstance(self._disk, OsDisk):
             return  # a simulated disk cannot hold a socket
+        progress = ProgressSampler(self._dispatcher.services, self._reactor.call_later)
+        progress.start()
         commands = LocalCommands(self._steps)
         commands.local = LocalServices(
             services=self._dispatcher.services,
@@ -578,6 +581,7 @@ class Broker:
             cold_reads=self._cold_reads,
             tls=self._listener_tls(),
             disk_space=self._space.statistics,
+            progress=progress,
         )
         try:
             self._reactor.add_listener(LocalListener(self.local_socket_path, commands))

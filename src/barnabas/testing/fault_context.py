@@ -102,6 +102,10 @@ class FaultContext(RequestContext):
         elif self.connection.is_open and self.served.decode:  # negotiating ApiVersions down is no error
             recent, image = self._owner.recent, self.services.image
             recent.note_response(self.client_id, self.spec.name, response, image, self.connection)
+            if self._kind and (self.served.is_of_members or self.spec.key == ApiKey.FETCH):
+                self.services.refusals.note_response(self, response)
+                if throttle_ms := getattr(response, "throttle_time_ms", 0):
+                    self.services.refusals.note_throttle(self, throttle_ms)
         super().respond_parts(parts)
 
     def _note(self, what: str) -> None:

@@ -23,6 +23,7 @@ from barnabas.coordinator.classic.rebalance import ClassicRebalances, described_
 from barnabas.coordinator.classic.records import assigned_members, generation_record, member_metadata
 from barnabas.coordinator.classic.sessions import NEW_MEMBER_JOIN_TIMEOUT_MS
 from barnabas.coordinator.model.group import GroupClient, GroupContext
+from barnabas.coordinator.model.history import Kind
 from barnabas.coordinator.runtime.outcome import Outcome, Reply
 from barnabas.protocol import messages
 from barnabas.protocol.codec_runtime import STRING_BYTES_MAX
@@ -34,6 +35,7 @@ _STABLE: Final = ClassicGroupState.STABLE
 
 _PREFIX_BYTES_MAX: Final = STRING_BYTES_MAX - len("-01234567-89ab-cdef-0123-456789abcdef")
 
+_RESTARTED: Final = "it replaced the member with its group.instance.id"
 _FIRST_WITH_MEMBER_ID_REQUIRED: Final = 4
 _FIRST_WITH_SKIP_ASSIGNMENT: Final = 9
 
@@ -103,7 +105,7 @@ class ClassicJoins:
         if not self._has_room(group, attempt.member_id):
             member = group.members.get(attempt.member_id)
             if member is not None:
-                self._rebalances.remove(group, member)
+                self._rebalances.remove(group, member, "the group exceeds group.max.size")
             return _error_outcome(ErrorCode.GROUP_MAX_SIZE_REACHED, "")
         if group.state is ClassicGroupState.DEAD:
             return _error_outcome(ErrorCode.COORDINATOR_NOT_AVAILABLE, attempt.member_id)
@@ -135,6 +137,13 @@ class ClassicJoins:
             names = group.group_id, instance_id or client_id, instance_id, client_id, attempt.protocol_type
             self._context.admit_member(names, attempt.protocols, not (group.members or attempt.member_id))
 
+    def _note(
+        self, group: ClassicGroup, member: ClassicMember, kind: Kind, attempt: JoinAttempt, reason: str = ""
+    ) -> None:
+        self._context.note_member(
+            group.group_id, member, kind, reason=reason, client_reason=attempt.reason, topics=group.subscribed
+        )
+
     def _has_room(self, group: ClassicGroup, member_id: str) -> bool:
         """Whether group.max.size admits this member. During a rebalance, only rejoined members count."""
         size_max = self._context.config_of(group.group_id).group_max_size
@@ -156,6 +165,7 @@ class ClassicJoins:
         if group.state is _STABLE and self._keeps_protocol(group, member, attempt):
             return self._replace_without_rebalance(group, member, member_id, attempt)
         member = self._replace(group, member, member_id, attempt)
+        self._note(group, member, "rejoined", attempt, _RESTARTED)
         reason = attempt.why(f"static member {group_instance_id!r} rejoined as {member.member_id!r}")
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
 
@@ -175,6 +185,7 @@ class ClassicJoins:
         if group.state is _PREPARING and group.previous_state is _EMPTY:
             group.new_member_added = True
         group.add(member)
+        self._note(group, member, "joined", attempt)
         self._rebalances.sessions.restart_for(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
         reason = attempt.why(f"member {member_id!r} joins")
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
@@ -214,6 +225,7 @@ class ClassicJoins:
                 return
             group.update(member, attempt.protocols, attempt.rebalance_timeout_ms, attempt.session_timeout_ms)
             self._rebalances.sessions.restart(group, member)
+            self._note(group, member, "rejoined", attempt, _RESTARTED)
             attempt.reply(
                 _static_rejoin_response(group, member_id, attempt.api_version, is_leader, old_leader)
             )
@@ -259,6 +271,8 @@ class ClassicJoins:
         self, group: ClassicGroup, member: ClassicMember, attempt: JoinAttempt, what: str
     ) -> _Outcome:
         self._update(group, member, attempt)
+        if group.state is not _PREPARING:
+            self._note(group, member, "rejoined", attempt, f"it {what}")
         reason = attempt.why(f"member {member.member_id!r} {what}")
         return self._rebalances.prepare_or_complete(group, reason, attempt.now_ms)
 

@@ -166,7 +166,7 @@ class ClassicRebalances:
             member for member in group.members.values() if member.join_reply is None and not member.is_static
         ]
         for member in absent:
-            self.remove(group, member)
+            self.remove(group, member, "it did not rejoin in time")
         if absent:
             names = format_member_ids([member.member_id for member in absent])
             _log.info("group %r: removed members that did not rejoin: %s", group.group_id, names)
@@ -245,13 +245,23 @@ class ClassicRebalances:
         for member_id in late:
             member = group.members.get(member_id)
             if member is not None:
-                self.remove(group, member)
+                self.remove(group, member, "it did not sync in time")
         return self.prepare(group, f"no SyncGroup from {format_member_ids(late)}", now_ms)
 
     # Member removal
 
-    def remove(self, group: ClassicGroup, member: ClassicMember) -> None:
-        """Remove a member and fail its pending requests with UNKNOWN_MEMBER_ID."""
+    def remove(
+        self, group: ClassicGroup, member: ClassicMember, reason: str = "", client_reason: str | None = None
+    ) -> None:
+        """Remove a member and fail its pending requests with UNKNOWN_MEMBER_ID. Without `reason`, it left."""
+        self._context.note_member(
+            group.group_id,
+            member,
+            "removed" if reason else "left",
+            reason=reason,
+            client_reason=client_reason,
+            topics=group.subscribed,
+        )
         self.sessions.stop(group, member)
         reply = group.await_join(member, None)
         sync_reply, member.sync_reply = member.sync_reply, None
@@ -267,7 +277,7 @@ class ClassicRebalances:
         if is_waiting and not member.is_new:
             return NOTHING
         _log.info("group %r: removed member %r because its session expired", group.group_id, member.member_id)
-        self.remove(group, member)
+        self.remove(group, member, "its session expired")
         if group.state in (_STABLE, _COMPLETING):
             return self.prepare_or_complete(group, f"the session of {member.member_id!r} expired", now_ms)
         return self._complete_without(group, now_ms)

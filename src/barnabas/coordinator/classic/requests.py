@@ -185,7 +185,7 @@ def _leave_one(
         except ApiError as error:
             return error.code
     _log.info("group %r: member %r left, reason %r", group.group_id, member_id, identity.reason)
-    rebalances.remove(group, group.members[member_id])
+    rebalances.remove(group, group.members[member_id], client_reason=identity.reason)
     return ErrorCode.NONE
 
 

@@ -85,6 +85,8 @@ def join(
     before = _find_member(group, member_id, request, made)
     subscription = _subscription(request)
     member = _updated_member(before, client, request, subscription)
+    if member_id not in group.members:
+        core.context.note_member(group.group_id, member, "joined", topics=member.subscribed_topic_names)
     update = ConsumerGroupUpdate(core, group, before, member, made, now_ms)
     names_changed = update.note_member()
     changed = note_regex(core, update, now_ms, client.may_describe) is not RegexChange.NONE or names_changed
@@ -350,6 +352,7 @@ def leave(
             error_code = error.code
         else:
             leaving[member.member_id] = member
+            core.context.note_member(group.group_id, member, "left", client_reason=identity.reason)
             _log.info(
                 "group %r: member %r left, reason %r", group.group_id, member.member_id, identity.reason
             )

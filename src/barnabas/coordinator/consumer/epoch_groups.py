@@ -103,6 +103,7 @@ class EpochGroups(ABC, Generic[Kind]):
         if not isinstance(group, self._kind) or member is None:
             return Outcome()
         _log.info("group %r: member %r is fenced: %s", group_id, member_id, reason)
+        self.context.note_member(group_id, member, "removed", reason=reason)
         return self.remove_members(group, [member], now_ms)
 
     def removal(

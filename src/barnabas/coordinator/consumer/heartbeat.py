@@ -82,6 +82,9 @@ def heartbeat(
         subscription_changed=names_changed or regex_change is not RegexChange.NONE,
         owned=owned,
     )
+    if is_joining:
+        topics = update.member.subscribed_topic_names
+        core.context.note_member(group.group_id, update.member, "joined", topics=topics)
     core.start_session(group.group_id, member_id, config.consumer_session_timeout_ms)
     return Outcome(
         records=made,
@@ -226,6 +229,7 @@ def _leave(core: ConsumerGroupCore, request: Request, now_ms: int) -> Outcome[Re
         member = group.member(request.member_id)
     else:
         member = known_static_member(group, request.member_id, request.instance_id)
+    core.context.note_member(group.group_id, member, "left")
     if request.member_epoch == STATIC_LEAVE_EPOCH:
         _log.debug("group %r: static member %r left temporarily", group.group_id, member.member_id)
         return Outcome(

@@ -20,6 +20,7 @@ from barnabas.coordinator.groups.record_codec import GroupRecordCodec
 from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import GroupContext
+from barnabas.coordinator.model.history import MemberHistory
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.config import RuntimeConfig
 from barnabas.coordinator.runtime.internal_topic import InternalTopic
@@ -75,6 +76,7 @@ class GroupCoordinator:
             make_shard=self._make_shard,
             cold_reads=cold_reads,
         )
+        self._history = MemberHistory()
         self._assignor_runs: dict[str, Any] = {}
         self._streams_report_bytes: dict[object, int] = {}
         self.streams_topic_attempts: dict[str, tuple[int, str]] = {}
@@ -95,6 +97,7 @@ class GroupCoordinator:
             entropy=self._entropy,
             timers=timers,
             steps=self._steps,
+            history=self._history,
             admit_member=self._members.admit,
             state_refusal=self._runtime.state_limit.refusal,
             assignor_runs=self._assignor_runs,

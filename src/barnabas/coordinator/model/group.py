@@ -6,7 +6,7 @@ because classic and consumer groups (`classic/group.py`, `consumer/group.py`) sh
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Protocol
@@ -15,6 +15,7 @@ from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
 from barnabas.coordinator.model.config import GroupConfig
+from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Timers
 from barnabas.timing.steps import StepRunner
 
@@ -46,6 +47,20 @@ class GroupClient:
     may_describe: Callable[[str], bool] | None = None
 
 
+class GroupMember(Protocol):
+    @property
+    def member_id(self) -> str: ...
+
+    @property
+    def client_id(self) -> str: ...
+
+    @property
+    def client_host(self) -> str: ...
+
+    @property
+    def rebalance_timeout_ms(self) -> int: ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GroupContext:
     """The dependencies of a shard's groups.
@@ -70,6 +85,22 @@ class GroupContext:
     state_refusal: Callable[..., ApiError | None] = lambda **_: None
     assignor_runs: dict[str, Any] = field(default_factory=dict)
     streams_report_bytes: dict[object, int] = field(default_factory=dict)
+    history: MemberHistory = field(default_factory=MemberHistory)
+
+    def note_member(
+        self,
+        group_id: str,
+        member: GroupMember,
+        kind: Kind,
+        *,
+        reason: str = "",
+        client_reason: str | None = None,
+        topics: Iterable[str] | None = None,
+    ) -> None:
+        """Add a change to the group's history. `topics` are those that it subscribes to, if known."""
+        identity = member.member_id, member.client_id, member.client_host, member.rebalance_timeout_ms
+        change = MemberChange(self.clock.wall_ms(), kind, *identity, reason, client_reason or "")
+        self.history.note(group_id, change, topics or ())
 
     def check_memory(self, *, is_new_group: bool) -> None:
         """Raise POLICY_VIOLATION if there is no memory for a new member. Call it before any side effects."""

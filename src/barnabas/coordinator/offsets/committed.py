@@ -23,6 +23,8 @@ class CommittedOffset:
     Attributes:
         record_offset: log offset of the commit record.
         commit_timestamp_ms: wall time.
+        first_ms, moved_ms: when the partition got its first commit, and when the offset last changed. After
+            loading a compacted log, both may be too late.
         expire_timestamp_ms: client-requested expiration (OffsetCommit v2-4); -1 for broker retention.
         topic_id: zeros if an older broker wrote the record.
     """
@@ -31,18 +33,30 @@ class CommittedOffset:
         "commit_timestamp_ms",
         "committed_offset",
         "expire_timestamp_ms",
+        "first_ms",
         "leader_epoch",
         "metadata",
+        "moved_ms",
         "record_offset",
         "topic_id",
     )
 
     def __init__(self, value: messages.OffsetCommitValue, record_offset: int) -> None:
+        self.committed_offset = value.offset
+        self.first_ms = self.moved_ms = value.commit_timestamp
         self.update(value, record_offset)
+
+    def succeed(self, earlier: CommittedOffset) -> None:
+        """Take over the times of the commit that this one replaces."""
+        self.first_ms = earlier.first_ms
+        if self.committed_offset == earlier.committed_offset:
+            self.moved_ms = earlier.moved_ms
 
     def update(self, value: messages.OffsetCommitValue, record_offset: int) -> None:
         self.record_offset = record_offset
-        self.committed_offset = value.offset
+        if value.offset != self.committed_offset:
+            self.committed_offset = value.offset
+            self.moved_ms = value.commit_timestamp
         self.leader_epoch = value.leader_epoch
         self.metadata = value.metadata
         self.commit_timestamp_ms = value.commit_timestamp
@@ -79,6 +93,8 @@ class OffsetTable:
             partitions = topics[topic] = {}
         if partition not in partitions:
             self.count += 1
+        else:
+            offset.succeed(partitions[partition])
         partitions[partition] = offset
 
     def remove(self, group_id: str, topic: str, partition: int) -> None:

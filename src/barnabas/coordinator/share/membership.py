@@ -13,6 +13,7 @@ from barnabas.coordinator.assignors.simple import assign_simple
 from barnabas.coordinator.consumer.assigning import Assigner
 from barnabas.coordinator.consumer.topics import GroupTopics
 from barnabas.coordinator.model.group import Group, GroupClient, GroupContext
+from barnabas.coordinator.model.history import Kind, MemberChange
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.share import records
 from barnabas.coordinator.share.group import ShareGroup, ShareMember, Subscription
@@ -73,7 +74,7 @@ class ShareMembership:
         response = messages.ShareGroupHeartbeatResponse(member_id=member_id, member_epoch=_LEAVE_EPOCH)
         if request.member_epoch == _LEAVE_EPOCH:
             group = self.group(group_id)
-            _member(group, request)
+            self._note(group_id, member_id, _member(group, request).subscription, "left")
             return self._remove(group, member_id, response)
         config = self._context.config_of(group_id).share
         group = self.group(group_id, create=request.member_epoch == _JOIN_EPOCH, kind="Share group")
@@ -122,6 +123,8 @@ class ShareMembership:
         response.member_epoch, response.heartbeat_interval_ms = target_epoch, config.heartbeat_interval_ms
         if not (assigned or config.is_strict) and (group.lacks_state or epoch > target_epoch):
             response.heartbeat_interval_ms = min(config.heartbeat_interval_ms, _PENDING_INTERVAL_MS)
+        if request.member_epoch == _JOIN_EPOCH:
+            self._note(group_id, member_id, subscription, "joined")
         self._start_session(group_id, member_id)
 
         def appended(error: ApiError | None) -> None:
@@ -186,10 +189,17 @@ class ShareMembership:
             if not isinstance(group, ShareGroup) or member_id not in group.members:
                 return Outcome()
             _log.info("share group %r: the session of member %r expired", group_id, member_id)
+            self._note(group_id, member_id, group.members[member_id].subscription, "removed")
             return self._remove(group, member_id, None)
 
         timeout_ms = self._context.config_of(group_id).share.session_timeout_ms
         self._context.timers.schedule((_SESSION, group_id, member_id), timeout_ms, expire)
+
+    def _note(self, group_id: str, member_id: str, subscription: Subscription, kind: Kind) -> None:
+        identity = member_id, subscription.client_id, subscription.client_host
+        reason = "its session expired" if kind == "removed" else ""
+        change = MemberChange(self._context.clock.wall_ms(), kind, *identity, -1, reason, "")
+        self._context.history.note(group_id, change, subscription.topics)
 
     def _remove(self, group: ShareGroup, member_id: str, response: Any) -> Outcome[Any]:
         group_id, epoch = group.group_id, group.epoch + 1

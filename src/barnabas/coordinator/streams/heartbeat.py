@@ -93,6 +93,7 @@ def _leave(groups: StreamsGroups, request: Request, now_ms: int) -> Outcome[Hear
         # Also from a member that has been removed already: its error concerns the whole application.
         _note_shutdown(group, request)
     member = _known_member(group, request)
+    groups.context.note_member(group.group_id, member, "left")
     result = HeartbeatResult(
         Response(member_id=member.member_id, member_epoch=request.member_epoch, status=[])
     )
@@ -139,6 +140,8 @@ class _Heartbeat:
         if group.is_empty:
             groups.start_initial_delay(group.group_id)
         self._move_member(*self._target(topology, epoch, offsets))
+        if self._is_joining:
+            groups.context.note_member(group.group_id, self._member, "joined")
         groups.start_session(group.group_id, request.member_id, self._config.session_timeout_ms)
         _note_shutdown(group, request)
         response = self._response(topology, layout, api_version)

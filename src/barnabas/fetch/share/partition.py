@@ -64,6 +64,7 @@ class SharePartition:
         state: None until loaded.
         error: why it cannot be used any more; the next request makes a new one.
         queue_error: why the last write to the dead letter queue failed.
+        reset_to_latest: the offset at which it began, if share.auto.offset.reset chose the end.
         when_drained: set once it delivers nothing more and only finishes its dead letters.
     """
 
@@ -79,6 +80,7 @@ class SharePartition:
         self._timer: Timer | None = None
         self._queued: list[tuple[list[Range], Done]] = []
         self.is_writing = False
+        self.reset_to_latest: int | None = None
         self.queue_error: str | None = None
         self.when_drained: Callable[[], None] | None = None
         self._persist(ApiKey.READ_SHARE_GROUP_STATE, self._loaded)
@@ -149,6 +151,7 @@ class SharePartition:
         if config.auto_offset_reset == "earliest":
             self._begin(InFlight(partition.log.log_start_offset))
         elif config.auto_offset_reset == "latest":
+            self.reset_to_latest = partition.high_watermark
             start_at(partition.high_watermark)
         else:
             since = config.reset_timestamp(context.clock.wall_ms())

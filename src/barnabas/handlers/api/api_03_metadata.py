@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from functools import partial
-from itertools import compress
+from itertools import compress, islice
 from typing import NamedTuple
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -29,6 +29,7 @@ from barnabas.controller.topic_changes import PARTITIONS_PER_REQUEST_MAX, TopicC
 from barnabas.handlers.api.metadata_bytes import encode_response, encode_topic
 from barnabas.handlers.api.new_partitions import open_created, unopened
 from barnabas.handlers.brokers import known_brokers
+from barnabas.handlers.refusals import PER_REQUEST_MAX
 from barnabas.handlers.request import RequestContext
 from barnabas.handlers.topics import (
     OPERATIONS_NOT_ASKED,
@@ -93,6 +94,7 @@ def _respond(context: RequestContext, request: messages.MetadataRequest) -> Step
         names = list(distinct)
         errors = yield from _create_missing(context, request, names)
         found = yield from map_in_steps(partial(_by_name, context, request, errors), names, _RUN)
+        _note_missing(context, names, found)
     brokers = list(known_brokers(context))
     running = [broker for broker in brokers if not broker.is_fenced]
     reachable = _Reachable(*(frozenset([one.node_id for one in some]) for some in (brokers, running)))
@@ -141,6 +143,14 @@ def _check(context: RequestContext, requested: messages.MetadataRequestMetadataR
 
 def _may_describe(context: RequestContext, name: str, *, quiet: bool = False) -> bool:
     return context.allows(Operation.DESCRIBE, Resource.TOPIC, name, quiet=quiet)
+
+
+def _note_missing(context: RequestContext, names: list[str], found: list[TopicImage | bytes]) -> None:
+    missing = (name for name, topic in zip(names, found, strict=True) if isinstance(topic, bytes))
+    for name in islice(missing, PER_REQUEST_MAX):
+        is_visible = _may_describe(context, name, quiet=True)
+        code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if is_visible else _DENIED
+        context.services.refusals.note(context, code, topic=name)
 
 
 def _may_create(context: RequestContext, name: str) -> bool:

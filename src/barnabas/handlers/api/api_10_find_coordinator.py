@@ -33,6 +33,8 @@ def handle(
 ) -> messages.FindCoordinatorResponse:
     services = context.services
     if request.key_type == _GROUP:
+        if len(request.coordinator_keys) <= 1:  # only tools ask for several
+            services.refusals.note_lookup(context, next(iter(request.coordinator_keys), request.key))
         services.groups.ensure_topic()
         return _response(context, request, services.groups.leader_of)
     if request.key_type == _TRANSACTION:

@@ -23,6 +23,11 @@ _COORDINATORS: Final = {0: _DESCRIBE_GROUP, 1: transactional_id(Operation.DESCRI
 def coordinator(context: RequestContext, request: m.FindCoordinatorRequest) -> Amend | None:
     """Authorize FindCoordinator: Describe on a group or transactional id; ClusterAction for other keys."""
     need = _COORDINATORS.get(request.key_type, cluster(Operation.CLUSTER_ACTION))
+    if need is _DESCRIBE_GROUP and len(request.coordinator_keys) <= 1:
+        group_id = next(iter(request.coordinator_keys), request.key)
+        if not context.allows(Operation.DESCRIBE, Resource.GROUP, group_id, quiet=True):
+            context.services.refusals.note_lookup(context, group_id)
+            context.services.refusals.note(context, ErrorCode.GROUP_AUTHORIZATION_FAILED, group_id=group_id)
     if context.api_version >= _FIRST_WITH_KEYS:
         return each("coordinator_keys", "coordinators", need.verdict)(context, request)
     need(context, request.key)

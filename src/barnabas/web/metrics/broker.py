@@ -10,7 +10,7 @@ from barnabas.base.durations import bucket_end_us
 from barnabas.protocol.messages import BY_KEY
 from barnabas.web.metrics.cleaner import CLEANER_ROWS, cleaner_families
 from barnabas.web.metrics.definition import Catalogue, MetricInfo, beans
-from barnabas.web.metrics.groups import GROUP_ROWS, group_families
+from barnabas.web.metrics.groups import GROUP_ROWS, group_families, lag_time_families
 from barnabas.web.metrics.partitions import PARTITION_ROWS, partition_families
 from barnabas.web.metrics.replication import REPLICATION_ROWS, replication_families
 from barnabas.web.metrics.security import SECURITY_ROWS, security_families
@@ -212,6 +212,7 @@ def families(
     yield from _flushes(statistics["flushes"]["group_commit"], *flushes)
     yield from _controller(statistics)
     yield from group_families(statistics["groups"])
+    yield from lag_time_families(statistics.get("lag_times", ()))
     yield from share_families(statistics.get("shares"))
     yield from transaction_families(statistics["transactions"])
     yield from security_families(statistics)

@@ -1,7 +1,7 @@
 """Group coordinator metrics. Kafka has none for consumer lag, so those use kafka_exporter's names."""
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from prometheus_client.metrics_core import Metric
@@ -38,6 +38,9 @@ GROUP_ROWS: Final = (
     MetricInfo("kafka_consumergroup_current_offset", "gauge", "Committed offset by group and partition."),
     MetricInfo("kafka_consumergroup_lag", "gauge", "High watermark minus committed offset."),
     MetricInfo("kafka_consumergroup_lag_sum", "gauge", "Consumer lag summed over a topic's partitions."),
+    MetricInfo(
+        "barnabas_group_lag_seconds", "gauge", "Age of the first batch that a group has not committed."
+    ),
     MetricInfo("barnabas_group_loads", "counter", "Partitions of __consumer_offsets that were loaded."),
     MetricInfo("barnabas_group_load_seconds", "counter", "Time spent loading __consumer_offsets."),
     MetricInfo("barnabas_group_appends", "counter", "Batches appended to __consumer_offsets."),
@@ -64,6 +67,11 @@ def group_families(groups: Mapping[str, Any] | None) -> Iterator[Metric]:
     yield from _counts(groups)
     yield from _coordinator_families(groups)
     yield from _lags(groups)
+
+
+def lag_time_families(rows: Iterable[Sequence[Any]]) -> Iterator[Metric]:
+    if lags := {(group, topic, str(partition)): lag_ms / 1000 for group, topic, partition, lag_ms in rows}:
+        yield _METRICS.labelled("barnabas_group_lag_seconds", lags, "consumergroup", "topic", "partition")
 
 
 def _counts(groups: Mapping[str, Any]) -> Iterator[Metric]:

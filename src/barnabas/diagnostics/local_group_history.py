@@ -1,0 +1,278 @@
+"""The commands `group_history` and `client_history`: what this broker saw of a group, and of its clients.
+
+They only report. `client/diagnosis` joins the results of all brokers, applies the user's ACLs and judges.
+All times are wall times, and hosts are in the format of DescribeGroups.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.base.limits import KEPT_NAME_CHARS_MAX, kept_key
+from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
+from barnabas.coordinator.consumer.epoch_group import EpochGroup
+from barnabas.coordinator.consumer.member import MemberState
+from barnabas.diagnostics.group_statistics import _json, json_rows
+from barnabas.diagnostics.local_fetches import _pending
+from barnabas.fetch.delayed_fetch import DelayedFetch
+from barnabas.fetch.history import OFFSETS
+from barnabas.fetch.share.in_flight import ACQUIRED
+from barnabas.handlers.api.group_requests import java_host
+from barnabas.protocol import messages
+
+if TYPE_CHECKING:
+    from barnabas.coordinator.groups.shard import GroupShard
+    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.handlers.refusals import Source, Streak
+    from barnabas.handlers.services import Services
+
+_OVERFLOW_MS: Final = 600_000
+"""For this long after the fetch history was full, a missing fetch proves nothing."""
+
+Row = dict[str, Any]
+Clients = set[tuple[str, str]]
+
+
+def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
+    """Yield, as JSON, who asked for the `group`, and on its coordinator the rebalances and commits."""
+    services, group_id = local.services, str(arguments.get("group", ""))
+    shard = next((shard for shard in _shards(services) if group_id in shard.groups), None)
+    key, connections = kept_key(group_id), local.reactor.connection_ids()
+    lookups = [
+        _streak_row(services, source, streak, connections)
+        for source, streak in services.refusals.lookups.items()
+        if source.group == key
+    ]
+    result: Row = {
+        "now_ms": services.clock.wall_ms(),
+        "advertised": [f"{at.host}:{at.port}" for at in services.advertised.values()],
+        "lookups": lookups,
+    }
+    if shard is not None:
+        history = shard.context.history.of(group_id)
+        result |= {"changes": [change._asdict() for change in history.changes], "topics": history.topics}
+        result |= _awaited(shard.groups[group_id])
+    yield from _document(result, commits=_commit_rows(local, shard, group_id) if shard else iter(()))
+
+
+def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
+    """Yield, as JSON, the fetches of `topics` by `clients` (pairs of id and host), and their errors."""
+    services, group_id = local.services, str(arguments.get("group", ""))
+    clients = {(str(name)[:KEPT_NAME_CHARS_MAX], str(host)) for name, host in arguments.get("clients", ())}
+    topics = set(map(str, arguments.get("topics", ())))
+    history, namesakes = services.fetch_history, Counter[tuple[str, str, str]]()
+    for steps in (
+        _note_parked(services, clients),
+        history.sample(services.image, services.fetch_sessions),
+        _count_namesakes(services, group_id, clients, topics, namesakes),
+    ):
+        for _ in steps:
+            yield b""
+    overflow_ms = history.overflow_ms
+    is_complete = overflow_ms is None or services.clock.monotonic_ms() - overflow_ms > _OVERFLOW_MS
+    asked_for_group: dict[str, bool] = {}
+    for source in services.refusals.lookups:
+        if not asked_for_group.get(source.connection):
+            asked_for_group[source.connection] = source.group == kept_key(group_id)
+    yield from _document(
+        {"is_complete": is_complete},
+        namesakes=([*key, count] for key, count in namesakes.items()),
+        readers=_reader_rows(services, clients, topics, asked_for_group),
+        refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),
+        partitions=_partition_rows(local, group_id, topics),
+    )
+
+
+def sought_groups(local: LocalServices, _: Mapping[str, Any]) -> list[str]:
+    """Return the groups that clients with an error have asked for. They need not exist."""
+    refusals, connections = local.services.refusals, local.reactor.connection_ids()
+    since_ms = local.services.clock.monotonic_ms() - 60_000
+    refused = {
+        (source.client_id, source.host)
+        for (source, *_), streak in refusals.errors.items()
+        if source.connection in connections or streak.last_ms >= since_ms
+    }
+    return sorted({source.group for source in refusals.lookups if (source.client_id, source.host) in refused})
+
+
+def _document(fields: Row, **arrays: Iterator[object]) -> Iterator[bytes]:
+    yield _json(fields)[:-1]
+    for name, rows in arrays.items():
+        yield f',"{name}":['.encode()
+        yield from json_rows(rows)
+        yield b"]"
+    yield b"}"
+
+
+def _shards(services: Services) -> list[GroupShard]:
+    return list(services.made_groups.active_shards()) if services.made_groups else []
+
+
+def _host(peer_host: str) -> str:
+    return f"/{java_host(peer_host)}"
+
+
+def _to_wall_ms(services: Services) -> int:
+    return services.clock.wall_ms() - services.clock.monotonic_ms()
+
+
+def _awaited(group: object) -> Row:
+    """Return the members for which a rebalance waits."""
+    if isinstance(group, EpochGroup):
+        revoking = MemberState.UNREVOKED_PARTITIONS
+        return {"awaited": [name for name, member in group.members.items() if member.state is revoking]}
+    if not isinstance(group, ClassicGroup):
+        return {}
+    awaited = []
+    if group.state is ClassicGroupState.PREPARING_REBALANCE:
+        awaited = [name for name, member in group.members.items() if member.join_reply is None]
+    elif group.state is ClassicGroupState.COMPLETING_REBALANCE and group.leader_id:
+        awaited = [group.leader_id]
+    return {"awaited": awaited, "state_since_ms": group.state_since_ms}
+
+
+def _commit_rows(local: LocalServices, shard: GroupShard, group_id: str) -> Iterator[Row]:
+    for topic, offsets in list(shard.offsets.committed.by_group.get(group_id, {}).items()):
+        for number, offset in list(offsets.items()):
+            trail = local.progress.commits.of((group_id, topic, number)) if local.progress else []
+            earlier = [point for point in trail if offset.first_ms <= point[0] < offset.moved_ms]
+            yield {
+                "topic": topic,
+                "partition": number,
+                "first_ms": offset.first_ms,
+                "last_ms": offset.commit_timestamp_ms,
+                "trail": [*earlier, (offset.moved_ms, offset.committed_offset)],
+            }
+
+
+def _note_parked(services: Services, clients: Clients) -> Iterator[None]:
+    """Add the fetches that still wait to the history, which otherwise has only responses."""
+    for fetch in services.replicas.fetch_purgatory.owned():
+        yield None
+        if fetch.is_done or not isinstance(fetch, DelayedFetch) or fetch.params.is_from_follower:
+            continue
+        if (pending := _pending(fetch)) is None:
+            continue
+        context = pending.context
+        if (context.client_id[:KEPT_NAME_CHARS_MAX], _host(context.connection.peer_host)) in clients:
+            partitions = list(pending.requested)
+            offsets = b"".join(OFFSETS.pack(partition.fetch_offset, -1) for partition in partitions)
+            services.fetch_history.note(context, fetch.params, partitions, offsets, None, 0)
+
+
+def _count_namesakes(
+    services: Services,
+    group_id: str,
+    clients: Clients,
+    topics: set[str],
+    counts: Counter[tuple[str, str, str]],
+) -> Iterator[None]:
+    """Count, by client id, host and topic, the other groups whose fetches look like those of this group."""
+    for shard in _shards(services):
+        for group in list(shard.groups.values()):
+            if group.group_id != group_id and isinstance(group, ClassicGroup | EpochGroup) and group.members:
+                theirs = {(member.client_id, member.client_host) for member in group.members.values()}
+                for client in theirs & clients:
+                    counts.update((*client, topic) for topic in topics if group.is_subscribed_to(topic))
+                    yield None
+                yield None
+        yield None
+
+
+def _reader_rows(
+    services: Services, clients: Clients, topics: set[str], asked_for_group: Mapping[str, bool]
+) -> Iterator[Row]:
+    to_wall_ms = _to_wall_ms(services)
+    for connection, fetcher in list(services.fetch_history.fetchers.items()):
+        host = _host(fetcher.host)
+        if (fetcher.client_id, host) not in clients:
+            continue
+        for (topic, number), position in list(fetcher.positions.items()):
+            if topic in topics:
+                yield {
+                    "topic": topic,
+                    "partition": number,
+                    "connection": connection,
+                    "client_id": fetcher.client_id,
+                    "host": host,
+                    "software": fetcher.software,
+                    "is_of_group": asked_for_group.get(connection),
+                    "is_open": fetcher.is_open,
+                    "has_records": fetcher.has_records,
+                    "read_committed": fetcher.read_committed,
+                    "min_bytes": fetcher.min_bytes,
+                    "max_wait_ms": fetcher.max_wait_ms,
+                    "any_fetch_ms": fetcher.last_ms + to_wall_ms,
+                    "first_offset": position.first_offset,
+                    "first_ms": position.first_ms + to_wall_ms,
+                    "offset": position.offset,
+                    "last_ms": position.last_ms + to_wall_ms,
+                    "first_sent_offset": position.first_sent_offset,
+                    "first_sent_ms": position.first_sent_ms + to_wall_ms,
+                    "sent_offset": position.sent_offset,
+                    "sent_high_watermark": position.sent_high_watermark,
+                    "sent_ms": position.sent_ms + to_wall_ms,
+                    "repeats": position.repeats,
+                    "repeated_offset": position.repeated_offset,
+                    "repeated_ms": position.repeated_ms + to_wall_ms,
+                }
+
+
+def _streak_row(services: Services, source: Source, streak: Streak, connections: set[str]) -> Row:
+    to_wall_ms = _to_wall_ms(services)
+    return {
+        "connection": source.connection,
+        "client_id": source.client_id,
+        "host": _host(source.host),
+        "is_open": source.connection in connections,
+        "first_ms": streak.first_ms + to_wall_ms,
+        "last_ms": streak.last_ms + to_wall_ms,
+        "count": streak.count,
+    }
+
+
+def _refusal_rows(
+    local: LocalServices, group_key: str, clients: Clients, asked_for_group: Mapping[str, bool]
+) -> Iterator[Row]:
+    connections = local.reactor.connection_ids()
+    for (source, api_key, error, topic), streak in list(local.services.refusals.errors.items()):
+        if source.group == group_key or (
+            not source.group and (source.client_id, _host(source.host)) in clients
+        ):
+            yield _streak_row(local.services, source, streak, connections) | {
+                "api": messages.BY_KEY[api_key].name,
+                "error": error,
+                "topic": topic,
+                "offsets": list(streak.offsets.items()),
+                "has_more": streak.has_more,
+                "is_of_group": True if source.group else asked_for_group.get(source.connection),
+            }
+
+
+def _partition_rows(local: LocalServices, group_id: str, topics: set[str]) -> Iterator[Row]:
+    services = local.services
+    for topic in filter(None, map(services.image.topics.get, topics)):
+        for number, partition in list(topic.partitions.items()):
+            if partition.leader == services.node_id:
+                key = topic.topic_id, number
+                yield {
+                    "topic": topic.name,
+                    "partition": number,
+                    "ends": local.progress.ends.of(key) if local.progress else [],
+                    "share": _share_row(services, group_id, key),
+                }
+
+
+def _share_row(services: Services, group_id: str, key: tuple[bytes, int]) -> Row | None:
+    share = services.made_shares.service.loaded(group_id, key) if services.made_shares else None
+    if share is None or share.state is None:
+        return None
+    first = share.state.ranges[0] if share.state.ranges else None
+    return {
+        "start_offset": share.state.start,
+        "delivery_count": first.delivery_count if first else 0,
+        "holder": first.member if first and first.state is ACQUIRED else None,
+        "is_at_reset": share.state.end == share.reset_to_latest,
+    }
