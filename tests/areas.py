@@ -23,6 +23,7 @@ AREAS = {
     "server": "console golden net redrive registry security server tiered transcripts",
     "limits": "server/test_route_loads.py",
     "partitions": "server/test_most_partitions.py",
+    "stuck": "stuck",
     "testing": "testing",
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",

@@ -429,3 +429,37 @@ def test_the_console_resends_redrives_purges_and_deletes(page, tmp_path):
         audit(page, "delete")
         submit(page, "Delete topic", confirm="orders-dlt")
         expect(column(page, "Topic list", 1)).to_have_text(["orders"])
+
+
+def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_the_record(page, tmp_path):
+    with console_broker(tmp_path, {}) as own:
+        producer = Producer({"bootstrap.servers": own.bootstrap})
+        for number in range(50):
+            producer.produce("orders", MARKUP if number == 20 else "fine", f"order-{number}")
+        producer.flush()
+        config = {
+            "bootstrap.servers": own.bootstrap,
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+        }
+        with (
+            Consumer(config | {"group.id": "billing", "client.id": "billing-1"}) as blocked,
+            Consumer(config | {"group.id": MARKUP}) as misspelt,
+        ):
+            misspelt.subscribe(["ordres"])
+            blocked.subscribe(["orders"])
+            blocked.commit(blocked.consume(20, TIMEOUT_S)[-1], asynchronous=False)
+            page.goto(own.url)
+            expect(page.get_by_text("billing has been stuck at orders-0 offset 20")).to_be_visible()
+            expect(page.get_by_text("No problems found")).to_have_count(0)
+            audit(page, "overview-stuck")
+            page.get_by_text("Did you mean orders?").get_by_role("link").click()
+            expect(page.get_by_text("Correct the topic's name")).to_be_visible()
+            audit(page, "group-misspelt")
+            page.go_back()
+            page.get_by_role("link", name="Explain billing").click()
+            expect(page.get_by_text("Member billing-1 is alive and was sent that record")).to_be_visible()
+            expect(column(page, "Lag by partition", 7)).to_have_text(re.compile(r"[\d.]+ (s|min)"))
+            audit(page, "group-stuck")
+            page.get_by_role("link", name="Show record 20 of orders-0").click()
+            expect(page.get_by_text("order-20", exact=True)).to_be_visible()

@@ -14,6 +14,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import GroupMember, TopicPartition
 from barnabas.client.visibility import Visibility
+from barnabas.client.waiting_records import lag_times_ms
 
 STATES = (
     "Empty",
@@ -99,7 +100,8 @@ def describe(
     """Show the offsets and lag, or the members, of the named groups or of all groups.
 
     Lag is the partition's high watermark minus the group's committed offset. For a share group, the
-    offset is its start offset and lag is the number of unfinished records.
+    offset is its start offset and lag is the number of unfinished records. Behind is the lag as time:
+    the age of the next record, by its timestamp. It needs Read on the topic.
 
     \b
     Examples:
@@ -171,6 +173,12 @@ def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
         partition: member for member in info.members for partition in member.partitions or () if not shared
     }
     ends = _end_offsets(cluster, {*committed, *owners})
+    rows = {
+        partition: _partition(partition, committed.get(partition), ends.get(partition), owners.get(partition))
+        | ({"lag": shared[partition].lag} if shared else {})
+        for partition in sorted({*committed, *owners})
+    }
+    ages = lag_times_ms(cluster, committed, {partition: row["lag"] for partition, row in rows.items()})
     return {
         "name": name,
         "type": info.kind,
@@ -179,11 +187,7 @@ def _describe(cluster: Cluster, name: str) -> dict[str, Any]:
         "assignor": info.assignor,
         "epoch": info.epoch,
         "coordinator": info.coordinator,
-        "partitions": [
-            _partition(partition, committed.get(partition), ends.get(partition), owners.get(partition))
-            | ({"lag": shared[partition].lag} if shared else {})
-            for partition in sorted({*committed, *owners})
-        ],
+        "partitions": [row | {"lag_ms": ages.get(partition)} for partition, row in rows.items()],
         "members": [_member(member) for member in info.members],
     } | ({"missing_topics": info.missing_topics} if info.kind == "streams" else {})
 
@@ -280,7 +284,19 @@ def _print_partitions(group: dict[str, Any]) -> None:
     columns = list(_PARTITION_COLUMNS)
     if group["type"] == "share":  # its partitions have no single owner
         columns[2:] = Column(heading="Start", number=True), *columns[3:5]
-    print_table(columns, [row[: len(columns)] for row in rows], title=_title(group))
+    ages = [_age(partition["lag_ms"]) for partition in group["partitions"]]
+    rows = [[*row[: len(columns)], age] for row, age in zip(rows, ages, strict=True)]
+    # Last, because scripts count the columns.
+    print_table([*columns, Column(heading="Behind", number=True)], rows, title=_title(group))
+
+
+def _age(ms: int | None) -> str | None:
+    if ms is None:
+        return None
+    for unit, unit_ms in (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000)):
+        if ms >= 2 * unit_ms:
+            return f"{ms // unit_ms}{unit}"
+    return f"{ms // 1000}s"
 
 
 def _print_members(group: dict[str, Any]) -> None:

@@ -26,7 +26,7 @@ _COMMANDS = {
     "consume": ("barnabas.cli.consume", "Read records from a topic."),
     "doctor": ("barnabas.cli.doctor_command", "Check and repair data directories."),
     "dump-log": ("barnabas.cli.dump_log", "Show and check the files of a log."),
-    "explain": ("barnabas.cli.explain.command", "Show step by step how the broker would handle a request."),
+    "explain": ("barnabas.cli.explain.command", "Explain why a group is stuck, or how a fetch is handled."),
     "faults": ("barnabas.cli.faults", "Inject faults into a test broker."),
     "groups": ("barnabas.cli.groups", "List, describe, reset and delete groups."),
     "log-dirs": ("barnabas.cli.log_dirs", "Show log directories and move partitions between them."),

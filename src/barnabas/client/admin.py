@@ -1,10 +1,12 @@
 """Creates and deletes topics, adds partitions, and lists offsets and permissions."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
-from barnabas.client.cluster import METADATA, Cluster
-from barnabas.client.errors import BrokerError
+from barnabas.client.cluster import METADATA, Cluster, PartitionInfo
+from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.protocol import messages
 from barnabas.security.resources import Operation
 
@@ -145,6 +147,34 @@ def list_offsets(
             left.difference_update(offsets)
 
     cluster.retry.run(attempt, lambda: cluster.forget_topic(topic))
+    return found
+
+
+def offsets_at(
+    cluster: Cluster, partitions: Iterable[PartitionInfo], timestamp: int = LATEST, *, committed: bool = False
+) -> dict[tuple[str, int], int]:
+    """Return each partition's offset for a timestamp, omitting those that fail. One request per leader."""
+    wanted: dict[int, dict[str, list[messages.ListOffsetsRequestListOffsetsPartition]]] = defaultdict(dict)
+    for one in partitions:
+        entry = messages.ListOffsetsRequestListOffsetsPartition(
+            partition_index=one.partition, timestamp=timestamp
+        )
+        wanted[one.leader].setdefault(one.topic, []).append(entry)
+    found: dict[tuple[str, int], int] = {}
+    for leader, topics in wanted.items():
+        request = messages.ListOffsetsRequest(
+            replica_id=-1, isolation_level=int(committed), timeout_ms=10_000
+        )
+        request.topics = [
+            messages.ListOffsetsRequestListOffsetsTopic(name=name, partitions=topics[name]) for name in topics
+        ]
+        with suppress(ConnectionLostError):
+            for topic in cluster.request_broker(leader, LIST_OFFSETS, request).topics:
+                found |= {
+                    (topic.name, one.partition_index): one.offset
+                    for one in topic.partitions
+                    if not one.error_code
+                }
     return found
 
 

@@ -56,6 +56,7 @@ class GroupMember:
         epoch: the member epoch (KIP-848); None for classic members.
         target: the target assignment; None for classic and share members.
         process_id, endpoint, active_tasks, standby_tasks: of a streams member; a task is named like `0_1`.
+        topics: those that it subscribes to by name; empty if they are unknown.
     """
 
     member_id: str
@@ -69,6 +70,7 @@ class GroupMember:
     endpoint: str | None = None
     active_tasks: tuple[str, ...] = ()
     standby_tasks: tuple[str, ...] = ()
+    topics: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -322,6 +324,7 @@ def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) 
                 epoch=member.member_epoch,
                 partitions=_partitions(member.assignment.topic_partitions),
                 target=None if is_share else _partitions(member.target_assignment.topic_partitions),
+                topics=tuple(sorted(member.subscribed_topic_names)),
             )
             for member in found.members
         ),
@@ -402,6 +405,7 @@ def _describe_classic(cluster: Cluster, broker: int, group_id: str) -> GroupInfo
                 epoch=None,
                 partitions=decode_assignment(found.protocol_type, member.member_assignment),
                 target=None,
+                topics=_subscribed_topics(found.protocol_type, member.member_metadata),
             )
             for member in found.members
         ),
@@ -422,6 +426,16 @@ def decode_assignment(protocol_type: str, data: bytes) -> tuple[TopicPartition, 
     return tuple(
         sorted((topic.topic, n) for topic in assignment.assigned_partitions for n in topic.partitions)
     )
+
+
+def _subscribed_topics(protocol_type: str, data: bytes) -> tuple[str, ...]:
+    if protocol_type != CONSUMER_PROTOCOL or len(data) < 2:
+        return ()
+    try:
+        # Every version begins as version 0 does.
+        return tuple(sorted(messages.ConsumerProtocolSubscription.decode_from(data, 0, 2)[0].topics))
+    except DecodeError:
+        return ()
 
 
 def _partitions(topics: Iterable[Any]) -> tuple[TopicPartition, ...]:

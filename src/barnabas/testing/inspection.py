@@ -11,8 +11,11 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
+from barnabas.client.diagnosis.collect import Collector
+from barnabas.client.diagnosis.findings import Finding
+from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.client.errors import BrokerError, ClientError
-from barnabas.net.local_client import NoBrokerError
+from barnabas.net.local_client import NoBrokerError, socket_path
 from barnabas.testing.node import Node
 from barnabas.testing.traffic import Used as Used  # noqa: PLC0414
 
@@ -90,6 +93,38 @@ def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | No
     return None if topics or own_topics else f"group {group!r} has no partitions and no offsets"
 
 
+def _collector(client: Cluster, nodes: Sequence[Node]) -> Collector:
+    return Collector(
+        client, {node.node_id: socket_path(str(node.data_dir)) for node in nodes if node.is_running}
+    )
+
+
+def why_stuck(
+    nodes: Sequence[Node], connect: Callable[[], Cluster], group: str, topics: Collection[str]
+) -> list[str]:
+    """Return the lines that explain a group's problems, however brief; none in an outage."""
+    try:
+        with connect() as client:
+            diagnosis = diagnose(_collector(client, nodes).collect(group, topics=topics), 0)
+    except (ClientError, RuntimeError):
+        return []
+    return [line if line.isprintable() else repr(line) for line in diagnosis.lines()]
+
+
+def _finding_lines(
+    nodes: Sequence[Node], connect: Callable[[], Cluster], used: Mapping[str, bool], findings: list[Finding]
+) -> Iterator[str]:
+    """Yield the diagnoses of the groups that the test used, and add their findings to `findings`."""
+    with connect() as client:
+        collector = _collector(client, nodes)
+        existing = {group.group_id for group in groups.list_groups(client)}
+        names = {name for name in existing if f"group {name}" in used}
+        for name in _ranked("group", names | (set(collector.sought_groups()) - existing), used)[:_LINES_MAX]:
+            diagnosis = diagnose(collector.collect(name), 0)
+            findings += diagnosis.findings
+            yield from diagnosis.lines()
+
+
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
     """Sort names: used only by this test, also by earlier tests, then the rest; each by latest use first."""
     ranks = {key: (0 if is_new else 1, -number) for number, (key, is_new) in enumerate(used.items())}
@@ -135,7 +170,14 @@ def _group_lines(connect: Callable[[], Cluster], used: Mapping[str, bool]) -> It
                 yield from (f"  {line}" for line in _partition_lines(topic, lines))
 
 
-def _fetch_lines(node: Node, fetches: Sequence[Mapping[str, Any]], used: Mapping[str, bool]) -> Iterator[str]:
+def _fetch_lines(
+    node: Node,
+    fetches: Sequence[Mapping[str, Any]],
+    used: Mapping[str, bool],
+    findings: Sequence[Finding] = (),
+) -> Iterator[str]:
+    """Yield each connection's position. One that no finding explains may have no group at all."""
+    explained = {(finding.client_id, finding.topic, finding.partition) for finding in findings}
     by_topic: dict[str, list[Mapping[str, Any]]] = {}
     for fetch in reversed(fetches):
         by_topic.setdefault(fetch["query"]["topic"], []).append(fetch)
@@ -144,6 +186,8 @@ def _fetch_lines(node: Node, fetches: Sequence[Mapping[str, Any]], used: Mapping
             query = fetch["query"] | {"offset": fetch["position"]}
             if fetch["is_deleted"]:
                 why = "the topic has been deleted since"
+            elif not fetch["problem"] and (fetch["client_id"], topic, query["partition"]) in explained:
+                why = "see Stuck groups"
             elif node.is_running:
                 why = _explain_position(fetch, node._admin_command("explain", fetch=query))
             else:
@@ -221,11 +265,13 @@ def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Us
         for key, is_new in names.items():
             used[key] = used.pop(key, True) and is_new
     sections = {"Topics": _topic_lines(connect, used), "Groups": _group_lines(connect, used)}
+    findings: list[Finding] = []
+    sections["Stuck groups"] = _finding_lines(nodes, connect, used, findings)
     for node, recent in traffic.items():
         suffix = f" on broker {node.node_id}" if len(nodes) > 1 else ""
         sections[f"Recent errors{suffix}"] = _error_lines(node, recent["errors"])
         sections[f"Faults{suffix}"] = _rule_lines(node)
-        sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used)
+        sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used, findings)
     text = [repr(node).strip("<>") for node in nodes]
     for title, source in sections.items():
         lines: list[str] = []

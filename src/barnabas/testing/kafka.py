@@ -588,7 +588,11 @@ class _Kafka:
         self._used.note("group", arguments.text("group", group))
         for topic in topics:
             self._use_topic("each of topics", topic)
-        self._wait(lambda client: inspection.unconsumed(client, group, topics), timeout)
+        try:
+            self._wait(lambda client: inspection.unconsumed(client, group, topics), timeout)
+        except TimeoutError as error:
+            lines = inspection.why_stuck(self.brokers, lambda: self._client(timeout_s=6), group, topics)
+            raise TimeoutError("\n".join([str(error), *lines])) from None
 
     def committed_offsets(self, group: str) -> dict[str, dict[int, int]]:
         """Return a group's committed offsets by topic and partition; none for a group that does not exist."""

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from barnabas.cli.command_config import command_config_option
+from barnabas.cli.explain.group import explain_group
 from barnabas.cli.explain.output import print_explanation
 from barnabas.cli.explain.share import explain_share
 from barnabas.cli.explain.source import explain_directory, explain_running, list_sessions
@@ -38,9 +39,10 @@ class SessionName(ParamType):
 
 @click.group()
 def command() -> None:
-    """Show step by step how the broker would handle a request."""
+    """Explain why a group is stuck, or how a fetch is handled."""
 
 
+command.add_command(explain_group)
 command.add_command(explain_share)
 
 

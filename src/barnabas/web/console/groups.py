@@ -8,6 +8,8 @@ from dataclasses import asdict
 
 from barnabas.client import groups, share_groups, transactions
 from barnabas.client.cluster import Cluster, PartitionInfo
+from barnabas.client.diagnosis.collect import Collector
+from barnabas.client.diagnosis.evidence import Evidence
 from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
@@ -55,7 +57,7 @@ def _total(rows: Sequence[Row]) -> int | None:
 
 def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
     """Record a group's lag and return its history, kept per login since users may see different topics."""
-    return visit.console.lags.add((visit.token if visit.credentials else "", name), lag)
+    return visit.console.lags.add((visit.login, name), lag)
 
 
 def group_list(visit: Visit) -> Row:
@@ -76,8 +78,22 @@ def group_list(visit: Visit) -> Row:
     return {"groups": visit.table("groups", rows, "group_id"), "gaps": gaps}
 
 
+def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:
+    partition = evidence.partitions.get(key)
+    if partition is None or partition.committed is None:
+        return None
+    if partition.record and partition.record.timestamp_ms >= 0:
+        return max(0, evidence.now_ms - partition.record.timestamp_ms)
+    return 0 if partition.is_drained or not partition.lag else None
+
+
 def group(visit: Visit) -> Row:
-    info = groups.describe_group(visit.cluster, visit.text("group"))
+    evidence, diagnosis = visit.console.diagnoses.check(
+        visit.login, Collector(visit.cluster), visit.text("group")
+    )
+    if evidence.group is None and diagnosis.findings:
+        return {"info": None, "diagnosis": diagnosis}
+    info = evidence.group or groups.describe_group(visit.cluster, visit.text("group"))
     owners, by_topic = defaultdict(list), defaultdict(list)
     for member in info.members:
         for key in member.partitions or ():
@@ -85,6 +101,7 @@ def group(visit: Visit) -> Row:
     rows = _progress(visit.cluster, info.group_id, info.kind, owners)
     for row in rows:
         row["clients"] = ", ".join(owners[row["topic"], row["partition"]])
+        row["lag_ms"] = _lag_ms(evidence, (row["topic"], row["partition"]))
         by_topic[row["topic"]].append(row)
     topics = [
         {"topic": name, "partitions": len(some), "lag": _total(some)} for name, some in by_topic.items()
@@ -95,6 +112,7 @@ def group(visit: Visit) -> Row:
     ]
     return {
         "info": info,
+        "diagnosis": diagnosis,
         "gaps": Visibility(visit.cluster).topics(with_names=False),
         "lag": _total(rows),
         "history": _record_lag(visit, info.group_id, _total(rows)),

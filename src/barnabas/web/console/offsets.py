@@ -1,45 +1,19 @@
 """Offsets and sizes of many partitions. Unavailable ones are left out, so pages work during an outage."""
 
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
-from barnabas.client.admin import EARLIEST, LATEST
+from barnabas.client.admin import EARLIEST
+from barnabas.client.admin import offsets_at as offsets_at  # noqa: PLC0414
 from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
 from barnabas.client.errors import ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.log_dirs import LogDirInfo, describe_log_dirs
 from barnabas.client.selection import Selection
-from barnabas.protocol import messages as m
-from barnabas.protocol.api_keys import ApiKey
 from barnabas.web.console.visit import InputError, Visit, integer
 
 Offsets = dict[TopicPartition, int]
-
-
-def offsets_at(
-    cluster: Cluster, partitions: Iterable[PartitionInfo], timestamp: int = LATEST, *, committed: bool = False
-) -> Offsets:
-    """Return each partition's offset for a timestamp, omitting those that fail. One request per leader."""
-    wanted: dict[int, dict[str, list[m.ListOffsetsRequestListOffsetsPartition]]] = defaultdict(dict)
-    for one in partitions:
-        entry = m.ListOffsetsRequestListOffsetsPartition(partition_index=one.partition, timestamp=timestamp)
-        wanted[one.leader].setdefault(one.topic, []).append(entry)
-    found: Offsets = {}
-    for leader, topics in wanted.items():
-        request = m.ListOffsetsRequest(replica_id=-1, isolation_level=int(committed), timeout_ms=10_000)
-        request.topics = [
-            m.ListOffsetsRequestListOffsetsTopic(name=name, partitions=topics[name]) for name in topics
-        ]
-        with suppress(ConnectionLostError):
-            for topic in cluster.request_broker(leader, ApiKey.LIST_OFFSETS, request).topics:
-                found |= {
-                    (topic.name, one.partition_index): one.offset
-                    for one in topic.partitions
-                    if not one.error_code
-                }
-    return found
 
 
 def seek(

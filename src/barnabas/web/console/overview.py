@@ -3,8 +3,10 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from barnabas.client.cluster import PartitionInfo
+from barnabas.client.cluster import PartitionInfo, Retry
+from barnabas.client.errors import ClientError
 from barnabas.client.visibility import Visibility
+from barnabas.web.console.diagnoses import Survey
 from barnabas.web.console.formats import duration, size
 from barnabas.web.console.offsets import log_dirs
 from barnabas.web.console.visit import Row, Visit
@@ -44,11 +46,25 @@ def overview(visit: Visit) -> Row:
         "brokers": brokers,
         "disks": disks,
         "problems": problems,
+        "survey": _survey(visit, [row["state"] for row in brokers]),
         "gaps": Visibility(visit.cluster).topics(with_names=False)
         if visit.may_inspect
         else ["disks, broker health and hidden topics are not checked without Describe on the cluster"],
         "activity": visit.activity() if visit.may_inspect else None,
     }
+
+
+def _survey(visit: Visit, broker_states: Sequence[str]) -> Survey | None:
+    """Return the stuck groups; None if they cannot be listed, since this page must work during an outage."""
+    if "unreachable" in broker_states:
+        return None
+    retry, visit.cluster.retry = visit.cluster.retry, Retry(0)
+    try:
+        return visit.console.diagnoses.survey(visit.login, visit.cluster)
+    except ClientError:
+        return None
+    finally:
+        visit.cluster.retry = retry
 
 
 def _partition_problems(partitions: Sequence[PartitionInfo]) -> Iterator[str]:

@@ -18,6 +18,7 @@ from barnabas.registry.store import Store
 from barnabas.security.resources import Operation
 from barnabas.security.sasl.client import Credentials
 from barnabas.web.console.access import TIMEOUT_S, Sessions, Target, UserCluster
+from barnabas.web.console.diagnoses import Diagnoses
 from barnabas.web.console.history import Activity, LagHistory
 from barnabas.web.console.protos import Protos
 from barnabas.web.console.redrive_jobs import Jobs
@@ -62,6 +63,7 @@ class Console:
     activity: Activity
     sessions: Sessions = field(default_factory=Sessions)
     lags: LagHistory = field(default_factory=LagHistory)
+    diagnoses: Diagnoses = field(default_factory=Diagnoses)
     store: Store = field(default_factory=Store)
     parser: Parser = field(default_factory=Parser)
     protos: Protos = field(default_factory=Protos)
@@ -90,6 +92,11 @@ class Visit:
         self.token = token
         self.credentials: Credentials | None = console.sessions.find(token)
         self.cluster = UserCluster(console.target, self.credentials)
+
+    @property
+    def login(self) -> str:
+        """The key of what is remembered for this user alone."""
+        return self.token if self.credentials else ""
 
     def text(self, name: str, default: str = "") -> str:
         return self.form.get(name, self.query.get(name)) or default

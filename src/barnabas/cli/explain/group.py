@@ -1,0 +1,133 @@
+"""`barnabas explain group`: why a group makes no progress."""
+
+import difflib
+import threading
+import time
+from contextlib import suppress
+
+import click
+
+from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, output_option
+from barnabas.cli.output import counted, print_json, print_line
+from barnabas.cli.root import CommandFailed
+from barnabas.client import groups
+from barnabas.client.cluster import Cluster
+from barnabas.client.diagnosis.case import MIN_DURATION_MS, WATCH_MS
+from barnabas.client.diagnosis.collect import Collector
+from barnabas.client.diagnosis.evidence import Evidence
+from barnabas.client.diagnosis.verdict import diagnose
+from barnabas.client.errors import ClientError
+from barnabas.client.visibility import Visibility
+
+_DEADLINE_S = 13.0
+_REQUEST_TIMEOUT_S = 3.0
+_INTERVAL_S = 0.5
+
+
+class _Watch(threading.Thread):
+    """Collects evidence on a thread, so that brokers which do not respond cannot delay the result."""
+
+    def __init__(self, cluster: Cluster, group_id: str, watch_ms: int) -> None:
+        super().__init__(daemon=True)
+        self._cluster, self._group_id, self._watch_ms = cluster, group_id, watch_ms
+        self.evidence: Evidence | None = None
+        self.error: Exception | None = None
+        self.near_names: list[str] = []
+        self.gaps: list[str] = []
+
+    def run(self) -> None:
+        try:
+            with self._cluster:
+                self._watch()
+        except Exception as error:
+            self.error = error
+
+    def _watch(self) -> None:
+        collector = Collector(self._cluster)
+        evidence = self.evidence = collector.collect(self._group_id)
+        if evidence.group is None:
+            with suppress(ClientError):
+                names = [group.group_id for group in groups.list_groups(self._cluster)]
+                self.near_names = difflib.get_close_matches(self._group_id, names, 1)
+            return
+        if (
+            not evidence.group.members
+        ):  # then only its offsets name its topics, and ACLs filter those silently
+            self.gaps = [
+                f"Offsets may be missing: {gap}."
+                for gap in Visibility(self._cluster).topics(with_names=False)
+            ]
+        while _needs_watching(evidence) and evidence.now_ms - evidence.watched_since_ms < self._watch_ms:
+            time.sleep(_INTERVAL_S)
+            evidence = self.evidence = collector.collect(self._group_id, evidence)
+
+
+def _needs_watching(evidence: Evidence) -> bool:
+    return not evidence.sees_coordinator or any(
+        partition.lag and not partition.is_drained and (evidence.is_share or not partition.sees_fetches)
+        for partition in evidence.partitions.values()
+    )
+
+
+@click.command("group")
+@click.argument("group", type=GroupName())
+@click.option(
+    "--min-duration", type=click.IntRange(0, 86_400), default=MIN_DURATION_MS // 1000, show_default=True,
+    metavar="SECONDS", help="Report what has lasted this long. Keep it above the group's commit interval.",
+)  # fmt: skip
+@bootstrap_option
+@output_option
+def explain_group(
+    *, group: str, min_duration: int, bootstrap_server: Bootstrap, timeout: float, output: str
+) -> None:
+    """Explain why GROUP gets no records or makes no progress.
+
+    Each problem comes with its evidence and a next step. Brokers on this machine also report the group's
+    fetches, rebalances and errors. With any other broker, including Apache Kafka, the command watches the
+    group for 10 seconds and names what it could not see. It ends within 15 seconds, whatever --timeout is.
+
+    \b
+    Examples:
+      barnabas explain group billing
+      barnabas explain group billing --min-duration 10 --output json
+    """
+    cluster = connect(bootstrap_server, min(timeout, _DEADLINE_S - _REQUEST_TIMEOUT_S))
+    cluster.timeout_s = min(timeout, _REQUEST_TIMEOUT_S)
+    watch = _Watch(cluster, group, min(WATCH_MS, min_duration * 1000))
+    watch.start()
+    watch.join(_DEADLINE_S)
+    evidence, error = watch.evidence, watch.error
+    if evidence is None or (error and not isinstance(error, ClientError)):
+        raise error or CommandFailed(f"the cluster did not describe {group} within {_DEADLINE_S:g} s")
+    diagnosis = diagnose(evidence, min_duration * 1000)
+    unseen = [*diagnosis.unseen, *watch.gaps, *([f"Watching ended early: {error}."] if error else [])]
+    if evidence.group is None and not diagnosis.findings:
+        hints = [f"Did you mean {name}?" for name in watch.near_names]
+        raise CommandFailed(
+            " ".join([f"there is no group {group}: nobody has joined it or committed.", *hints, *unseen])
+        )
+    if output == "json":
+        print_json(
+            {
+                "group": group,
+                "type": evidence.group and evidence.group.kind,
+                "state": evidence.group and evidence.group.state,
+                "findings": [finding.as_json() for finding in diagnosis.findings],
+                "unseen": unseen,
+            }
+        )
+        return
+    for line in diagnosis.lines():
+        print_line(line, bold=not line.startswith(" "))
+    if evidence.group and not diagnosis.findings:
+        lag = sum(
+            partition.lag
+            for partition in evidence.partitions.values()
+            if partition.committed is not None and not partition.is_drained
+        )
+        print_line(
+            f"Found no problem in {group} that has lasted {counted(min_duration, 'second')}. "
+            f"It has {counted(len(evidence.group.members), 'member')} and a lag of {lag:,}."
+        )
+    for text in unseen:
+        print_line(f"Note: {text}")

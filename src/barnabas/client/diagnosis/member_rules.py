@@ -1,0 +1,355 @@
+"""The causes that concern members: `rebalancing`, `no_members`, `unassigned` and `unknown_topic`."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from barnabas.client.diagnosis.case import RECENT_MS, Case, about, at, client_of, name_of
+from barnabas.client.diagnosis.evidence import Change, PartitionEvidence, Refusal
+from barnabas.client.diagnosis.findings import Cause, Finding, duration, plural, some
+
+_CHANGES_SHOWN: Final = 6
+_DEPARTURE_REPORTED_MS: Final = 600_000
+_MANY_CYCLES: Final = 20
+"""So many may have pushed the older ones out of the history, and need not cover much time."""
+
+_POLL_ADVICE: Final = (
+    "If processing takes longer than max.poll.interval.ms, raise that or poll fewer records."
+)
+
+
+def _what(change: Change) -> str:
+    text = "was removed" if change.kind == "removed" else change.kind
+    if change.reason:
+        text = (
+            change.reason.removeprefix("it ")
+            if change.kind == "rejoined"
+            else f"{text} because {change.reason}"
+        )
+    has_reason = change.client_reason and change.kind != "joined"  # Java gives the same for each first join
+    return f"{text}, giving the reason {change.client_reason!r}" if has_reason else text
+
+
+def _last_changes(case: Case, count: int = _CHANGES_SHOWN) -> list[str]:
+    return [
+        f"{case.ago(change.at_ms)}: {name_of(change)} at {change.host.lstrip('/')} {_what(change)}."
+        for change in case.evidence.changes[-count:]
+    ]
+
+
+def _disturbances(changes: Sequence[Change]) -> list[Change]:
+    """Return the first departure of each cycle of leaving and joining, and rejoins that nothing prompted."""
+    found = []
+    previous: Change | None = None
+    for change in changes:
+        if change.kind == "rejoined":
+            # A cooperative rebalance has a second round.
+            if previous is None or previous.kind == "rejoined" or change.at_ms - previous.at_ms > RECENT_MS:
+                found.append(change)
+        elif change.kind != "joined" and (previous is None or previous.kind in ("joined", "rejoined")):
+            found.append(change)
+        previous = change
+    return found
+
+
+def _continues(case: Case, cycles: Sequence[Change], count_min: int) -> bool:
+    """Return whether there are enough cycles, over enough time, and the next one is not overdue."""
+    if len(cycles) < count_min:
+        return False
+    if len(cycles) < _MANY_CYCLES and case.since(cycles[0].at_ms) < case.min_duration_ms // 2:
+        return False
+    period_ms = (cycles[-1].at_ms - cycles[0].at_ms) / (len(cycles) - 1)
+    return case.since(cycles[-1].at_ms) <= 1.5 * period_ms + 5000
+
+
+def _churn(case: Case) -> list[Change]:
+    """Return the cycles of members that come and go. A rolling restart makes progress, or soon ends."""
+    changes = case.evidence.changes
+    cycles = _disturbances(changes)
+    is_moving = any(map(case.is_moving, case.partitions))
+    # Without a commit, a quiet partition may only have records from before the group began.
+    counted = [
+        partition for partition in case.partitions if partition.committed is not None or not case.has_commits
+    ]
+    stuck_ms = max(map(case.stuck_ms, counted), default=-1)
+    if case.lasted(stuck_ms):
+        while_stuck = [change for change in cycles if case.since(change.at_ms) <= stuck_ms]
+        if _continues(case, while_stuck, 2):
+            return while_stuck
+        has_join = any(change.kind == "joined" for change in changes)
+        if not case.evidence.sees_coordinator and has_join and not is_moving and case.settled_ms <= RECENT_MS:
+            return while_stuck
+    timeouts = [
+        change
+        for change in cycles
+        if (change.kind == "removed" or "poll timeout" in change.client_reason)
+        and case.since(change.at_ms) <= 300_000
+    ]
+    if _continues(case, timeouts, max(3, len(case.members) + 2)):
+        return timeouts
+    last_minute = [change for change in cycles if case.since(change.at_ms) <= 60_000]
+    count_min = max(12, 4 * len(case.members)) if is_moving else max(4, 2 * len(case.members))
+    return last_minute if _continues(case, last_minute, count_min) else []
+
+
+def repeated_rebalances(case: Case) -> Finding | None:
+    cycles = _churn(case)
+    if not cycles:
+        return None
+    ((client, count),) = Counter(map(client_of, reversed(cycles))).most_common(1)
+    last = next(change for change in reversed(cycles) if client_of(change) == client)
+    evidence = _last_changes(case)
+    next_step = f"Look in that consumer's log for why it stops. {_POLL_ADVICE}"
+    joined_ms = case.joined_ms(last)
+    if "session" in last.reason:
+        next_step = (
+            "It sends no heartbeats: check whether it crashes, or blocks for longer than its session timeout."
+        )
+    elif last.kind == "rejoined":
+        next_step = (
+            "Check whether it keeps changing its subscription, restarts, or shares its group.instance.id."
+        )
+    elif last.kind == "left" and not last.client_reason and joined_ms and last.rebalance_timeout_ms > 0:
+        stayed_ms = last.at_ms - joined_ms
+        text = f"It gave no reason, and left after {duration(stayed_ms)}."
+        limit = f"its max.poll.interval.ms of {last.rebalance_timeout_ms}"
+        if stayed_ms >= last.rebalance_timeout_ms:
+            evidence.insert(0, f"{text} Either it exceeded {limit}, or it was closed.")
+        else:
+            evidence.insert(0, f"{text} That is within {limit}, so it was closed or unsubscribed.")
+            next_step = "Look in that consumer's log for why it is restarted."
+    return Finding(
+        cause=Cause.REBALANCING,
+        summary=f"{case.name} keeps rebalancing. Member {name_of(last)} caused {plural(count, 'rebalance')} "
+        "in "
+        f"{duration(case.since(cycles[0].at_ms))}, and the last time it {_what(last)}.",
+        evidence=evidence,
+        next_step=next_step,
+        **about(last),
+    )
+
+
+def unfinished_rebalance(case: Case) -> Finding | None:
+    evidence = case.evidence
+    if evidence.group is None or not case.is_rebalancing:
+        return None
+    waited_ms = case.settled_ms if evidence.state_since_ms is None else case.since(evidence.state_since_ms)
+    is_stuck = any(map(case.is_stuck, case.partitions))
+    if evidence.sees_coordinator and evidence.state_since_ms is None:
+        # New partitions also start a rebalance, at a time that the history does not have.
+        is_long = case.lasted(waited_ms) and (is_stuck or bool(evidence.awaited))
+    elif evidence.sees_coordinator:
+        is_long = case.lasted(waited_ms)
+    else:
+        is_long = case.lasted(waited_ms) or (is_stuck and waited_ms >= case.watched_ms)
+    if not is_long:
+        return None
+    awaited = [member for member in case.members if member.member_id in evidence.awaited]
+    action = {"PreparingRebalance": "join again", "CompletingRebalance": "send the assignment"}
+    summary = f"{case.name} is in a rebalance that has not finished"
+    summary += "." if evidence.state_since_ms is None else f" for at least {duration(waited_ms)}."
+    if awaited:
+        names = some([name_of(member) for member in awaited])
+        summary += (
+            f" It waits for member {names} to {action.get(evidence.group.state, 'give up partitions')}."
+        )
+    return Finding(
+        cause=Cause.REBALANCING,
+        summary=summary,
+        evidence=[f"Its state is {evidence.group.state}.", *_last_changes(case)],
+        next_step="A member takes part only when it polls. Restart the one that is blocked, or wait until "
+        "its "
+        "max.poll.interval.ms removes it.",
+        **about(awaited[0] if awaited else None),
+    )
+
+
+def no_members(case: Case) -> Iterator[Finding]:
+    group = case.evidence.group
+    if group is None or case.members:
+        return
+    stuck = [
+        partition
+        for partition in case.partitions
+        if case.is_stuck(partition)
+        and (partition.committed is not None or not case.has_commits or _is_new(case, partition))
+    ]
+    # Consumers that assign partitions themselves commit without being members.
+    is_committing = any(map(case.is_moving, case.partitions))
+    if is_committing:
+        stuck = [partition for partition in stuck if partition.committed is not None]
+    if not stuck or (case.evidence.sees_coordinator and case.settled_ms < case.min_duration_ms // 4):
+        return
+    oldest = max(stuck, key=case.waiting_ms)
+    evidence = [case.progress(oldest), *_last_changes(case, 2)]
+    next_step = "Start a consumer with this group.id, or delete the group if it is no longer used."
+    also_fits = []
+    last = case.evidence.changes[-1] if case.evidence.changes else None
+    if not group.protocol_type or is_committing:
+        evidence.append("A consumer that assigns partitions itself is no member, so one may be running.")
+        also_fits = [Cause.STALLED]
+    elif last and any(reader.is_open and reader.has_records for reader in case.readers(oldest, last)):
+        evidence.append(
+            f"A client named {name_of(last)} was sent records and is still connected, so it may be blocked."
+        )
+        next_step = f"Check whether that consumer is blocked at this record. {_POLL_ADVICE}"
+        also_fits = [Cause.STALLED]
+    elif not case.evidence.sees_coordinator:
+        evidence.append("A consumer that keeps restarting may have been missed.")
+        also_fits = [Cause.REBALANCING]
+    yield Finding(
+        cause=Cause.NO_MEMBERS,
+        summary=f"{case.name} has no members, and a lag of {sum(partition.lag for partition in stuck):,}. "
+        f"{oldest.name} offset {oldest.next_offset} has waited for {duration(case.waiting_ms(oldest))}.",
+        evidence=evidence,
+        next_step=next_step,
+        also_fits=also_fits,
+        **at(oldest),
+    )
+
+
+def _is_new(case: Case, partition: PartitionEvidence) -> bool:
+    """Return whether the next record arrived after the last member left, so that it was not skipped."""
+    return bool(case.evidence.changes) and case.waiting_ms(partition) <= case.settled_ms
+
+
+def unassigned(case: Case) -> Iterator[Finding]:
+    evidence, group = case.evidence, case.evidence.group
+    if group is None or group.state != "Stable" or not case.lasted(case.settled_ms):
+        return
+    if group.protocol_type not in ("consumer", "share", "streams"):
+        return
+    subscriptions = {member.topics: member for member in case.members if member.topics}
+    differences = [
+        f"{name_of(member)} subscribes to {some(topics)}." for topics, member in subscriptions.items()
+    ]
+    if len(differences) == 1:
+        differences = []
+    is_opaque = any(member.partitions is None for member in case.members)
+    for partition in case.partitions:
+        # A new partition is assigned at the next metadata refresh, which matters only once it has records.
+        if partition.key not in case.owners and not is_opaque and (differences or case.is_stuck(partition)):
+            yield Finding(
+                cause=Cause.UNASSIGNED,
+                summary=f"{case.name} subscribes to {partition.topic}, but {partition.name} is assigned to "
+                "no member.",
+                evidence=[case.progress(partition), *differences[:5]],
+                next_step="Give each different subscription its own group.id."
+                if differences
+                else "If the partition is new, wait for metadata.max.age.ms or restart a member. Otherwise "
+                "check the assignor.",
+                **at(partition),
+            )
+    for member in case.members:
+        if member.partitions != () or member.standby_tasks or member.active_tasks:
+            continue
+        if member.topics and evidence.missing_topics.keys() >= set(member.topics):
+            continue
+        if differences:
+            next_step = "Give each different subscription its own group.id, or add partitions."
+        elif case.owners:
+            next_step = (
+                "Unless it is meant as a spare, add partitions, or give it its own group.id to get "
+                "all records."
+            )
+        else:
+            next_step = "Check that its subscription matches a topic that its ACLs allow."
+        counts = (
+            f"The group has {plural(len(case.members), 'member')} for "
+            f"{plural(len(case.partitions), 'partition')}."
+        )
+        yield Finding(
+            cause=Cause.UNASSIGNED,
+            summary=f"Member {name_of(member)} of {case.name} has no partition, so it gets no records.",
+            evidence=[counts, *differences[:5]],
+            next_step=next_step,
+            **about(member),
+        )
+
+
+def unknown_topics(case: Case) -> Iterator[Finding]:
+    for topic, near_name in case.evidence.missing_topics.items():
+        member = next((member for member in case.members if topic in member.topics), None)
+        fields = about(member)
+        if member or (case.members and case.evidence.group and topic in case.evidence.group.missing_topics):
+            if case.settled_ms < case.min_duration_ms // 4 and case.evidence.changes:
+                continue  # a new application may be about to create it
+            summary, evidence = f"{case.name} subscribes to {topic}, which does not exist.", []
+        elif asker := _asker(case, topic):
+            fields = {"client_id": asker.client_id}
+            summary = (
+                f"Client {asker.client_id} asked for the group {case.name} and for the topic {topic}, "
+                "which does not exist."
+            )
+            evidence = [
+                "librdkafka leaves such a topic out of its subscription, and does not join if none is left."
+            ]
+            if not asker.is_of_group:
+                evidence.append(
+                    "The requests came on two connections, so they may be from two clients with the "
+                    "same id and host."
+                )
+        elif (
+            not case.members
+            and topic in case.evidence.topics
+            and case.evidence.changes
+            and case.settled_ms <= _DEPARTURE_REPORTED_MS
+        ):
+            summary = f"{case.name} has no members. They last subscribed to {topic}, which does not exist."
+            evidence = [
+                *_last_changes(case, 2),
+                "Some clients, such as Kafka Streams, stop if a topic is missing.",
+            ]
+        else:
+            continue
+        yield Finding(
+            cause=Cause.UNKNOWN_TOPIC,
+            summary=f"{summary} Did you mean {near_name}?" if near_name else summary,
+            evidence=evidence,
+            next_step="Correct the topic's name, or create it with `barnabas topics create`.",
+            topic=topic,
+            **fields,
+        )
+
+
+def _asker(case: Case, topic: str) -> Refusal | None:
+    """Return the Metadata requests for a missing topic that a client of the group may have sent."""
+    unknown = [
+        refusal
+        for refusal in case.evidence.refusals
+        if refusal.api == "Metadata"
+        and (refusal.is_open or (not case.members and case.since(refusal.last_ms) <= 60_000))
+    ]
+    # A group that works is not blamed for what a client with the same id asks for.
+    may_be_uncertain = not case.members and not any(refusal.is_of_group for refusal in unknown)
+    for refusal in sorted(unknown, key=lambda refusal: not refusal.is_of_group):
+        if refusal.topic != topic:
+            continue
+        if refusal.is_of_group:
+            return refusal
+        if may_be_uncertain and refusal.is_of_group is None and case.asked_together(refusal):
+            return refusal
+    return None
+
+
+def never_joined(case: Case) -> Iterator[Finding]:
+    """Report a client that keeps asking for the coordinator of a group that it does not reach."""
+    lookups = [lookup for lookup in case.evidence.lookups if case.since(lookup.last_ms) <= 60_000]
+    if case.evidence.group is not None or not lookups:
+        return
+    last = max(lookups, key=lambda lookup: lookup.last_ms)
+    count = sum(lookup.count for lookup in lookups if client_of(lookup) == client_of(last))
+    if count >= 5 and case.since(last.last_ms) <= RECENT_MS:
+        addresses = [address for listed in case.evidence.advertised.values() for address in listed]
+        yield Finding(
+            cause=Cause.NOT_FETCHING,
+            summary=f"Client {last.client_id} at {last.host.lstrip('/')} has asked {count} times for the "
+            f"coordinator of {case.name}, but has never joined.",
+            evidence=[
+                f"Clients are told to connect to {some(addresses)}.",
+                "A monitoring tool looks the same.",
+            ],
+            next_step="Check that the client can reach that address, and correct advertised.listeners if "
+            "not.",
+            client_id=last.client_id,
+        )

@@ -1,0 +1,193 @@
+"""The diagnosis of constructed evidence: mostly situations that resemble a fault, but are none."""
+
+import copy
+import json
+import random
+from dataclasses import replace
+
+import pytest
+
+from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.diagnosis.evidence import Change, Evidence, PartitionEvidence, Reader, Refusal, Requests
+from barnabas.client.diagnosis.verdict import diagnose
+from barnabas.client.groups import GroupInfo, GroupMember
+
+NOW = 10**12
+CLIENT = {"client_id": "app", "host": "/10.0.0.1"}
+
+
+def ago(seconds):
+    return NOW - seconds * 1000
+
+
+def member(name="m", partitions=(("t", 0),), topics=("t",)):
+    return GroupMember(
+        member_id=name,
+        instance_id=None,
+        epoch=None,
+        partitions=partitions,
+        target=None,
+        topics=topics,
+        **CLIENT,
+    )
+
+
+def change(seconds, kind, name="m", **fields):
+    return Change(at_ms=ago(seconds), kind=kind, member_id=name, **CLIENT, **fields)
+
+
+def refusal(error, first_s, last_s, api="Fetch"):
+    return Refusal(
+        connection="c", first_ms=ago(first_s), last_ms=ago(last_s), count=9, api=api, error=error, **CLIENT
+    )
+
+
+def record(offset, seconds=300):
+    return ConsumedRecord("t", 0, offset, ago(seconds), False, None, b"\xff", ())
+
+
+def restarts(period_s, kind="left"):
+    return [
+        change(at_s - delay_s, what)
+        for at_s in range(10 * period_s, 0, -period_s)
+        for delay_s, what in ((0, kind), (1, "joined"))
+    ]
+
+
+AT_END = Reader(
+    connection="c", first_offset=50, first_ms=ago(300), offset=50, last_ms=NOW, any_fetch_ms=NOW, **CLIENT
+)
+READ_ALL = replace(
+    AT_END, first_offset=0, has_records=True, first_sent_offset=0, first_sent_ms=ago(300), sent_offset=0,
+    sent_high_watermark=50, sent_ms=ago(300),
+)  # fmt: skip
+REPEATING = replace(READ_ALL, connection="d", repeats=30, repeated_offset=20, repeated_ms=NOW)
+MOVING = {"commits": [(ago(2), 20)], "record": record(20, 2)}
+CAUGHT_UP = {"committed": 50, "commits": [(ago(295), 50)], "first_commit_ms": ago(295), "record": None}
+NO_COMMIT = {"committed": None, "commits": [], "record": record(0)}
+
+
+def evidence(members=None, state="Stable", **given):
+    """By default, a member that has been blocked at offset 20 of 50 for five minutes."""
+    members = (member(),) if members is None else members
+    group = GroupInfo(
+        group_id="g",
+        kind="classic",
+        state=state,
+        protocol_type="consumer",
+        assignor="",
+        epoch=None,
+        coordinator=1,
+        members=members,
+    )
+    partition = PartitionEvidence(
+        topic="t", partition=0, leader=1, start=0, stable=50, end=50, committed=20, commits=[(ago(300), 20)],
+        ends=[(NOW, 50)], record=record(20), sees_fetches=True, readers=[READ_ALL],
+    )  # fmt: skip
+    made = Evidence(
+        group_id="g", group=group, now_ms=NOW, watched_since_ms=NOW, sees_coordinator=True, topics={"t"},
+        changes=[change(301, "joined")], partitions={("t", 0): partition},
+    )  # fmt: skip
+    for name, value in given.items():
+        setattr(partition if hasattr(partition, name) else made, name, value)
+    return made
+
+
+def flow(end_at, committed_at):
+    """A minute of samples of two functions of seconds."""
+    ends, commits = (
+        [(ago(60 - at_s), offset(at_s)) for at_s in range(0, 61, 5)] for offset in (end_at, committed_at)
+    )
+    end, committed = end_at(60), committed_at(60)
+    return {
+        "ends": ends,
+        "commits": commits,
+        "end": end,
+        "stable": end,
+        "committed": committed,
+        "record": record(committed),
+    }
+
+
+CASES = {
+    "blocked": ({}, "stalled"),
+    "blocked with future timestamps": ({"record": record(20, -999), "ends": [(ago(60), 50)]}, "stalled"),
+    "old timestamps have just arrived": ({"ends": [(ago(300), 20), (ago(3), 50)]}, ""),
+    "a long transaction has just ended": (
+        {"readers": [replace(READ_ALL, sent_offset=20, sent_ms=ago(2))]},
+        "",
+    ),
+    "a new member after an outage": ({"changes": [change(5, "joined")]}, ""),
+    "only a marker is left": ({"record": None, "is_drained": True}, ""),
+    "a marker was deleted": (CAUGHT_UP | {"start": 51, "stable": 51, "end": 51}, ""),
+    "everything was read and committed once": (CAUGHT_UP, ""),
+    "the starting position was committed": (CAUGHT_UP | {"readers": [AT_END]}, "started_at_end"),
+    "restarted after reading everything": (
+        CAUGHT_UP | {"readers": [AT_END], "changes": [change(99, "joined")]},
+        "",
+    ),
+    "started at the end, and gets other records": (
+        NO_COMMIT | {"readers": [replace(AT_END, has_records=True)]},
+        "",
+    ),
+    "never commits": (NO_COMMIT, "stalled"),
+    "read_uncommitted ignores a transaction": ({"stable": 20}, "stalled"),
+    "never reached the leader": ({"readers": []}, "not_fetching"),
+    "two clients with one id": ({"readers": [READ_ALL, REPEATING]}, "stalled/rereading"),
+    "the connection named the group": (
+        {"readers": [READ_ALL, replace(REPEATING, is_of_group=True)]},
+        "rereading",
+    ),
+    "another group may be the reader": (
+        {"namesakes": {("app", "/10.0.0.1", "t"): 1}},
+        "stalled/not_fetching",
+    ),
+    "an error that has passed": ({"refusals": [refusal("TOPIC_AUTHORIZATION_FAILED", 200, 100)]}, "stalled"),
+    "throttled, but keeping up": (MOVING | {"refusals": [refusal("THROTTLED", 200, 0)]}, ""),
+    "a rolling restart": (MOVING | {"changes": restarts(6)}, ""),
+    "sessions keep expiring": (MOVING | {"changes": restarts(20, "removed")}, "rebalancing"),
+    "an idle group keeps restarting": (CAUGHT_UP | {"changes": restarts(6)}, "rebalancing"),
+    "commits without members": (MOVING | {"members": (), "state": "Empty"}, ""),
+    "different subscriptions": (
+        {"members": (member("a", (("u", 0),), ("u",)), member("b", ()))},
+        "unassigned unassigned",
+    ),
+    "too slow": (flow(lambda s: 100 * s, lambda s: 70 * s), "falling_behind"),
+    "catching up": (flow(lambda s: 90_000 + 100 * s, lambda s: 200 * s), ""),
+    "a constant delay": (flow(lambda s: 90_000 + 100 * s, lambda s: 100 * s), ""),
+    "working off a burst": (flow(lambda s: 90_000 if s > 10 else 5000, lambda s: 100 * s), ""),
+    "not watched for long enough": ({"sees_coordinator": False, "commits": [(NOW, 20)], "changes": []}, ""),
+    "no leader": ({"partitions": {}, "leaderless": [("t", 0)]}, "refused"),
+    "never reached the coordinator": (
+        {
+            "group": None,
+            "partitions": {},
+            "lookups": [Requests(connection="c", first_ms=ago(60), last_ms=NOW, count=30, **CLIENT)],
+        },
+        "not_fetching",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_a_situation_gets_its_causes(name):
+    given, expected = CASES[name]
+    findings = diagnose(evidence(**given)).findings
+    assert " ".join("/".join([finding.cause, *finding.also_fits]) for finding in findings) == expected
+
+
+def test_any_mixture_of_evidence_can_be_judged_and_printed_and_is_left_unchanged():
+    chance = random.Random(1)
+    for _ in range(1000):
+        mixed = evidence(
+            **{
+                name: value
+                for given, _ in chance.sample(list(CASES.values()), 4)
+                for name, value in given.items()
+            }
+        )
+        before = copy.deepcopy(mixed)
+        diagnosis = diagnose(mixed, chance.choice([0, 40_000]))
+        assert all(diagnosis.lines())
+        json.dumps([finding.as_json() for finding in diagnosis.findings], allow_nan=False)
+        assert mixed == before
