@@ -49,6 +49,7 @@ nav:
       - docs/guides/schema-registry.md
       - docs/guides/container.md
       - docs/guides/troubleshooting.md
+      - docs/guides/stuck-groups.md
       - docs/guides/debugging-fetches.md
       - docs/guides/backup.md
       - docs/guides/repair.md
@@ -81,6 +82,7 @@ nav:
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
       - docs/reference/corruption.md
+      - docs/reference/group-diagnosis.md
   - Performance:
       - docs/performance.md
       - docs/benchmarks.md

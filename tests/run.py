@@ -83,7 +83,7 @@ TOOLCHAINS = (
         "Kafka Streams",
         (
             "interop/test_exactly_once_streams.py", "interop/test_stream_processing.py",
-            "stuck/test_real_clients.py",
+            "stuck",
         ),
         ("javac", "mvn"),
         lambda: toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath),
@@ -103,7 +103,7 @@ TOOLCHAINS = (
     Toolchain("Chromium and axe-core", ("console",), ("chromium", "npm"), console.axe_source),
     Toolchain(
         "kafkajs",
-        ("interop", "security/test_clients.py", "stuck/test_real_clients.py", "testing/test_entry_points.py"),
+        ("interop", "security/test_clients.py", "stuck", "testing/test_entry_points.py"),
         ("npm",),
         lambda: toolchain.installed_node(INTEROP / "node", "kafkajs"),
     ),

@@ -31,7 +31,7 @@ def examples(text):
     ("page", "count"),
     [
         ("README.md", 5),
-        ("docs/getting-started.md", 7),
+        ("docs/getting-started.md", 8),
         ("docs/guides/share-groups.md", 6),
         ("docs/reference/python-api.md", 2),
     ],

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -21,6 +22,14 @@ from harness.waiting import poll
 
 HERE = Path(__file__).parent
 SETTINGS = {"auto.create.topics.enable": "false"}
+
+CLIENTS = [
+    ("librdkafka", "classic"), ("librdkafka", "consumer"), ("java", "classic"), ("java", "consumer"),
+    ("kafkajs", "classic"),
+]  # fmt: skip
+ALSO_TRUE = {"overrunning": {"rereading"}, "awaited": {"stalled"}}
+AT_OFFSET_20 = ("blocked", "seeking", "abandoned", "transaction", "paused", "purged")
+
 
 SITUATIONS = {
     "blocked": ("block", {"stalled"}),
@@ -172,3 +181,28 @@ class Stage(ExitStack):
                 future.result(60)
         if name in ("slow", "busy", "throttled", "tailing"):
             self.fed.append((name, 1 if name == "tailing" else 0))
+
+
+def check(stage, names):
+    stage.arrange(names)
+    time.sleep(60)
+    results = {name: explain(stage.bootstrap, name) for name in names}
+    for name, result in results.items():
+        for finding in result["findings"]:
+            print(name, finding["cause"], finding["also_fits"], finding["summary"], *finding["evidence"])
+    found = {name: causes(result) - ALSO_TRUE.get(name, set()) for name, result in results.items()}
+    assert found == {name: SITUATIONS[name][1] for name in names}, found
+    return {name: result["findings"][0] for name, result in results.items() if result["findings"]}
+
+
+def check_all(stage):
+
+    first = check(stage, list(SITUATIONS))
+    for name in AT_OFFSET_20:
+        assert (first[name]["topic"], first[name]["partition"], first[name]["offset"]) == (name, 0, 20)
+    assert first["blocked"]["record"]["value"] == "order 20"
+    assert first["blocked"]["member"] == groups.describe_group(stage.cluster, "blocked").members[0].member_id
+    assert first["awaited"]["client_id"] == "awaited-1"
+    assert "transaction-writer" in first["transaction"]["summary"]
+    assert "Did you mean misspelt?" in first["misspelt"]["summary"]
+    assert "OFFSET_METADATA_TOO_LARGE" in first["oversize"]["summary"]

@@ -45,6 +45,12 @@ def stuck_partition(case: Case, partition: PartitionEvidence, owner: GroupMember
         return stall.without_fetches()
     if case.evidence.is_share:
         return stall.of_share_partition()
+    return _by_fetches(case, partition, owner, stall)
+
+
+def _by_fetches(
+    case: Case, partition: PartitionEvidence, owner: GroupMember, stall: "_Stall"
+) -> Finding | None:
     readers = case.readers(partition, owner)
     if not readers:
         return stall.not_fetching(None)

@@ -181,7 +181,8 @@ def no_members(case: Case) -> Iterator[Finding]:
     if not stuck or (case.evidence.sees_coordinator and case.settled_ms < case.min_duration_ms // 4):
         return
     oldest = max(stuck, key=case.waiting_ms)
-    evidence = [case.progress(oldest), *_last_changes(case, 2)]
+    waited = f"{oldest.name} offset {oldest.next_offset} has waited for {duration(case.waiting_ms(oldest))}."
+    evidence = [waited, case.progress(oldest), *_last_changes(case, 2)]
     next_step = "Start a consumer with this group.id, or delete the group if it is no longer used."
     also_fits = []
     last = case.evidence.changes[-1] if case.evidence.changes else None
@@ -199,8 +200,7 @@ def no_members(case: Case) -> Iterator[Finding]:
         also_fits = [Cause.REBALANCING]
     yield Finding(
         cause=Cause.NO_MEMBERS,
-        summary=f"{case.name} has no members, and a lag of {sum(partition.lag for partition in stuck):,}. "
-        f"{oldest.name} offset {oldest.next_offset} has waited for {duration(case.waiting_ms(oldest))}.",
+        summary=f"{case.name} has no members, and a lag of {sum(partition.lag for partition in stuck):,}.",
         evidence=evidence,
         next_step=next_step,
         also_fits=also_fits,
