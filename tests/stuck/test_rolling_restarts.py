@@ -22,6 +22,8 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
             stage.fed += [(name, number) for number in range(3)]
             for number in range(3):
                 stage.send(f"start {name}-{number} {name} {name} auto")
+        for name, stage in stages.items():
+            stage.wait_for(name, lambda group: len(group.members) == 3)
         previous, passing = set(), []
         for turn in range(60):
             for name, stage in stages.items():

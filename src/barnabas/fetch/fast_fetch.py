@@ -28,6 +28,9 @@ from barnabas.system.cold_reads import ColdReadError
 if TYPE_CHECKING:
     from barnabas.native._speedups import Extension
 
+# Looking up a member of an enum is slow.
+_ENOUGH_BYTES, _NO_WAIT = FetchReason.ENOUGH_BYTES, FetchReason.NO_WAIT
+
 Requests = Sequence[FetchPartition] | bytes
 """A consumer's fetch without a session stays encoded unless it parks."""
 
@@ -105,7 +108,7 @@ class FastFetches:
         if params.is_from_follower:
             self._update_followers(params, read)
         if read.parts is not None:
-            self._replicas.fetch_reasons[FetchReason.ENOUGH_BYTES if may_wait else FetchReason.NO_WAIT] += 1
+            self._replicas.fetch_reasons[_ENOUGH_BYTES if may_wait else _NO_WAIT] += 1
             self.respond(context, params, session, read, requests)
             return None
         parked = ParkedFastFetch(self, context, params, read.requests, session, permitted)
