@@ -195,6 +195,7 @@ def statistics():
         "brokers": {"active": 1, "fenced": 0},
         "cluster": {"topics": 1, "partitions": 2, "offline_partitions": 0, "imbalanced_partitions": 1},
         "groups": dict(GROUPS),
+        "lag_times": [["billing", "orders", 0, 1500]],
         "shares": {"sessions": 1, "records": {}, "rows": [["g", "b", 0, 3, 10], ["g", "c", 0, 3, None]]},
         "transactions": dict(TRANSACTIONS),
         "tiered": TIERED,
@@ -287,6 +288,7 @@ def test_lag_is_the_high_watermark_minus_the_committed_offset(statistics):
 
 def test_a_broker_without_groups_exports_no_group_metrics(statistics):
     statistics["groups"] = statistics["shares"] = None
+    statistics["lag_times"] = []
     names = [name for name, *_ in samples(statistics) if "group" in name]
     assert all("group_commit" in name for name in names)
 

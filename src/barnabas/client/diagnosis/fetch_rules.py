@@ -184,7 +184,7 @@ def _unused_start(case: Case, partition: PartitionEvidence, member: GroupMember 
     was_read = any(reader.has_records and client_of(reader) in former for reader in partition.readers)
     return (
         first.offset
-        if joined_ms <= commit_ms and first.first_ms <= commit_ms + 1000 and not was_read
+        if joined_ms <= commit_ms and first.first_ms <= commit_ms + _AUTO_COMMIT_MS and not was_read
         else None
     )
 

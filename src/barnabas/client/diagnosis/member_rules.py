@@ -9,7 +9,7 @@ from barnabas.client.diagnosis.evidence import Change, PartitionEvidence, Refusa
 from barnabas.client.diagnosis.findings import Cause, Finding, duration, plural, some
 
 _CHANGES_SHOWN: Final = 6
-_DEPARTURE_REPORTED_MS: Final = 600_000
+_REMEMBERED_MS: Final = 600_000
 _MANY_CYCLES: Final = 20
 """So many may have pushed the older ones out of the history, and need not cover much time."""
 
@@ -293,7 +293,7 @@ def unknown_topics(case: Case) -> Iterator[Finding]:
             not case.members
             and topic in case.evidence.topics
             and case.evidence.changes
-            and case.settled_ms <= _DEPARTURE_REPORTED_MS
+            and case.settled_ms <= _REMEMBERED_MS
         ):
             summary = f"{case.name} has no members. They last subscribed to {topic}, which does not exist."
             evidence = [
@@ -323,7 +323,7 @@ def _asker(case: Case, topic: str) -> Refusal | None:
     # A group that works is not blamed for what a client with the same id asks for.
     may_be_uncertain = not case.members and not any(refusal.is_of_group for refusal in unknown)
     for refusal in sorted(unknown, key=lambda refusal: not refusal.is_of_group):
-        if refusal.topic != topic:
+        if refusal.topic != topic or case.since(refusal.last_ms) > _REMEMBERED_MS:
             continue
         if refusal.is_of_group:
             return refusal
