@@ -22,8 +22,7 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
             stage.fed += [(name, number) for number in range(3)]
             for number in range(3):
                 stage.send(f"start {name}-{number} {name} {name} auto")
-        for name, stage in stages.items():
-            stage.wait_for(name, lambda group: len(group.members) == 3)
+            stage.wait_for(name, lambda group: (group.state, len(group.members)) == ("Stable", 3))
         previous, passing = set(), []
         for turn in range(60):
             for name, stage in stages.items():
@@ -33,7 +32,7 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
             time.sleep(10)
             results = {name: explain(broker.bootstrap, name) for name in stages}
             found = {(name, cause) for name, result in results.items() for cause in causes(result)}
-            assert not found & previous, results
+            assert not found & previous, str(results)
             previous = found
             passing += found
         print(f"{len(passing)} findings in {60 * len(stages)} diagnoses: {passing}")
