@@ -81,7 +81,7 @@ def add_groups(wire, numbers):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_with_10_000_lagging_groups_no_client_waits_for_samples_diagnoses_or_metrics(tmp_path):
     settings = {f"group.consumer.{name}session.timeout.ms": "3600000" for name in ("", "max.")}

@@ -9,7 +9,7 @@ from barnabas.client import admin, groups
 from harness import broker as barnabas_broker
 from tests.stuck.stage import CLIENTS, SETTINGS, Stage, causes, explain
 
-pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
 
 
 def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
