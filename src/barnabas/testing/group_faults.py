@@ -28,6 +28,9 @@ _ELSEWHERE_WITHHELD_MS: Final = 4_000
 _WORKING_MS: Final = 1_000
 """A consumer that has not committed gets this long for the records that it is to be sent again."""
 
+_UNSEEN_WORKING_MS: Final = 7_000
+"""A coordinator that sees no delivery first waits for an automatic commit, which proves one."""
+
 _WITH_EPOCHS: Final = (ApiKey.CONSUMER_GROUP_HEARTBEAT, ApiKey.STREAMS_GROUP_HEARTBEAT)
 COMMITS: Final = (ApiKey.OFFSET_COMMIT, ApiKey.TXN_OFFSET_COMMIT)
 
@@ -255,9 +258,11 @@ class Replay(BatchCut):
             return not (is_own and (self._has_delivered or any(offset > 0 for offset in offsets)))
         if key not in (ApiKey.HEARTBEAT, *_WITH_EPOCHS) or is_joining_or_leaving(key, request):
             return False
-        if self._has_delivered and self._cut_ms is None:
-            return True
-        return incoming.now_ms < (self._cut_ms or self._joined_ms or incoming.now_ms) + _WORKING_MS
+        if self._cut_ms is not None:
+            return incoming.now_ms < self._cut_ms + _WORKING_MS
+        return (
+            self._has_delivered or incoming.now_ms < (self._joined_ms or incoming.now_ms) + _UNSEEN_WORKING_MS
+        )
 
     def interrupts_output(self) -> bool:
         """Follow a Produce request of the service, and return whether it is the first after a delivery."""
