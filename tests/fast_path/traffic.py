@@ -6,6 +6,7 @@ runs send the same requests for as long as the two brokers are in the same state
 
 import random
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field
 from unittest import mock
 
@@ -464,15 +465,16 @@ def state_of(partition):
     )
 
 
-def segment_paths(partitions):
-    return [segment.path(".log") for one in partitions for segment in one.log.segments if segment.size]
+def segment_paths(partitions, suffix=".log"):
+    return [segment.path(suffix) for one in partitions for segment in one.log.segments if segment.size]
 
 
 def load_into_page_cache(partitions):
     """Undo evictions, which no seed controls: a cold read in one run changes its timing and counters."""
-    for path in segment_paths(partitions):
-        with open(path, "rb", buffering=0) as file:
-            file.read()
+    for suffix in (".log", ".index", ".timeindex", ".txnindex"):
+        for path in segment_paths(partitions, suffix):
+            with suppress(FileNotFoundError), open(path, "rb", buffering=0) as file:
+                file.read()
 
 
 def play(
