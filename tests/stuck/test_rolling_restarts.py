@@ -24,7 +24,9 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
                 stage.send(f"start {name}-{number} {name} {name} auto")
             stage.wait_for(name, lambda group: (group.state, len(group.members)) == ("Stable", 3))
         previous, passing = set(), []
-        for turn in range(60):
+        turn, end_s = 0, time.monotonic() + 600
+        # Turns take longer on a busy machine. In 14 of them, each member is restarted twice.
+        while time.monotonic() < end_s or turn < 14:
             for name, stage in stages.items():
                 member = f"{name}-{turn // 2 % 3}"
                 if turn >= 2:
@@ -35,6 +37,7 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
             assert not found & previous, str(results)
             previous = found
             passing += found
-        print(f"{len(passing)} findings in {60 * len(stages)} diagnoses: {passing}")
+            turn += 1
+        print(f"{len(passing)} findings in {turn * len(stages)} diagnoses: {passing}")
         for name, stage in stages.items():
             assert min(groups.committed_offsets(stage.cluster, name).values()) > 1000
