@@ -78,3 +78,10 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Group {{ $labels.consumergroup }} has lag on {{ $labels.topic }} and makes no progress.
+
+      - alert: BarnabasConsumerBehind
+        expr: max without (partition) (barnabas_group_lag_seconds) > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Group {{ $labels.consumergroup }} is over 5 minutes behind on {{ $labels.topic }}. Run `barnabas explain group`.

@@ -149,6 +149,7 @@ HEALTHY = {
     "barnabas_transaction_oldest_open_seconds": "30x30",
     "kafka_consumergroup_lag": "5x30",
     "kafka_consumergroup_current_offset": "0+1x30",
+    "barnabas_group_lag_seconds": "5x26 900x3",
 }
 FAULTS = {
     "BarnabasDown": {"up": "0x30"},
@@ -163,6 +164,7 @@ FAULTS = {
     "BarnabasCompactionFailed": {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x30"},
     "BarnabasTransactionOpen": {"barnabas_transaction_oldest_open_seconds": "0+60x30"},
     "BarnabasConsumerStalled": {"kafka_consumergroup_current_offset": "7x30"},
+    "BarnabasConsumerBehind": {"barnabas_group_lag_seconds": "0+30x30"},
 }
 
 
