@@ -65,6 +65,11 @@ REPEATING = replace(READ_ALL, connection="d", repeats=30, repeated_offset=20, re
 MOVING = {"commits": [(ago(2), 20)], "record": record(20, 2)}
 CAUGHT_UP = {"committed": 50, "commits": [(ago(295), 50)], "first_commit_ms": ago(295), "record": None}
 NO_COMMIT = {"committed": None, "commits": [], "record": record(0)}
+REVOKING = {"state": "Reconciling", "awaited": ["m"]}
+OUT_OF_RANGE = {
+    "start": 10,
+    "refusals": [replace(refusal("OFFSET_OUT_OF_RANGE", 100, 100), topic="t", offsets=[(0, 5)])],
+}
 
 
 def evidence(members=None, state="Stable", **given):
@@ -166,6 +171,29 @@ CASES = {
         },
         "not_fetching",
     ),
+    "has only just begun to look for the coordinator": (
+        {
+            "group": None,
+            "partitions": {},
+            "lookups": [Requests(connection="c", first_ms=ago(2), last_ms=NOW, count=30, **CLIENT)],
+        },
+        "",
+    ),
+    "may have fetched before the broker restarted": ({"readers": [], "changes": []}, "not_fetching/stalled"),
+    "sought back to deleted records that it had committed": (CAUGHT_UP | OUT_OF_RANGE, ""),
+    "skipped deleted records": (
+        CAUGHT_UP | OUT_OF_RANGE | {"commits": [(ago(295), 5), (ago(90), 50)]},
+        "expired",
+    ),
+    "keeps its partitions after a join": (
+        MOVING | REVOKING | {"changes": [change(100, "joined", rebalance_timeout_ms=300_000)]},
+        "rebalancing",
+    ),
+    "gives up a partition long after the last join": (
+        MOVING | REVOKING | {"changes": [change(3600, "joined", rebalance_timeout_ms=300_000)]},
+        "",
+    ),
+    "gives up a partition on a new coordinator": (MOVING | REVOKING | {"changes": []}, ""),
 }
 
 

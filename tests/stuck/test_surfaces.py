@@ -149,6 +149,16 @@ def test_lag_as_time_counts_neither_markers_nor_aborted_records(broker):
     assert lags_s() == pytest.approx([7200, 7200], abs=120)
 
 
+def test_a_commit_of_no_offset_has_no_lag_as_time(broker):
+    blocked(broker.confluent_config).close()
+    assert any(name.startswith("barnabas_group_lag_seconds") for name in broker.metrics())
+    partition = m.OffsetCommitRequestOffsetCommitRequestPartition(committed_offset=-1)
+    topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name="orders", partitions=[partition])
+    with Wire(broker.brokers[0].port) as wire:
+        wire.ask(m.OffsetCommitRequest(group_id="billing", topics=[topic]), 8)
+    assert not any(name.startswith("barnabas_group_lag_seconds") for name in broker.metrics())
+
+
 def test_each_permission_reveals_only_its_own_part(tmp_path):
     with Secured(tmp_path) as secured:
         secured.admin.make_topic("payroll")

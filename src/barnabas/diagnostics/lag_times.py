@@ -57,7 +57,7 @@ def _measure(local: LocalServices, rows: list[Row], deadline_ms: int) -> Steps[N
     for group_id, topic, number, committed in _committed(services):
         yield None
         partition = services.replicas.partitions.by_name.get((topic, number))
-        if partition is None or partition.state is not PartitionState.ONLINE:
+        if committed < 0 or partition is None or partition.state is not PartitionState.ONLINE:
             continue
         offset = max(committed, partition.log.local_log_start_offset)
         if committed >= partition.high_watermark:

@@ -170,6 +170,9 @@ def expired(case: Case) -> Iterator[Finding]:
             offset = partition.committed
         for refusal in out_of_range:
             asked = dict(refusal.offsets).get(partition.partition, -1)
+            before = [committed for at_ms, committed in partition.commits if at_ms < refusal.first_ms]
+            if before and before[-1] >= partition.start:
+                continue  # it sought back to records that it had committed
             if owner and refusal.topic == partition.topic and 0 <= asked <= offset:
                 connections = {
                     reader.connection for reader in case.readers(partition, owner) if reader.is_open

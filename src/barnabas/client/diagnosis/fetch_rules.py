@@ -53,7 +53,8 @@ def _by_fetches(
 ) -> Finding | None:
     readers = case.readers(partition, owner)
     if not readers:
-        return stall.not_fetching(None)
+        # A member that is older than the history may have been sent the record before that began.
+        return stall.not_fetching(None, also_fits=[Cause.STALLED] if case.joined_ms(owner) is None else [])
     candidates = [reader for reader in readers if reader.is_open] or [
         max(readers, key=lambda reader: reader.last_ms)
     ]

@@ -137,7 +137,10 @@ def unfinished_rebalance(case: Case) -> Finding | None:
     is_stuck = any(map(case.is_stuck, case.partitions))
     if evidence.sees_coordinator and evidence.state_since_ms is None:
         # New partitions also start a rebalance, at a time that the history does not have.
-        is_long = case.lasted(waited_ms) and (is_stuck or bool(evidence.awaited))
+        # A member that had been awaited for longer than its timeout would have been removed.
+        timeout_ms = max((change.rebalance_timeout_ms for change in evidence.changes), default=0)
+        is_awaited_since_change = bool(evidence.awaited) and waited_ms <= timeout_ms
+        is_long = case.lasted(waited_ms) and (is_stuck or is_awaited_since_change)
     elif evidence.sees_coordinator:
         is_long = case.lasted(waited_ms)
     else:
@@ -338,8 +341,9 @@ def never_joined(case: Case) -> Iterator[Finding]:
     if case.evidence.group is not None or not lookups:
         return
     last = max(lookups, key=lambda lookup: lookup.last_ms)
-    count = sum(lookup.count for lookup in lookups if client_of(lookup) == client_of(last))
-    if count >= 5 and case.since(last.last_ms) <= RECENT_MS:
+    lookups = [lookup for lookup in lookups if client_of(lookup) == client_of(last)]
+    count, first_ms = sum(lookup.count for lookup in lookups), min(lookup.first_ms for lookup in lookups)
+    if count >= 5 and case.lasted(case.since(first_ms)) and case.since(last.last_ms) <= RECENT_MS:
         addresses = [address for listed in case.evidence.advertised.values() for address in listed]
         yield Finding(
             cause=Cause.NOT_FETCHING,
