@@ -18,6 +18,7 @@ from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.log_notes import SYNCED_FILE
 from tests.support.seeded_entropy import ZeroEntropy
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch
 
@@ -224,6 +225,11 @@ def test_f43_any_failed_operation_takes_only_its_directory_offline(
         scene.run()
         where = (number, failing)
         assert failing is not None
+        is_note = failing[1].endswith(SYNCED_FILE) and failing[0] != "unlink"
+        if is_note and name == "ENOSPC" and not lasting:  # retention must work on a full disk
+            assert not scene.failed, where
+            scene.check_after_restart()
+            continue
         assert [directory.path for directory in scene.failed] == ["/b"], where
         a = scene.manager.directories[0]
         assert a.online, where
