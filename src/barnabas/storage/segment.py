@@ -141,7 +141,13 @@ class LogSegment:
 
     def is_removed(self) -> bool:
         """Whether the log file is missing, although the partition's directory is there."""
-        return not self._disk.exists(self.path(LOG_SUFFIX)) and self._disk.is_dir(self.directory)
+        path = self.path(LOG_SUFFIX)
+        try:
+            if not self._disk.exists(path):  # which a failing disk says too
+                self._disk.size(path)
+        except OSError as error:
+            return isinstance(error, FileNotFoundError) and self._disk.is_dir(self.directory)
+        return False
 
     # Loaded on demand ----------------------------------------------------------------------------
 

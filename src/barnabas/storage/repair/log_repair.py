@@ -252,6 +252,8 @@ class LogRepair:
         first = max(segment.base_offset, known.log_start_offset)
         end = known.hole_end() if is_hole else higher.base_offset if higher else known.log_end_offset
         if end <= first:
+            if higher is None:
+                _renew_active_segment(known)
             return None
         lost = missing(0, first, end, LOG_START if is_hole else "offset-gap")
         if ranges.is_compacted or higher is None:
@@ -339,6 +341,19 @@ class LogRepair:
                 condition.scanned_from = opening.to_scan[0].base_offset
                 raise LogChangedError from error
         return []
+
+
+def _renew_active_segment(known: Log) -> None:
+    """Let appends go on after the removal of an active segment that had no record left to serve."""
+    active, disk = known.segments.active, known.directory.disk
+    if not active.is_removed():
+        return
+    if active.size:
+        known.roll()
+    else:
+        active.close_file()
+        disk.open(active.path(LOG_SUFFIX), create=True).close()
+        disk.sync_dir(known.path)
 
 
 def _advance(verifier: Verifier, batches: Iterator[object]) -> bool:
