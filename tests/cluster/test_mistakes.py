@@ -15,7 +15,7 @@ from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER, SESSION_MS
 from tests.cluster.stage import TOPIC, Stage, values_of
-from tests.damage.operator import advice, follow
+from tests.damage.operator import copy_again, follow
 
 ACCEPT = {"unsafe_accept_data_loss": "true"}
 PARTITION = f"/data/{TOPIC}-0"
@@ -205,7 +205,7 @@ def test_r22_a_follower_whose_partition_directories_were_swapped_replicates_both
         stage.start(2)
         stage.run_for(1000)
         assert stage.partition(2, TOPIC, 1) is None
-        follow(stage, 2, advice(caplog.text, f"{TOPIC}-1"))
+        follow(stage, 2, copy_again(caplog.text, f"{TOPIC}-1"))
         stage.run_until(stage.is_in_sync)
         assert [values_of(stage.log_bytes(2, TOPIC, n)) for n in (0, 1)] == [[b"a", b"b"], [b"x", b"y", b"z"]]
 

@@ -29,10 +29,19 @@ def doctor(world, tmp_path, mode, node_id=1, options=()):
     return result.exit_code, result.output
 
 
+def _last_report(text, partition):
+    return "".join(re.findall(rf"{partition} (?:is not repaired|cannot be opened).*", text)[-1:])
+
+
 def advice(text, partition):
     """Return the words of the command in the last report about a partition; none if it names no command."""
-    reports = re.findall(rf"{partition} (?:is not repaired|cannot be opened).*", text)
-    return shlex.split("".join(re.findall("`(.*?)`", "".join(reports[-1:]))[:1]))
+    return shlex.split("".join(re.findall("`(.*?)`", _last_report(text, partition))[:1]))
+
+
+def copy_again(text, partition):
+    """Return the `mv` of the guide's "Copying a replica again", if the last report refers to that."""
+    found = re.search(r"Copying a replica again.* (\S+-stray)", _last_report(text, partition))
+    return ["mv", f"{ROOT}/{partition}", f"{ROOT}/{found[1]}"] if found else []
 
 
 def follow(world, node_id, command, tmp_path=None, copy_of=None):

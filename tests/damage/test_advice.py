@@ -14,8 +14,18 @@ from harness.cluster import topic_request
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC
 from tests.damage.faults import batches_in_logs
-from tests.damage.operator import Operator
-from tests.damage.replicas import VALUES, compacted, corrupt, damaged, filled, readable, remove_segment, scrub
+from tests.damage.operator import Operator, copy_again, follow
+from tests.damage.replicas import (
+    VALUES,
+    compacted,
+    corrupt,
+    damaged,
+    filled,
+    readable,
+    remove_segment,
+    scrub,
+    wait_until_healed,
+)
 
 OTHER = "other"
 HIDDEN = 27
@@ -124,8 +134,8 @@ CASES = [  # the fault, the log, its replicas, and the offsets that are lost onc
     (the_first_segment_removed, filled, (1, 2, 3), set(range(10))),
     (the_first_segment_deleted_while_stopped, filled, (1, 2), set(range(10))),
     (different_segments_lost_while_stopped, filled, (1, 2), set()),
-    (one_bad_sector, compacted, (1, 2, 3), set()),
     # Each of these needs the operator's own decision.
+    (one_bad_sector, compacted, (1, 2, 3), None),
     (different_bad_sectors, compacted, (1, 2), None),
     (overlapping_bad_sectors, filled, (1, 2), None),
     (bad_sector_in_which_a_follower_ends, filled, (1, 2), None),
@@ -176,3 +186,21 @@ def test_r26_no_logged_command_costs_a_record_that_a_replica_has(
         assert stage.is_in_sync()
         end = stage.replica(1).log.log_end_offset
         assert {offset for offset, _ in readable(stage, end)} == {*written, *range(30, end)} - lost
+
+
+def test_r26_no_logged_command_empties_the_only_replica_with_a_record(tmp_path, caplog, monkeypatch):
+    with compacted((1, 2), min_insync_replicas=1) as stage:
+        operator = Operator(stage, tmp_path, caplog, monkeypatch)
+        expected = stage.values(1)
+        blank(stage, 2, 3), scrub(stage, 2), stage.run_for(2000)
+        corrupt(stage, 1, HIDDEN)
+        before = batches_in_logs(stage, TOPIC)
+        while operator.follow_next():
+            stage.run_for(4000)
+        assert before <= batches_in_logs(stage, TOPIC), operator.commands
+        assert "broker 1 is in sync and knows of no damage" in caplog.text
+        # The guide has the leader checked and repaired first.
+        command = copy_again(caplog.text, f"{TOPIC}-0")
+        scrub(stage, 1), stage.run_until(lambda: not damaged(stage, 1))
+        follow(stage, 2, command)
+        wait_until_healed(stage, expected)

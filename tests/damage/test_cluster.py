@@ -9,7 +9,7 @@ from barnabas.server.broker import StartError
 from barnabas.storage.deletions import remove_tree
 from tests.cluster.simulator import CONTROLLER
 from tests.damage.faults import FILES, METADATA, batches_in_logs, campaign, damaged, intact_batches, name_of
-from tests.damage.operator import advice, follow
+from tests.damage.operator import copy_again, follow
 from tests.damage.replicas import corrupt
 from tests.damage.world import ROOT, World, files_of, resumed
 
@@ -93,7 +93,7 @@ def run_case(case, caplog):
             assert is_unprovable(kind, fault), left
             assert world.observe() == expected
             world.check_served()
-            command = advice(caplog.text, key)
+            command = copy_again(caplog.text, key)
             assert command[0] == "mv"
             follow_with_a_second_fault(world, key, command)
         world.run_until(lambda: world.is_in_sync() and not world.services(VICTIM).logs.registry.conditions)

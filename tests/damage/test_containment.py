@@ -1,5 +1,7 @@
 """One replica's damage costs the others nothing: no record, no election and no disk."""
 
+import errno
+
 import pytest
 
 from barnabas.base.errors import ErrorCode as E
@@ -7,6 +9,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 from harness.batches import build_batch
 from tests.cluster import requests
+from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, Stage, values_of
 from tests.damage.operator import doctor
 from tests.damage.replicas import (
@@ -52,13 +55,34 @@ def test_r26_an_unclean_election_prefers_a_replica_that_has_handed_over_to_one_o
         assert stage.values(3).count(b"later") == 40
 
 
-def test_r26_no_handover_leaves_one_replica_between_the_partition_and_an_unclean_election():
-    with compacted(**UNCLEAN) as stage:
+@pytest.mark.parametrize("set_on", ["all", "the controller", "none"])
+def test_r26_no_handover_leaves_one_replica_between_the_partition_and_an_unclean_election(set_on):
+    with compacted(**UNCLEAN if set_on == "all" else {"min_insync_replicas": 1}) as stage:
+        if set_on == "the controller":
+            stage.kill(CONTROLLER), stage.start(CONTROLLER, **UNCLEAN), stage.run_for(1000)
         stage.stop(1)
         corrupt(stage, 2, 3, at=0, content=bytes(30)), scrub(stage, 2), stage.run_for(3000)
-        assert stage.state.leader == 2
+        assert stage.state.leader == (3 if set_on == "none" else 2)
         stage.start(1)
-        stage.run_until(lambda: stage.state.leader == 1)
+        stage.run_until(lambda: stage.state.leader == (3 if set_on == "none" else 1))
+
+
+def test_r26_a_successor_that_stops_during_a_handover_causes_no_unclean_election():
+    with compacted(**UNCLEAN) as stage:
+        with stage.holding(3, 1, ApiKey.FETCH), stage.holding(3, 2, ApiKey.FETCH):
+            for _ in range(2):  # the first may respond to a fetch that is waiting already
+                stage.send(1, requests.produce(stage.topic_id, 0, build_batch([b"first"], key=b"first")))
+                stage.run_for(100)
+            stage.wait_for_isr(1, 2)
+            put(stage, b"new", b"later")
+            corrupt(stage, 1, 3, at=0, content=bytes(30)), scrub(stage, 1)
+            until_ms = stage.clock.monotonic_ms() + 1000
+            stage.run_until(lambda: stage.state.leader == 2 or stage.clock.monotonic_ms() > until_ms)
+            with stage.holding(1, CONTROLLER, ApiKey.ASSIGN_REPLICAS_TO_DIRS):
+                stage.stop(2)
+            assert stage.state.leader == 1
+        stage.wait_for_isr(1, 3)
+        assert b"later" in stage.values(3)
 
 
 def test_r26_a_replica_that_is_elected_again_hands_over_before_a_consumer_skips_its_hole():
@@ -105,6 +129,42 @@ def test_retention_passes_a_removed_segment(limit):
         set_config(stage, limit, "1")
         stage.run_until(lambda: stage.replica(1).log.log_start_offset >= 20 and not damaged(stage, 1))
         assert stage.produce(b"more") == E.NONE
+
+
+def test_a_segment_whose_stat_fails_is_not_taken_for_removed_and_is_still_synced(monkeypatch):
+    with filled((1,)) as stage:
+        log, disk, synced = stage.replica(1).log, stage.disks[1], []
+        path, exists, size = log.segments.active.path(".log"), disk.exists, disk.size
+
+        def failing_size(one):
+            if one == path:
+                raise OSError(errno.EIO, "Input/output error", one)
+            return size(one)
+
+        monkeypatch.setattr(disk, "exists", lambda one: one != path and exists(one))
+        monkeypatch.setattr(disk, "size", failing_size)
+        disk.on_operation = lambda *operation: synced.append(operation)
+        log.roll(), log.flush()
+        assert ("sync", path) in synced
+
+
+@pytest.mark.parametrize("holds", ["nothing", "records", "deleted records"])
+def test_r26_a_leader_whose_active_segment_is_removed_does_not_block_writes(holds):
+    with filled((1, 2)) as stage:
+        put(stage, None, b"starts a segment")
+        log = stage.replica(1).log
+        if holds == "nothing":
+            log.roll()
+        elif holds == "deleted records":
+            stage.ask(1, requests.delete_records(TOPIC, 31))
+        stage.run_for(1000)
+        log.segments.active.close_file(), remove_segment(stage, 1, log.segments.active.base_offset)
+        assert stage.produce(b"refused") == E.KAFKA_STORAGE_ERROR
+        stage.run_for(2000)
+        assert stage.produce(b"more", to=stage.state.leader, acks=1) == E.NONE
+        stage.run_for(1000), stage.stop(1), stage.start(1)
+        stage.run_until(lambda: stage.is_in_sync() and not damaged(stage, 1))
+        assert stage.values(1)[-1] == b"more"
 
 
 def test_compaction_reports_a_removed_segment_and_fails_no_disk():

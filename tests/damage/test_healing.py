@@ -11,7 +11,7 @@ from barnabas.storage import log_notes
 from barnabas.storage.quarantine import quarantine, quarantined_in
 from tests.cluster import requests
 from tests.cluster.stage import TOPIC, Stage, values_of
-from tests.damage.operator import advice, doctor, follow
+from tests.damage.operator import advice, copy_again, doctor, follow
 from tests.damage.replicas import (
     PATH,
     VALUES,
@@ -206,7 +206,7 @@ def test_r26_a_damaged_replica_whose_range_the_leader_has_deleted_is_told_to_cop
         stage.start(2)
         stage.run_for(1000)
         assert stored(stage, 2) == VALUES[:10] + VALUES[20:]
-        follow(stage, 2, advice(caplog.text, f"{TOPIC}-0"))
+        follow(stage, 2, copy_again(caplog.text, f"{TOPIC}-0"))
         wait_until_healed(stage, VALUES[20:])
 
 
@@ -280,7 +280,7 @@ def test_r21_a_damaged_replica_is_not_given_up_if_the_leader_lacks_its_committed
         stage.start(1), stage.start(3), stage.start(2)
         stage.run_for(5000)
         assert (set(stage.state.isr), kept(stage, 2)) == ({1, 3}, [])
-        assert (stored(stage, 2), "is not repaired" in caplog.text, "`mv" in caplog.text) == (
+        assert (stored(stage, 2), "is not repaired" in caplog.text, "Copying a replica" in caplog.text) == (
             VALUES,
             True,
             False,
@@ -363,7 +363,7 @@ def test_r26_an_unprovable_range_stays_until_the_operator_follows_the_advice(vic
         stage.run_for(15_000)
         assert (stage.log_bytes(victim, TOPIC), set(stage.state.isr)) == (before, {1, 2, 3})
         assert (stage.state.leader, caplog.text.count("is not repaired")) == (3 - victim, 1)
-        follow(stage, victim, advice(caplog.text, f"{TOPIC}-0"))
+        follow(stage, victim, copy_again(caplog.text, f"{TOPIC}-0"))
         wait_until_healed(stage, expected)
 
 
@@ -437,7 +437,8 @@ def test_r26_the_last_message_has_the_current_advice(caplog):
         stage.stop(2), unprovable(stage, 1), stage.run_for(2000)
         for act, words in ((stage.start, ["mv"]), (stage.kill, []), (stage.start, ["mv"])):
             act(2), stage.run_for(12_000)
-            assert advice(caplog.text, f"{TOPIC}-0")[:1] == words
+            assert copy_again(caplog.text, f"{TOPIC}-0")[:1] == words
+            assert advice(caplog.text, f"{TOPIC}-0") == []
 
 
 def test_r26_two_offline_replicas_are_told_to_copy_from_each_other(caplog):
@@ -468,7 +469,7 @@ def test_r26_a_replica_that_lost_its_end_keeps_what_its_damaged_leader_needs(cap
         stage.stop(1), remove_segment(stage, 1, 20)
         corrupt(stage, 2, 20), corrupt(stage, 2, 4), scrub(stage, 2)
         stage.start(1), stage.run_for(3000)
-        assert "`mv" not in caplog.text
+        assert "Copying a replica" not in caplog.text
         assert "--repair" not in caplog.text
         stage.stop(1), doctor(stage, tmp_path, "truncate", 1, ["--partition", f"{TOPIC}-0"]), stage.start(1)
         stage.run_for(3000)
@@ -480,7 +481,7 @@ def test_r26_a_full_disk_is_not_told_to_take_a_second_copy(caplog, monkeypatch):
         stage.stop(2), remove_segment(stage, 2, 0)
         monkeypatch.setattr(stage.disks[2], "space", lambda _: (100_000, 20_000))
         stage.start(2), stage.run_for(3000)
-        assert ("free some disk space" in caplog.text, "`mv" in caplog.text) == (True, False)
+        assert ("free some disk space" in caplog.text, "Copying a replica" in caplog.text) == (True, False)
 
 
 def test_r26_a_damaged_log_of_a_deleted_topic_is_reported_once(caplog):
@@ -655,7 +656,7 @@ def test_r26_a_stray_segment_costs_no_intact_batch(caplog):
         stage.start(2)
         stage.run_for(1000)
         assert stored(stage, 2) == VALUES
-        follow(stage, 2, advice(caplog.text, f"{TOPIC}-0"))
+        follow(stage, 2, copy_again(caplog.text, f"{TOPIC}-0"))
         wait_until_healed(stage)
 
 

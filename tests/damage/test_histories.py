@@ -6,7 +6,7 @@ import pytest
 
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
-from tests.damage.operator import advice, doctor, follow
+from tests.damage.operator import advice, copy_again, doctor, follow
 from tests.damage.world import ROOT, TOPICS, Standalone, World
 from tests.support.efforts import seeds
 
@@ -107,7 +107,7 @@ def make_fault(world, chance, tmp_path):
 def heal(world, node_id, caplog, tmp_path):
     for key in world.services(node_id).logs.registry.damaged():
         if key in world.services(node_id).logs.registry.damaged():
-            command = advice(caplog.text, key)
+            command = advice(caplog.text, key) or copy_again(caplog.text, key)
             assert command, "no advice"
             follow(world, node_id, command, tmp_path)
             settle(world)

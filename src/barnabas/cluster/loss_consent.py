@@ -33,6 +33,27 @@ _PAUSE_MS: Final = 500
 """Backoff after each controller request, for the metadata to arrive and to limit retries."""
 
 
+def unclean_config_request(topics: list[str]) -> m.DescribeConfigsRequest:
+    resources = [
+        m.DescribeConfigsRequestDescribeConfigsResource(
+            resource_type=ConfigResourceType.TOPIC,
+            resource_name=topic,
+            configuration_keys=[_UNCLEAN_ELECTIONS],
+        )
+        for topic in topics
+    ]
+    return m.DescribeConfigsRequest(resources=resources)
+
+
+def unclean_topics(response: Any) -> set[str]:
+    """Return the topics that allow unclean elections, from the response to `unclean_config_request`."""
+    return {
+        result.resource_name
+        for result in (response.results if response else ())
+        if any((one.name, one.value) == (_UNCLEAN_ELECTIONS, "true") for one in result.configs)
+    }
+
+
 class LossConsent:
     """Tracks and stores the data loss that operators have accepted for one broker's partitions."""
 
@@ -82,26 +103,14 @@ class LossConsent:
         self._to_query, self._is_querying = {}, bool(queried)
 
         def received(response: Any) -> None:
-            allowed = {
-                result.resource_name
-                for result in (response.results if response else ())
-                if any((one.name, one.value) == (_UNCLEAN_ELECTIONS, "true") for one in result.configs)
-            }
+            allowed = unclean_topics(response)
             for partition, loss in queried.items():
                 if partition.topic in allowed:
                     self._elections.accept((partition.topic_id, partition.partition), loss)
             self._quorum.connector.call_later(_PAUSE_MS, self._query_controller)
 
-        resources = [
-            m.DescribeConfigsRequestDescribeConfigsResource(
-                resource_type=ConfigResourceType.TOPIC,
-                resource_name=topic,
-                configuration_keys=[_UNCLEAN_ELECTIONS],
-            )
-            for topic in sorted({one.topic for one in queried})
-        ]
-        if resources:
-            self._quorum.send("consent", m.DescribeConfigsRequest(resources=resources), received)
+        if topics := sorted({one.topic for one in queried}):
+            self._quorum.send("consent", unclean_config_request(topics), received)
 
     # What is stored
 

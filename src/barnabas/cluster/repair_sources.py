@@ -7,15 +7,17 @@ Apache Kafka responds in the same way, and a Barnabas replica that knows of dama
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Hashable, Mapping
 from functools import partial
 from itertools import product
-from typing import Any
+from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.cluster.loss_consent import unclean_config_request, unclean_topics
 from barnabas.cluster.peers import Peers
+from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.range_inquiry import HAS_NONE, fetch_range, inquire, list_offset_request
+from barnabas.cluster.unclean_elections import has_full_isr
 from barnabas.controller.directory_changes import directory_of
 from barnabas.metadata.image import MetadataImage, PartitionImage
 from barnabas.protocol.lost_offsets import replaces_lost_records
@@ -33,6 +35,8 @@ from barnabas.storage.repair.survey import LOG_END, LOG_START
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import Steps, wait_for
 
+_CONTROLLER_TIMEOUT_MS: Final = 5_000
+
 
 class ClusterReplicas(Replicas):
     """The other replicas of this broker's partitions. Without `own`, only `peers` works."""
@@ -43,7 +47,10 @@ class ClusterReplicas(Replicas):
         peers: Peers,
         node_id: int,
         own: tuple[ReplicaManager, LogRegistry] | None = None,
+        *,
+        quorum: Quorum | None = None,
     ) -> None:
+        self._quorum = quorum
         self._image = image
         self._peers = peers
         self._node_id = node_id
@@ -101,6 +108,7 @@ class ClusterReplicas(Replicas):
             replies[name] = yield from _reply_of(source, condition)
         committed = self._logs.checkpoints.unopened_marks.get(key, 0)
         is_dispensable = condition.is_open or (yield from self._leader_end(key)) >= committed  # R21
+        condition.may_elect_unclean = yield from self._may_elect_unclean(key)
         if self._logs.conditions.get(key) is not condition:
             raise LogChangedError
         condition.is_intact = {
@@ -112,8 +120,8 @@ class ClusterReplicas(Replicas):
         state, root = self._image.partition(*key), self._logs.directory_of(key).path
         if state is None or self._node_id not in state.replicas:
             return f"this broker no longer has that replica, so you may delete {root}/{key}"
-        if any(condition.is_intact.get(one) for one in self.successors(state)):
-            return self._advice_to_copy(key, condition)
+        if intact := [one for one in self.successors(state) if condition.is_intact.get(one)]:
+            return self._advice_to_copy(key, condition, intact[0])
         others = [one for one in state.replicas if one != self._node_id]
         is_lost_everywhere = yield from self._inquire(key, condition, others)
         yield from self._settle_hole(key, condition, others, is_lost_everywhere)
@@ -126,15 +134,14 @@ class ClusterReplicas(Replicas):
             return f"broker {offline[0]} is offline too, so copy its {key} into a directory COPY, {command}"
         return NO_COMMAND
 
-    def _advice_to_copy(self, key: TopicPartition, condition: Condition) -> str:
+    def _advice_to_copy(self, key: TopicPartition, condition: Condition, intact: int) -> str:
+        """Name no command: only this replica may have the records of a fault that the other has not found."""
         if any(NO_ROOM in one.reason for one in condition.left):
             return "free some disk space"
-        root = self._logs.directory_of(key).path
         stray = stray_name(key, self._image.topics[key.topic].topic_id.hex())
-        command = shlex.join(["mv", f"{root}/{key}", f"{root}/{stray}"])
         return (
-            "a replica in sync is intact, so if the disk has room for a second copy of the log, stop the "
-            f"broker and run `{command}`, and keep that directory until the copy is in sync"
+            f'broker {intact} is in sync and knows of no damage; see "Copying a replica again" in the '
+            f"manual, with the name {stray}"
         )
 
     def _inquire(self, key: TopicPartition, condition: Condition, others: list[int]) -> Steps[bool]:
@@ -162,6 +169,16 @@ class ClusterReplicas(Replicas):
                 if one not in sources or not (yield from lacks_range(sources[one], hole.start, hole.stop)):
                     return
         log.hole_is_final = True
+
+    def _may_elect_unclean(self, key: TopicPartition) -> Steps[bool]:
+        """Return False if the controller says so. Only a leader with a replica out of sync needs to know."""
+        state = self._image.partition(*key)
+        if not (self._quorum and state) or state.leader != self._node_id or has_full_isr(state):
+            return True
+        request = unclean_config_request([key.topic])
+        send = partial(self._quorum.send, "consent", request, timeout_ms=_CONTROLLER_TIMEOUT_MS)
+        response = yield from wait_for(send)
+        return response is None or key.topic in unclean_topics(response)
 
     def _leader_end(self, key: TopicPartition) -> Steps[int]:
         """Return the leader's log end offset, or -1."""

@@ -18,6 +18,7 @@ from barnabas.cluster.peers import Peers
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.cluster.repair_sources import ClusterReplicas
 from barnabas.cluster.replica_fetchers import ReplicaFetchers
+from barnabas.cluster.unclean_elections import has_full_isr
 from barnabas.metadata.features import ACCEPTS_DATA_LOSS
 from barnabas.metadata.image import NO_LEADER, PartitionImage
 from barnabas.metadata.recovery_configs import PartitionId, chosen_replica
@@ -67,7 +68,9 @@ class ReplicaRepair:
         self._node_id = replicas.local_id
         self._logs = logs
         self._fetchers = fetchers
-        self._others = ClusterReplicas(self._image, peers, self._node_id, (replicas, logs))
+        self._others = ClusterReplicas(
+            self._image, peers, self._node_id, (replicas, logs), quorum=controller.quorum
+        )
         self._ranges = ranges
         self._is_running = False
         self.report: Callable[[Iterable[PartitionId]], None] = lambda _: None
@@ -164,20 +167,25 @@ class ReplicaRepair:
         successors = self._others.successors(partition)
         return next((one for one in successors if condition.is_intact.get(one) is not False), None)
 
-    def _risks_unclean_election(self, key: TopicPartition, partition: PartitionImage) -> bool:
-        """Whether an out-of-sync replica would lead if the only successor failed before this rejoins."""
-        if not self._logs.logs[key].config.unclean_leader_election_enable:
-            return False
-        preferred = partition.replicas[: partition.replicas.index(self._node_id)]
-        return len(self._others.successors(partition)) == 1 and not set(preferred) <= set(partition.isr)
+    def _risks_unclean_election(
+        self, key: TopicPartition, condition: Condition, partition: PartitionImage
+    ) -> bool:
+        """Whether an out-of-sync replica could lead if the only heir failed before this one rejoins."""
+        is_allowed = condition.may_elect_unclean or self._logs.logs[key].config.unclean_leader_election_enable
+        heirs = [
+            one for one in self._others.successors(partition) if condition.is_intact.get(one) is not False
+        ]
+        return is_allowed and len(heirs) == 1 and not has_full_isr(partition)
 
     def _should_hand_over(self, key: TopicPartition, condition: Condition, partition: PartitionImage) -> bool:
         if not (condition.left and condition.is_intact.get(self._heir(condition, partition))):
             return False
-        if self._risks_unclean_election(key, partition):
+        if self._risks_unclean_election(key, condition, partition):
             return False
         if condition.heir is not None:
             return True  # it has handed over before, and was elected only because it reported its directory
+        if self._logs.logs[key].segments.active.is_removed():
+            return True  # it can store no write
         is_blocking = key.topic in _COORDINATOR_TOPICS or not set(self._others.peers(key)) <= set(
             partition.isr
         )

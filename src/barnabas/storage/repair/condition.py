@@ -55,6 +55,7 @@ class Condition:
         is_intact: by broker, whether another replica serves those ranges or knows of damage of its own.
         responses: what the other replicas have responded about each of those ranges.
         heir, lost_until_ms: the intact replica that a handover is to reach, and how long that may take.
+        may_elect_unclean: False if the controller has said in the last attempt that it would not.
         seen: the partition epoch and the running replicas. A change starts another attempt.
         reported: the messages about `left` that are logged already.
     """
@@ -74,6 +75,7 @@ class Condition:
     responses: "dict[Damage, list[str]]" = field(default_factory=dict)
     heir: int | None = None
     lost_until_ms: int = 0
+    may_elect_unclean: bool = True
     seen: object = None
     reported: set[str] = field(default_factory=set)
 
