@@ -67,20 +67,14 @@ def test_r26_no_handover_leaves_one_replica_between_the_partition_and_an_unclean
         stage.run_until(lambda: stage.state.leader == (3 if set_on == "none" else 1))
 
 
-def test_r26_a_successor_that_stops_during_a_handover_causes_no_unclean_election():
+def test_r26_a_successor_that_dies_during_a_handover_causes_no_unclean_election():
     with compacted(**UNCLEAN) as stage:
-        with stage.holding(3, 1, ApiKey.FETCH), stage.holding(3, 2, ApiKey.FETCH):
-            for _ in range(2):  # the first may respond to a fetch that is waiting already
-                stage.send(1, requests.produce(stage.topic_id, 0, build_batch([b"first"], key=b"first")))
-                stage.run_for(100)
-            stage.wait_for_isr(1, 2)
-            put(stage, b"new", b"later")
-            corrupt(stage, 1, 3, at=0, content=bytes(30)), scrub(stage, 1)
-            until_ms = stage.clock.monotonic_ms() + 1000
-            stage.run_until(lambda: stage.state.leader == 2 or stage.clock.monotonic_ms() > until_ms)
-            with stage.holding(1, CONTROLLER, ApiKey.ASSIGN_REPLICAS_TO_DIRS):
-                stage.stop(2)
-            assert stage.state.leader == 1
+        stage.stop(3), put(stage, b"new", b"later")
+        corrupt(stage, 1, 3, at=0, content=bytes(30)), scrub(stage, 1)
+        until_ms = stage.now_ms + 1000
+        stage.run_until(lambda: stage.state.leader == 2 or stage.now_ms > until_ms)
+        with stage.holding(1, CONTROLLER, ApiKey.ASSIGN_REPLICAS_TO_DIRS):
+            stage.kill(2), stage.start(3), stage.run_for(3000)
         stage.wait_for_isr(1, 3)
         assert b"later" in stage.values(3)
 

@@ -225,7 +225,8 @@ def test_f43_any_failed_operation_takes_only_its_directory_offline(
         scene.run()
         where = (number, failing)
         assert failing is not None
-        is_note = failing[1].endswith(SYNCED_FILE) and failing[0] != "unlink"
+        what, path = OPERATIONS[number - 1] if failing[0] == "sync_dir" else failing
+        is_note = path.endswith(SYNCED_FILE) and (what == "sync" or failing[0] not in ("unlink", "sync_dir"))
         if is_note and name == "ENOSPC" and not lasting:  # retention must work on a full disk
             assert not scene.failed, where
             scene.check_after_restart()
