@@ -26,7 +26,7 @@ _LAYOUT: Final[dict[str, tuple[int | None, str, str]]] = {
     "held": (OUTPUT, "warn", "held: {count} for {place}"),
     "stored": (OUTPUT, "good", "stored: {count} in {place}"),
     "refused": (OUTPUT, "bad", "refused: {count} for {place}, {detail}"),
-    "committed": (COMMITS, "good", "{place} up to {offset}"),
+    "committed": (COMMITS, "", "{place} up to {offset}"),
     "commit refused": (COMMITS, "bad", "refused: {place} up to {offset}, {detail}"),
     "transaction": (COMMITS, "", "transaction: {detail}"),
     "left": (COMMITS, "", "a member leaves"),
