@@ -75,6 +75,8 @@ def local_messages(paths: Sequence[Path], key: str | None, value: str | None) ->
         messages = LocalMessages(paths)
     except ValueError as error:
         raise CommandFailed(f"--proto: {error}") from None
+    for problem in messages.problems:
+        _warn(f"--proto: a file is skipped: {problem}")
     found = {}
     for part, name in (("key", key), ("value", value)):
         try:

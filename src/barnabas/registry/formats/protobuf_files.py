@@ -21,7 +21,14 @@ _FILES_MAX: Final = 1000
 
 _FILE_BYTES_MAX: Final = 16 << 20
 _NAMES_SHOWN: Final = 20
-_LIBRARIES: Final = ("google.protobuf.", "google.type.", "confluent.")
+_LIBRARIES: Final = (
+    "google.protobuf.",
+    "google.type.",
+    "google.rpc.",
+    "google.api.",
+    "google.longrunning.",
+    "confluent.",
+)
 
 
 class LocalMessage:
@@ -51,19 +58,22 @@ class LocalMessages:
 
     Attributes:
         names: the full names, without those of Google's and Confluent's files.
+        problems: the errors of the broken files in folders, which are skipped with their importers.
     """
 
     def __init__(self, paths: Sequence[Path]) -> None:
         self._paths, self._read_paths = paths, list[Path]()
         try:
             given = self._listed()
-            groups = list(
-                Sources([*filter(Path.is_dir, paths)], [*filter(is_source, given)], self._read).compiled()
-            )
+            sources = Sources([*filter(Path.is_dir, paths)], [*filter(is_source, given)], self._read)
+            groups = list(sources.compiled())
             described = [file for one in given if not is_source(one) for file in self._descriptors(one)]
             self._stamps = self._stat(given)
         except (OSError, RegistryError) as error:
             raise ValueError(str(error)) from None
+        if reason := next(filter(None, map(sources.error_of, paths)), None):
+            raise ValueError(reason)
+        self.problems, self._skipped = list(dict.fromkeys(sources.skipped.values())), sources.skipped_names()
         self._known: dict[str, list[tuple[str, Any, Codec]]] = {}
         own = set[str]()
         if described:  # a descriptor set may import a given .proto file
@@ -81,6 +91,8 @@ class LocalMessages:
                     if not (name.startswith(_LIBRARIES) or file.name.startswith("google/protobuf/")):
                         own.add(name)
         self.names = sorted(own)
+        if self.problems and not self.names:
+            raise ValueError(self.problems[0])
         if not self.names:
             raise ValueError(f"there is no Protobuf message in {', '.join(map(str, paths))}")
 
@@ -94,6 +106,13 @@ class LocalMessages:
 
     def find(self, name: str | None) -> LocalMessage:
         """Return the message with a full name or a unique end of one; for None, the only outer message."""
+        for skipped, reason in self._skipped.items():  # another file's message must not stand in for it
+            if (
+                name is None
+                or f".{skipped}".endswith(f".{name.lstrip('.')}")
+                or name.startswith(f"{skipped}.")
+            ):
+                raise ValueError(reason if name else f"name the message, because a file is skipped: {reason}")
         if name is None:
             fitting = [one for one in self.names if one.rpartition(".")[0] not in self._known]
         else:

@@ -18,6 +18,9 @@ from barnabas.registry.formats.protobuf_source import declared_names, imports_of
 from barnabas.registry.formats.protobuf_text import quoted
 
 _BUILD_FOLDERS: Final = frozenset({"target", "build", "bin", "obj", "out", "dist"})
+_BROKEN_MAX: Final = 20
+"""Each broken file costs further runs of protoc."""
+
 _LINE_OF_MAIN: Final = re.compile(r' ?line \d+:\d+: Import "[^"]*" was not found or had errors\.')
 
 
@@ -27,9 +30,15 @@ def is_source(path: Path) -> bool:
 
 def sources_in(folder: Path) -> Iterator[Path]:
     """Yield a folder's .proto files. Hidden names, which include a Mac's `._` files, are left out."""
-    for parent, folders, names in os.walk(folder):
-        folders[:] = [one for one in folders if one[0] != "." and one != "node_modules"]
-        yield from filter(is_source, (Path(parent, one) for one in names if one[0] != "."))
+    seen = set(folder.resolve().parents)  # a link may point upwards, or to a folder that was listed
+    for parent, folders, names in os.walk(folder, followlinks=True):
+        if (real := Path(parent).resolve()) in seen:
+            folders.clear()
+            continue
+        seen.add(real)
+        folders[:] = sorted(one for one in folders if one[0] != "." and one != "node_modules")
+        paths = (Path(parent, name) for name in names if name[0] != ".")
+        yield from (path for path in paths if is_source(path) and path.is_file())
 
 
 class _File(NamedTuple):
@@ -58,16 +67,34 @@ class _Group:
 
 
 class Sources:
-    """The .proto files `given`, some of which are in the folders `roots`. Raises OSError or ValueError."""
+    """The .proto files `given`, some of which are in the folders `roots`. Raises OSError or ValueError.
+
+    Attributes:
+        skipped: after `compiled`, each broken file or importer of one -> the error.
+    """
 
     def __init__(self, roots: Sequence[Path], given: Sequence[Path], read: Callable[[Path], bytes]) -> None:
-        self._roots, self._read = [one.resolve() for one in roots], read
-        self._given = sorted(dict.fromkeys(one.resolve() for one in given), key=self._is_built)
+        self._roots, self._read = [Path(os.path.abspath(root)) for root in roots], read
+        self._listed_as = {path.resolve(): Path(os.path.abspath(path)) for path in reversed(given)}
+        self._given = sorted(dict.fromkeys(map(self._canonical, given)), key=self._is_built)
+        self.skipped: dict[Path, str] = {}
         self._files: dict[Path, _File] = {}
         self._found: dict[tuple[Path, str], Path | None] = {}
         self._built_in = {
             one.name for one in protoc.built_in_descriptors() if one.package == "google.protobuf"
         }
+
+    def _canonical(self, path: Path) -> Path:
+        """Return one path for each file. A given file keeps the links in its path, which imports may name."""
+        real = path.resolve()
+        return self._listed_as.get(real, real)
+
+    def error_of(self, path: Path) -> str | None:
+        return self.skipped.get(self._canonical(path))
+
+    def skipped_names(self) -> dict[str, str]:
+        """Return the Protobuf names that the skipped files declare, each with the error."""
+        return {name: error for path, error in self.skipped.items() for name in self._file(path).declared}
 
     def _shown(self, path: Path) -> Path:
         root = next((one for one in self._roots if one in path.parents), None)
@@ -82,9 +109,9 @@ class Sources:
             self._files[path] = _File(path, text, declared_names(text), imports_of(text))
         return self._files[path]
 
-    def _places(self, folder: Path, name: str) -> Iterator[Path]:
-        """Yield where an import of a file in `folder` may be, the most likely first."""
-        above = [folder, *folder.parents]
+    def _places(self, importer: Path, name: str) -> Iterator[Path]:
+        """Yield where an import of a file may be, the most likely first."""
+        above = [*importer.parents, *importer.resolve().parents]
         yield from (
             one / name for one in (*(one for one in self._roots if one in above), *above, *self._roots)
         )
@@ -92,15 +119,19 @@ class Sources:
         yield from sorted(ends, key=lambda one: (self._is_built(one), -len({*one.parents} & {*above})))
         if (spec := find_spec("grpc_tools")) and spec.origin:  # has the features of Go, Java and C++
             yield Path(spec.origin).with_name("_proto") / name
+        is_common = name.startswith("google/") and not name.startswith("google/type/")  # those are built in
+        if is_common and (spec := find_spec("google.rpc.status_pb2")) and spec.origin:
+            path = Path(spec.origin).parents[2] / name  # in googleapis-common-protos
+            yield from (path, path.with_stem(f"{path.stem}_proto"))  # its name for operations.proto
 
     def _imported(self, path: Path) -> dict[str, _File]:
         """Return what a file imports, directly or not."""
         found, pending = dict[str, _File](), [self._file(path)]
         for file in pending:
             for name in (one for one in file.imports if one not in found and one not in self._built_in):
-                if (key := (file.path.parent, name)) not in self._found:
+                if (key := (file.path, name)) not in self._found:
                     place = next(filter(Path.is_file, self._places(*key)), None)
-                    self._found[key] = place and place.resolve()
+                    self._found[key] = place and self._canonical(place)
                 if place := self._found[key]:
                     found[name] = self._file(place)
                     pending.append(found[name])
@@ -126,12 +157,27 @@ class Sources:
 
     def compiled(self) -> Iterator[tuple[list[Any], dict[str, str]]]:
         """Yield each group's descriptors, and for each import name the file as the user knows it."""
-        for group in self._groups():
+        pending = self._groups()
+        for group in pending:
             shown = {name: self._shown(one.path).as_posix() for name, one in group.files.items()}
             main = 'syntax = "proto3";' + "".join(f"import {quoted(name)};" for name in shown)
             try:
                 files = protoc.compile_text(main, {name: one.text for name, one in group.files.items()}).files
             except ValueError as error:
-                words = (one.partition(":") for one in _LINE_OF_MAIN.sub("", str(error)).split(" "))
-                raise ValueError(" ".join(shown.get(a, a) + b + c for a, b, c in words)) from None
-            yield files[:-1], shown
+                words = [one.partition(":") for one in _LINE_OF_MAIN.sub("", str(error)).split(" ")]
+                reason = " ".join(shown.get(a, a) + b + c for a, b, c in words)
+                blamed = re.search(rf"(?:^| )({'|'.join(map(re.escape, shown))}):", str(error))
+                if blamed is None or len(set(self.skipped.values())) == _BROKEN_MAX:
+                    raise ValueError(reason) from None
+                self._skip(group, blamed[1], reason)
+                if group.files:
+                    pending.append(group)
+            else:
+                yield files[:-1], shown
+
+    def _skip(self, group: _Group, name: str, reason: str) -> None:
+        """Take a broken file out of its group, with the files that import it."""
+        broken = {name}
+        while broken:
+            self.skipped |= {group.files.pop(name).path: reason for name in broken}
+            broken = {name for name, file in group.files.items() if not broken.isdisjoint(file.imports)}
