@@ -363,6 +363,23 @@ def test_the_console_shows_why_a_letter_failed_and_sends_it_home_edited(page):
         assert kafka.records("orders")[2].value == b'{"id":1,"coupon":"B"}'
 
 
+def test_two_clicks_on_a_slow_form_write_one_record_with_the_topics_schema(page):
+    with KafkaBroker(console=True, schema_registry=True, topics=["t"]) as kafka:
+        kafka.schemas.register("t-value", '"int"')
+        for path in ("produce", "resend"):
+            page.goto(f"{kafka.console_url}{path}?topic=t")
+            page.locator("[name=value]").fill("7")
+            audit(page, f"{path}-schema")
+            with kafka.faults.delay("Produce", 1, topic="t"):
+                page.locator("button.primary").evaluate(
+                    "b => { b.click(); setTimeout(() => b.click(), 300) }"
+                )
+                expect(page.get_by_role("status")).to_contain_text("Written")
+        page.locator("button.primary").dblclick(delay=150)
+        expect(page.get_by_role("status")).to_contain_text("at offset 2")
+        assert [record.value for record in kafka.records("t")] == [b"\0\0\0\0\1\x0e"] * 3
+
+
 @pytest.mark.slow
 def test_the_console_resends_redrives_purges_and_deletes(page, tmp_path):
     (tmp_path / "order.proto").write_text('syntax = "proto3"; package shop; message Order { string id = 1; }')

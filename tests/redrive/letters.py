@@ -34,7 +34,7 @@ def form_of(get, path):
     status, text = get(path)
     assert status == 200, text
     text = text.partition('<form method="post"')[2]
-    fields = re.findall(r'<input[^>]* name="(\w+)" value="([^"]*)"', text)
+    fields = re.findall(r'<input(?! type="checkbox")[^>]* name="(\w+)" value="([^"]*)"', text)
     fields += re.findall(r'(?s)<textarea name="(\w+)"[^>]*>\n(.*?)</textarea>', text)
     fields += re.findall(r'(?s)<select name="(\w+)">.*?value="(\w+)" selected', text)
     return {name: html.unescape(value).replace("\n", "\r\n") for name, value in fields}

@@ -111,6 +111,15 @@ FOLDERS = {
     | SHOP
     | FILES
     | {"shop/order.proto": FILES["shop/order.proto"].replace("Order", "Other")},
+    "broken neighbours": SHOP
+    | {"old/a b.proto": "mesage", "old/c.proto": 'import "gone.proto"; message C { required Gone g = 1; }'},
+    "google/rpc": SHOP
+    | {
+        "order.proto": """syntax = "proto3"; package shop; import "common.proto";
+            import "google/rpc/status.proto"; import "google/longrunning/operations.proto";
+            message Order { string item = 1; Note note = 2; google.rpc.Status status = 3;
+                            google.longrunning.Operation operation = 4; }"""
+    },
     "from a Mac": SHOP | {"._order.proto": b"\0\5\x16\7\0\2", ".git/x.proto": "broken"},
     "from Windows": {
         name.upper(): text.replace(";", "; // x\r\n").encode("utf-16") for name, text in SHOP.items()
@@ -132,13 +141,24 @@ def test_folders_as_teams_have_them(tmp_path, name):
     assert not [one for one in messages.names if one.startswith(("pb.", "google."))]
 
 
+def test_linked_folders_are_read_once(tmp_path):
+    folder_of(
+        tmp_path, {"v1/order.proto": FILES["shop/order.proto"], "v2/money.proto": FILES["common/money.proto"]}
+    )
+    (tmp_path / "all/libs").mkdir(parents=True)
+    for name, target in {"shop": "v1", "libs/common": "v2", "loop": "all", "a": ".", "x.proto": "no"}.items():
+        (tmp_path / "all" / name).symlink_to(tmp_path / target)
+    messages = LocalMessages([tmp_path / "all"])
+    assert (messages.find("Order").decode(ORDER), messages.problems, messages.is_current) == (TEXT, [], True)
+
+
 def test_conflicts_and_errors_name_the_users_files(tmp_path):
     folder_of(tmp_path, under("a", SHOP) | under("b", service("shop", "int32 n = 1;")))
     with pytest.raises(ValueError, match=r"different definitions in a/order\.proto and b/order\.proto"):
         LocalMessages([tmp_path]).find("Order")
     (tmp_path / "b/common.proto").write_text('syntax = "proto3";\nmesage')
     with pytest.raises(ValueError, match=r"^b/common\.proto:2:1") as caught:
-        LocalMessages([tmp_path])
+        LocalMessages([tmp_path]).find("Order")
     assert "line 1" not in str(caught.value)
 
 
@@ -193,6 +213,13 @@ def test_the_commands_and_the_console_decode_and_edit(protos):
 
         assert get("/records?topic=t&value=1970")[1].count("1970-01-01T") == 2
         assert "1970-01-01T" not in get("/records?topic=t&value_message=-")[1]
+        (protos / "draft.proto").write_text("broken")
+        assert "a file is skipped: draft.proto:1" in run(kafka, f"{consume} --value-message Order").stderr
+        page = get("/produce?topic=t")[1]
+        assert all(text in page for text in ('value=".Order" selected', "skipped: draft.proto:1"))
+        assert get("/produce?topic=t", {"value": TEXT, "value_encoding": ".Order"})[0] == 303
+        assert kafka.records("t")[-1].value == ORDER
+        (protos / "draft.proto").unlink()
         money = protos / "common/money.proto"
         money.write_text("broken")
         assert "files are not loaded: common/money.proto:1" in get("/records?topic=t")[1]

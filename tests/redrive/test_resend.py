@@ -217,6 +217,7 @@ def test_the_console_deletes_only_what_was_previewed_and_confirmed(kafka, topic,
     assert get(delete, form)[0] == 303
     kafka.create_topic(name)
     kafka.produce(name, "recreated")
+    form["submission"] = "another tab"
     assert all("was recreated" in get(path, form)[1] for path in (purge, delete, f"/redrive?topic={name}"))
     assert len(kafka.records(name)) == 1
 

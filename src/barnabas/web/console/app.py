@@ -1,8 +1,10 @@
 """Routes, the checks that every request passes, logins and error pages."""
 
+import secrets
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from importlib.resources import files
 from urllib.parse import parse_qsl
 
@@ -37,6 +39,7 @@ from barnabas.web.console import (
 from barnabas.web.console.access import Target, UserCluster
 from barnabas.web.console.history import Activity
 from barnabas.web.console.protos import Protos
+from barnabas.web.console.submissions import Outcome, Submissions
 from barnabas.web.console.visit import PAGE_ROWS, Console, InputError, Row, Table, Visit, url
 
 FORM_BYTES_MAX = 4 << 20
@@ -136,6 +139,7 @@ class _Site:
         self._console = console
         self._cookie = f"barnabas-{console.target.port}"  # browsers share cookies between a host's ports
         self._threads = CapacityLimiter(_THREADS_MAX)  # slow pages must not starve health checks
+        self._submissions = Submissions()
         self._templates = Environment(
             loader=PackageLoader(__package__),
             autoescape=True,
@@ -146,7 +150,13 @@ class _Site:
         )
         self._templates.filters.update(formats.FILTERS)
         self._templates.globals.update(
-            url=url, plot=charts.plot, Table=Table, PAGE_ROWS=PAGE_ROWS, target=console.target
+            url=url,
+            plot=charts.plot,
+            Table=Table,
+            PAGE_ROWS=PAGE_ROWS,
+            target=console.target,
+            random_id=secrets.token_urlsafe,
+            RecordEncoder=schemas.RecordEncoder,
         )
 
     async def serve(self, request: Request) -> Response:
@@ -183,7 +193,8 @@ class _Site:
         try:
             visit.form = await _read_form(request) if is_post else {}
         except InputError as error:
-            return self._render(page, visit, {"error": str(error)}, 400)
+            render = partial(self._render, page, visit, {"error": str(error)}, 400)
+            return await to_thread.run_sync(render, limiter=self._threads)  # a form may read the registry
         response = await to_thread.run_sync(self._run, page, visit, is_post, limiter=self._threads)
         if visit.token != token:
             is_https = request.headers["origin"].startswith("https:")
@@ -191,11 +202,14 @@ class _Site:
         return response
 
     def _run(self, page: Page, visit: Visit, is_post: bool) -> Response:
+        if is_post and page.submit:
+            status, text = self._submissions.once(visit, partial(_submit, page.submit, visit))
+            if status == 303:
+                return RedirectResponse(text, status)
+            return self._render(page, visit, {"error": text}, status)
         try:
             with visit.cluster:
-                found = (
-                    RedirectResponse(page.submit(visit), 303) if is_post and page.submit else page.view(visit)
-                )
+                found = page.view(visit)
         except _FAILURES as error:
             return self._render(page, visit, {"error": str(error)}, _status(error))
         return found if isinstance(found, Response) else self._render(page, visit, found)
@@ -204,6 +218,14 @@ class _Site:
         template = self._templates.get_template(f"{page.template}.html")
         text = template.render({"visit": visit, "section": page.section, "error": None, **variables})
         return HTMLResponse(text.encode(errors="backslashreplace"), status)
+
+
+def _submit(submit: Callable[[Visit], str], visit: Visit) -> Outcome:
+    try:
+        with visit.cluster:
+            return Outcome(303, submit(visit))
+    except _FAILURES as error:
+        return Outcome(_status(error), str(error))
 
 
 async def _read_form(request: Request) -> dict[str, str]:

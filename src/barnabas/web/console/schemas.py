@@ -1,4 +1,4 @@
-"""The schema pages (subjects, versions and diffs), and the decoder for the record pages.
+"""The schema pages (subjects, versions and diffs), and the decoder and encoder for the record pages.
 
 They read the `_schemas` topic as the user, so they also work when the registry runs on another broker.
 """
@@ -16,7 +16,7 @@ from barnabas.registry.model import PROTOBUF, Version
 from barnabas.registry.state import State
 from barnabas.web.console import formats
 from barnabas.web.console.access import TIMEOUT_S, UserCluster
-from barnabas.web.console.visit import Row, Visit
+from barnabas.web.console.visit import InputError, Row, Visit
 
 if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessage
@@ -105,14 +105,11 @@ def _difference(old: list[str], new: list[str]) -> list[str]:
     return ["@@" if line.startswith("@@") else line for line in lines]
 
 
-class RecordDecoder:
-    """Decodes the keys and values of one page, reading the registry on first need."""
+class _Schemas:
+    """Finds the schemas and local messages of one page, reading the registry on first need."""
 
     def __init__(self, visit: Visit) -> None:
         self._visit = visit
-        self._is_on = visit.text("format") != "hex" and not visit.text("raw")
-        self._deadline_s = time.monotonic() + TIMEOUT_S
-        self._decoder = serde.Decoder(self._find, Style(is_exact=False))
 
     @cached_property
     def _registry(self) -> State | str:
@@ -130,6 +127,72 @@ class RecordDecoder:
             raise RegistryError(Code.UNPROCESSABLE, f"decoding needs {missing}")
         return self._visit.console.parser.parse(bundle)
 
+    def _local(self, message: str) -> "LocalMessage":
+        if isinstance(loaded := self._visit.protos, str):
+            raise DataError("the Protobuf files are not loaded")
+        try:
+            return loaded.find(message)
+        except ValueError as error:
+            raise DataError(str(error)) from None
+
+
+class RecordEncoder(_Schemas):
+    """Encodes the "key" or "value" of the produce form as `PART_encoding` says: none, schema or .MESSAGE."""
+
+    @property
+    def problem(self) -> str:
+        return self._registry if isinstance(self._registry, str) else ""
+
+    def _latest(self, part: str) -> Version | None:
+        if isinstance(self._registry, str):
+            return None
+        versions = self._registry.versions(f"{self._visit.text('topic')}-{part}")
+        return versions[-1] if versions else None
+
+    def has_messages(self, part: str) -> bool:
+        latest = self._latest(part)
+        return latest is not None and latest.schema.type == PROTOBUF
+
+    def choices(self, part: str) -> dict[str, str]:
+        """Return each encoding and its label, the default first."""
+        found = {}
+        if latest := self._latest(part):
+            found["schema"] = f"{latest.subject}, version {latest.version} ({latest.schema.type})"
+        if configured := self._visit.message_name(part):
+            found[f".{configured}"] = configured
+        found["none"] = "Nothing: store it as typed"
+        if not isinstance(loaded := self._visit.protos, str):
+            found |= {f".{name}": name for name in loaded.names}
+        return found
+
+    def encode(self, part: str) -> bytes:
+        """Return the bytes of a field, or raise InputError."""
+        text, encoding = self._visit.text(part), self._visit.text(f"{part}_encoding", "none")
+        if encoding == "none":
+            try:
+                return bytes.fromhex(text) if self._visit.text("format") == "hex" else text.encode()
+            except ValueError:
+                raise InputError("In hex, the key and value must be pairs of hex digits.") from None
+        try:
+            if encoding != "schema":
+                return self._local(encoding).encode(text, b"")
+            if (latest := self._latest(part)) is None:
+                raise InputError(f"The {part} has no schema. {self.problem}".strip())
+            message = self._visit.text(f"{part}_schema_message").strip() or None
+            return serde.encode(latest.id, self._find(latest.id), text, message)
+        except DataError as error:
+            raise InputError(f"The {part} does not fit its schema: {error}") from None
+
+
+class RecordDecoder(_Schemas):
+    """Decodes the keys and values of one page."""
+
+    def __init__(self, visit: Visit) -> None:
+        super().__init__(visit)
+        self._is_on = visit.text("format") != "hex" and not visit.text("raw")
+        self._deadline_s = time.monotonic() + TIMEOUT_S
+        self._decoder = serde.Decoder(self._find, Style(is_exact=False))
+
     def _has_schema(self, data: bytes) -> bool:
         """Without a registry, what looks like a schema id is just a binary value."""
         if not serde.schema_id(data):
@@ -137,12 +200,7 @@ class RecordDecoder:
         return not isinstance(self._registry, State) or bool(self._registry.next_offset)
 
     def _message(self, name: str) -> "LocalMessage":
-        if isinstance(loaded := self._visit.protos, str):
-            raise DataError("the Protobuf files are not loaded")
-        try:
-            return loaded.find(self._visit.message_name(name))
-        except ValueError as error:
-            raise DataError(str(error)) from None
+        return self._local(self._visit.message_name(name))
 
     def takes(self, name: str, data: bytes | None) -> bool:
         """Whether the "key" or "value" may be decoded."""

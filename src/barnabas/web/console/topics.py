@@ -9,7 +9,10 @@ from barnabas.client.errors import BrokerError
 from barnabas.client.producer import Producer
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.web.console.offsets import Offsets, log_dirs, offsets_at
+from barnabas.web.console.schemas import RecordEncoder
 from barnabas.web.console.visit import InputError, Row, Visit, url
+
+_ENCODING_FIELDS = ("key_encoding", "value_encoding", "key_schema_message", "value_schema_message")
 
 
 def _sizes(visit: Visit) -> Offsets:
@@ -99,15 +102,11 @@ def create(visit: Visit) -> str:
 
 def produce(visit: Visit) -> str:
     form = visit.choice("format", "text", "hex")
-    try:
-        key, value = (
-            bytes.fromhex(text) if form == "hex" else text.encode()
-            for text in map(visit.text, ("key", "value"))
-        )
-    except ValueError:
-        raise InputError("In hex, the key and value must be pairs of hex digits.") from None
-    if value and visit.text("tombstone"):
+    if visit.text("value") and visit.text("tombstone"):
         raise InputError("A tombstone has no value. Clear one of the two.")
+    encoder = RecordEncoder(visit)
+    key = encoder.encode("key") if visit.text("key") else None
+    value = None if visit.text("tombstone") else encoder.encode("value")
     info, links = visit.cluster.topic(visit.text("topic")), []
     chosen = (
         visit.cluster.leader_of(info.name, visit.number("partition")).partition
@@ -117,12 +116,13 @@ def produce(visit: Visit) -> str:
 
     def delivered(partition: int, offset: int, _count: int) -> None:
         kept = {"topic": info.name, "format": form, "partitioner": visit.text("partitioner")}
+        kept |= {name: text[:200] for name, text in visit.form.items() if name in _ENCODING_FIELDS}
         links.append(url("/produce", **kept, to_partition=partition, at_offset=offset))
 
     producer = Producer(visit.cluster, info, on_delivered=delivered, partitioner=visit.partitioner)
     producer.send(
-        key or None,
-        None if visit.text("tombstone") else value,
+        key,
+        value,
         timestamp_ms=time.time_ns() // 1_000_000,
         headers=tuple((name, text.encode()) for name, text in _pairs(visit, "headers")),
         partition=chosen,

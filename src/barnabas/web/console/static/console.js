@@ -53,6 +53,11 @@ addEventListener("pageshow", ({ persisted }) => {
   if (persisted && byId("preview")) location.reload();
 });
 
+// The server recognises a repeated form, but a second click may already land on the next page's form.
+addEventListener("click", (event) => {
+  if (event.detail > 1 && event.target.closest("form[method=post] button")) event.preventDefault();
+});
+
 addEventListener("DOMContentLoaded", () => {
   byId("theme").addEventListener("click", () => {
     const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
