@@ -12,7 +12,7 @@ from barnabas.cli.root import root
 from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
 from barnabas.client.producer import Producer
-from barnabas.client.redrive import LETTER_HEADER, RECORD_HEADER
+from barnabas.client.redrive_decision import LETTER_HEADER, RECORD_HEADER
 
 STAMPS = (LETTER_HEADER, RECORD_HEADER)
 

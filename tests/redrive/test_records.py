@@ -6,7 +6,7 @@ import time
 import pytest
 
 from barnabas.base.uuids import uuid_text
-from barnabas.client import origins
+from barnabas.client import newest_values, origins
 from barnabas.client import redrive as engine
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import parse_letter
@@ -67,6 +67,14 @@ CLOUD = [
         (URL + spring_headers("a", 1, 2, "x-original-") + CLOUD, URL),
         (quarkus("a", 1, 2) + OWN + [("deserialization-failure-data", b"v")], OWN),
         (quarkus("a", 1, 2) + quarkus("older", 0, 0) + OWN, quarkus("older", 0, 0) + OWN),
+        (
+            [
+                (name.replace("dead-letter", "delayed-retry"), data)
+                for name, data in quarkus("a_retry_1", 0, 0)
+            ]
+            + [*text_headers("a", 1, 2, "delayed-retry-"), *OWN, ("delayed-retry-count", b"1")],
+            OWN,
+        ),
         (OWN + spring_report("a", 1, 2, 5, "g", "a.Root: why"), OWN),
     ],
 )
@@ -90,7 +98,7 @@ def test_either_version_of_a_record_can_be_sent(kafka, topic, monkeypatch):
     ]
 
 
-def test_a_record_is_sent_once_across_groups_partitions_and_redrives(kafka, topic):
+def test_the_same_bytes_are_sent_once_across_groups_partitions_and_redrives(kafka, topic):
     origin, dlq = topic(), topic(2)
 
     def report(group, value, partition=0, timestamp_ms=5):
@@ -98,14 +106,15 @@ def test_a_record_is_sent_once_across_groups_partitions_and_redrives(kafka, topi
 
     report("a", b"as a has it")
     report("b", b"as b has it")
+    report("like a", b"as a has it")
     assert redrive(kafka, dlq)["same_record"] == 1
-    report("late", b"as late has it", 1)
+    report("late", b"as b has it", 1)
     report("a", b"as a has it", 1)
-    assert (redrive(kafka, dlq)["same_record"], redrive(kafka, dlq)["sent_before"]) == (2, 4)
+    assert (redrive(kafka, dlq)["same_record"], redrive(kafka, dlq)["sent_before"]) == (2, 5)
     report("b", b"corrected")
-    report("c", b"of a recreated origin", timestamp_ms=6)
+    report("c", b"as a has it", timestamp_ms=6)  # of a recreated origin
     assert redrive(kafka, dlq)["same_record"] == 0
-    assert values(kafka, origin) == [b"as a has it", b"corrected", b"of a recreated origin"]
+    assert values(kafka, origin) == [b"as a has it", b"as b has it", b"corrected", b"as a has it"]
 
 
 def test_a_second_letter_does_not_count_as_sent_if_the_first_is_refused(kafka, topic):
@@ -204,14 +213,16 @@ def test_a_resent_letter_lands_in_its_partition_and_counts_as_sent(kafka, topic)
     assert all(text in page for text in ("Not sent", "<pre>7</pre>", "Caused by: java.io.IOException"))
     assert run(kafka, f"resend {dlq} 0 0 --to-origin --value good").exit_code == 0
     assert run(kafka, f"resend {dlq} 0 2 --to {origin}").exit_code == 0
-    assert "sent before" in run(kafka, f"resend {dlq} 0 1 --to-origin --dry-run").stderr
+    assert "sent before" in run(kafka, f"resend {dlq} 0 0 --to-origin --dry-run").stderr
     assert f"Sent to {origin}" in get(f"/record?topic={dlq}")[1]
-    assert "by another letter" in get(f"/record?topic={dlq}&offset=1")[1]
-    assert redrive(kafka, dlq)["sent"] == {}
+    assert "Not sent" in get(f"/record?topic={dlq}&offset=1")[1]  # the correction has other bytes
+    assert redrive(kafka, f"{dlq} --dry-run")["sent"] == {origin: 1}
     assert contents(kafka.records(origin)) == [(4, b"k", b"good", OWN), (4, b"k", b"bad", OWN + reports[2])]
     write(kafka, dlq, [(None, None, text_headers(origin, 0, 99, SHARE))])
     assert run(kafka, f"resend {dlq} 0 3 --to {origin}").exit_code == 0
     assert "Not sent" in get(f"/record?topic={dlq}&offset=3")[1]
+    write(kafka, dlq, [(b"k", b"good", OWN + spring_report(origin, 4, 7, 5, "c"))])
+    assert "by another letter" in get(f"/record?topic={dlq}&offset=4")[1]
     assert "no header names" in run(kafka, f"resend {origin} 4 0 --to-origin").stderr
 
 
@@ -227,10 +238,11 @@ def test_the_progress_of_release_0_6_0_counts(kafka):
     with client(kafka) as cluster:
         metadata = PROGRESS_OF_0_6_0 % uuid_text(cluster.topic("dlt").topic_id)
         commit_offsets(cluster, "barnabas-redrive-dlt", {("dlt", 0): 6}, metadata=metadata)
+    write(kafka, "orders", [(None, b"0", [(engine.LETTER_HEADER, b"dlt:0:0")])])
     assert redrive(kafka, "dlt --to other --dry-run")["sent_before"] == 2
     report = redrive(kafka, "dlt")
     assert json.dumps(report["maybe_twice"]) == '[{"partition": 0, "first_offset": 6, "last_offset": 6}]'
-    assert (values(kafka, "orders"), values(kafka, "payments")) == ([b"6"], [b"3", b"5", b"7"])
+    assert (values(kafka, "orders"), values(kafka, "payments")) == ([b"0", b"6"], [b"3", b"5", b"7"])
 
 
 def test_the_progress_of_release_0_6_0_covers_the_letters_that_it_took_for_each_origin(kafka, topic):
@@ -288,7 +300,7 @@ def test_letters_go_to_another_topic_without_waiting_for_their_origins_leader():
 def test_a_compacted_origin_is_scanned_once_if_its_keys_fit(kafka, topic, monkeypatch, keys_max):
     monkeypatch.setattr(engine, "CHUNK_LETTERS", 1)
     monkeypatch.setattr(origins, "PAUSE_RECORDS", 1)
-    monkeypatch.setattr(origins, "_KEYS_MAX", keys_max)
+    monkeypatch.setattr(newest_values, "_KEYS_MAX", keys_max)
     origin, dlq = topic(cleanup_policy="compact"), topic()
     write(kafka, origin, [*((b"%d" % n, b"old", []) for n in range(6)), (b"0", None, []), (b"4", b"new", [])])
     write(kafka, dlq, [(b"%d" % n, b"old", text_headers(origin, 0, n)) for n in (3, 4, 0, 1, 5)])

@@ -15,7 +15,8 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
-from barnabas.client.redrive import LETTER_HEADER, RECORD_HEADER, Redrive
+from barnabas.client.redrive import Redrive
+from barnabas.client.redrive_decision import LETTER_HEADER, RECORD_HEADER
 from barnabas.client.redrive_progress import PartitionProgress, ProgressStore, Ranges, default_group
 from barnabas.protocol.compression import Codec
 from barnabas.testing import KafkaCluster
@@ -23,7 +24,7 @@ from barnabas.web.console.redrive_jobs import Job, Jobs
 from harness.waiting import wait_until
 from tests.redrive.letters import client, contents, redrive, run, spring_headers, text_headers, write
 
-SHARE, RETRY = "__dlq.errors.", "kafka_original-"
+SHARE, RETRY, QUARKUS = "__dlq.errors.", "kafka_original-", "dead-letter-"
 
 
 def numbered(origin, numbers):
@@ -156,7 +157,11 @@ def test_the_letters_of_a_missing_topic_are_reported_and_sent_once_it_exists(kaf
 def test_a_null_value_is_a_tombstone_only_if_the_origin_has_one(kafka, topic):
     origin, dlq = topic(), topic()
     write(kafka, origin, [(b"a", b"kept", []), (b"b", None, []), (b"c", b"another", [])])
-    write(kafka, dlq, [(key, None, text_headers(origin, 0, at)) for at, key in enumerate([b"a", b"b", b"x"])])
+    write(
+        kafka,
+        dlq,
+        [(key, None, text_headers(origin, 0, at, QUARKUS)) for at, key in enumerate([b"a", b"b", b"x"])],
+    )
     write(kafka, dlq, [(b"d", None, text_headers(origin, *place)) for place in ((0, 99), (5, 0))])
     kafka.produce(dlq, None, headers=text_headers(origin, prefix=SHARE), timestamp_ms=1)
     assert redrive(kafka, dlq, code=1)["failed"] == {
@@ -210,16 +215,16 @@ def test_a_refused_letter_does_not_hold_up_the_others_and_is_tried_again(kafka, 
 
 
 def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, monkeypatch):
-    monkeypatch.setattr("barnabas.client.origins.CLOCK_SKEW_MS", 10**9)  # the origin is written last
+    monkeypatch.setattr("barnabas.client.redrive_decision.CLOCK_SKEW_MS", 10**9)  # the origin is written last
     origin, source, dlq = topic(), topic(), topic()
-    letters = [(None, b"%d" % n if n % 2 else None, text_headers(source, 0, n)) for n in range(3000)]
+    letters = [(None, b"%d" % n if n % 2 else None, text_headers(source, 0, n, QUARKUS)) for n in range(3000)]
     write(kafka, dlq, letters)
     report = redrive(kafka, f"{dlq} --to {origin}", code=1)
     assert (report["sent"], report["unrecorded"]) == ({origin: 1500}, 500)
     write(kafka, source, numbered(source, range(3000)))
     report = redrive(kafka, f"{dlq} --to {origin}")
-    assert report["maybe_twice"] == [{"partition": 0, "first_offset": 2000, "last_offset": 2999}]
-    assert Counter(values(kafka, origin)) == Counter([*range(3000), *range(2001, 3000, 2)])
+    assert report["maybe_twice"] == [{"partition": 0, "first_offset": 2000, "last_offset": 2998}]
+    assert Counter(values(kafka, origin)) == Counter(range(3000))
     assert redrive(kafka, f"{dlq} --to {origin}")["sent_before"] == 3000
 
 
@@ -352,7 +357,8 @@ def test_an_applications_group_is_not_overwritten_and_a_recreated_topic_starts_a
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_after_kill_9_exactly_the_announced_letters_arrive_twice(kafka, topic):
+@pytest.mark.parametrize("is_readable", [True, False])
+def test_after_kill_9_only_announced_letters_arrive_twice(kafka, topic, is_readable):
     origin, dlq, count = topic(), topic(), 100_000
     write(kafka, dlq, numbered(origin, range(count)))
     redrive(kafka, f"{dlq} --before-offset 1200")
@@ -362,8 +368,13 @@ def test_after_kill_9_exactly_the_announced_letters_arrive_twice(kafka, topic):
             kafka.wait_for_records(origin, 1201, timeout=120)
         finally:
             process.kill()
-    [twice] = redrive(kafka, f"{dlq} --dry-run")["maybe_twice"]
-    assert redrive(kafka, dlq)["maybe_twice"] == [twice]
+    if is_readable:
+        assert redrive(kafka, dlq)["maybe_twice"] == []
+        assert values(kafka, origin) == [*range(count)]
+        return
+    with kafka.faults.error("Fetch", "TOPIC_AUTHORIZATION_FAILED", topic=origin):
+        [twice] = redrive(kafka, f"{dlq} --dry-run")["maybe_twice"]
+        assert redrive(kafka, dlq)["maybe_twice"] == [twice]
     announced = range(twice["first_offset"], twice["last_offset"] + 1)
     assert announced == range(1200, 2000)
     assert Counter(values(kafka, origin)) == Counter([*range(count), *announced])

@@ -1,6 +1,8 @@
 """`barnabas redrive`: send dead letters back to where they came from."""
 
 import sys
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -29,10 +31,15 @@ from barnabas.cli.output import (
 from barnabas.cli.progress import draw
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
+from barnabas.client import purge
+from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
-from barnabas.client.redrive import FACTS, Redrive, Tally, twice_texts
+from barnabas.client.redrive import Redrive, Tally, twice_texts
+from barnabas.client.redrive_decision import FACTS
 from barnabas.client.selection import Selection
+from barnabas.client.unsent_letters import sent_spans
 
+_WHICH = "Where they differ, send the origin's record instead of the letter?"
 _HINTS = {
     "differs": "--prefer origin sends a record as it failed, and --prefer letter as its letter has it.",
     "superseded": "--superseded also sends the letters whose key has changed.",
@@ -65,6 +72,12 @@ _HINTS = {
     help="Whose version to send if a letter differs from its record.  [default: ask; with --yes, letter]",
 )
 @letter_options
+@click.option(
+    "--purge",
+    "purges",
+    is_flag=True,
+    help="Then delete each partition's letters before its first unsent one.",
+)
 @click.option("--dry-run", is_flag=True, help="Show the preview and send nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Send without a preview and a question.")
 @bootstrap_option
@@ -85,6 +98,7 @@ def command(
     prefer: str | None = None,
     superseded: bool = False,
     partitioner: str = "java",
+    purges: bool = False,
     **bounds: Any,
 ) -> None:
     """Send the dead letters in TOPIC back to the topics and partitions that they came from.
@@ -97,6 +111,7 @@ def command(
     Examples:
       barnabas redrive orders-dlt
       barnabas redrive orders-dlt --exception SocketTimeoutException --prefer origin --yes
+      barnabas redrive orders-dlt --yes --purge
       barnabas redrive dlq.jobs --from-time 2026-01-31T14:00 --dry-run
       barnabas redrive orders-dlt -p 0 --from-offset 100 --before-offset 200 --yes
     """
@@ -109,15 +124,19 @@ def command(
         spans = Selection(**bounds).spans(cluster, topic, read_committed=True)
         begin = partial(Redrive, cluster, topic, spans, to=to, origin=origin, again=again, group=group)
         begin = partial(begin, exception=exception, superseded=superseded, partitioner=partitioner)
+        deletion = _Deletion(cluster, topic, spans, group, to) if purges else None
         if dry_run or not yes:
-            tally = _run(begin(prefer=prefer or "letter"), is_preview=True, names_letters=dry_run)
-            _report(tally, output, is_preview=True)
-            if dry_run or not tally.sent:
+            tally = _preview(begin(prefer=prefer or "letter"), deletion, output, names_letters=dry_run)
+            if dry_run or not (tally.sent or (deletion and deletion.offsets)):
+                if not dry_run and (tally.failed or tally.facts):  # no real run follows that would name them
+                    _run(begin(prefer=prefer or "letter"), is_preview=True, names_letters=True)
                 context.exit(EXIT_FAILURE if tally.failed else 0)
-            if prefer is None and tally.facts["differs"]:
-                question = "Where they differ, send the origin's record instead of the letter?"
-                prefer = "origin" if click.confirm(question, default=True, err=True) else "letter"
-            if not click.confirm(f"Send {counted(tally.sent.total(), 'letter')}?", err=True):
+            if prefer is None and tally.facts["differs"] and click.confirm(_WHICH, default=True, err=True):
+                prefer = "origin"
+                cluster.close()
+                tally = _preview(begin(prefer=prefer), deletion, output, names_letters=False)
+            then = ", and purge the sent ones" if purges else ""
+            if not click.confirm(f"Send {counted(tally.sent.total(), 'letter')}{then}?", err=True):
                 raise CommandFailed("nothing was sent")
             cluster.close()  # the question may outlast an idle connection
             cluster.forget_topic(topic)
@@ -126,22 +145,77 @@ def command(
         redrive = begin(prefer=prefer or "letter")
         try:
             tally = _run(redrive, is_preview=False, names_letters=True)
+            if deletion is not None:
+                deletion.execute(topic_id, tally)
         except (ClientError, KeyboardInterrupt):
             _report_interruption(redrive, again=again)
             raise
-    _report(tally, output, is_preview=False)
+    _report(tally, deletion, output, is_preview=False)
     context.exit(EXIT_FAILURE if tally.failed else 0)
 
 
-def _run(redrive: Redrive, *, is_preview: bool, names_letters: bool) -> Tally:
+@dataclass(slots=True)
+class _Deletion:
+    """What --purge deletes of the `selected` offsets and those before them."""
+
+    cluster: Cluster
+    topic: str
+    selected: Mapping[int, range]
+    group: str
+    to: str
+    spans: dict[int, range] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        purge.check_policy(self.cluster, self.topic)
+
+    @property
+    def offsets(self) -> int:
+        return sum(map(len, self.spans.values()))
+
+    def plan(self, done: set[tuple[int, int]]) -> None:
+        self.spans = sent_spans(
+            self.cluster, self.topic, self.selected, group=self.group, to=self.to, done=done
+        )
+
+    def execute(self, topic_id: bytes, tally: Tally) -> None:
+        if tally.unrecorded:  # the next redrive needs the sent letters to recognise their copies
+            self.spans = {}
+            print_warnings(["Nothing is purged while too many letters are unsent to record the progress."])
+            return
+        self.plan(set())
+        ends = {partition: span.stop for partition, span in self.spans.items() if span}
+        purge.purge(self.cluster, self.topic, topic_id, self.topic, ends)
+
+    def lines(self, *, is_preview: bool) -> list[str]:
+        return [f"{'To be purged' if is_preview else 'Purged'}: {counted(self.offsets, 'offset')}."] + [
+            f"Partition {partition} keeps its letters from offset {span.stop} on, as that one is unsent."
+            for partition, span in self.spans.items()
+            if span.stop < self.selected[partition].stop
+        ]
+
+
+def _preview(redrive: Redrive, deletion: _Deletion | None, output: str, *, names_letters: bool) -> Tally:
+    done: set[tuple[int, int]] = set()
+    tally = _run(redrive, is_preview=True, names_letters=names_letters, done=done if deletion else None)
+    if deletion is not None:
+        deletion.plan(done)
+    _report(tally, deletion, output, is_preview=True)
+    return tally
+
+
+def _run(
+    redrive: Redrive, *, is_preview: bool, names_letters: bool, done: set[tuple[int, int]] | None = None
+) -> Tally:
     tally, verb = redrive.tally, "checked" if is_preview else "sent"
     try:
         for items in redrive.run(is_preview=is_preview):
             draw("")
-            for one in items if names_letters else ():
-                where = f"{one.record.topic}-{one.record.partition} offset {one.record.offset}"
-                if not one.is_done:
-                    print_notice(f"{where}: {one.problem or 'left out; its key has changed since'}")
+            for item in items:
+                topic, partition, offset = item.record[:3]
+                if names_letters and item.report:
+                    print_notice(f"{topic}-{partition} offset {offset}: {item.report}")
+                if done is not None and item.is_done:
+                    done.add((partition, offset))
             draw(f"{verb} {counted(tally.sent.total(), 'letter')}, {tally.offsets / redrive.offsets:.0%}")
     finally:
         draw("")
@@ -156,18 +230,17 @@ def _report_interruption(redrive: Redrive, *, again: bool) -> None:
         print_notice(line)
 
 
-def _report(tally: Tally, output: str, *, is_preview: bool) -> None:
+def _report(tally: Tally, deletion: _Deletion | None, output: str, *, is_preview: bool) -> None:
     hints = [text for name, text in _HINTS.items() if tally.facts[name]]
     if output == "json" or not is_preview:
         print_warnings(tally.warnings() + hints)
     if output == "json":
-        counts = ("sent_before", "from_origin", "lost_headers", "returned", "unrecorded")
-        twice = [
-            {"partition": partition, "first_offset": span[0], "last_offset": span[-1]}
-            for partition, span in tally.twice.items()
-        ]
+        counts = ("sent_before", "from_origin", "lost_headers", "returned", "unrecorded", "unselected")
+        twice = _spans_json(tally.twice)
         document = {"dry_run": is_preview, "sent": tally.sent, "failed": tally.failed, "maybe_twice": twice}
         document |= {"exceptions": tally.exceptions} | {name: tally.facts[name] for name in FACTS}
+        if deletion is not None:
+            document["purged"] = _spans_json(deletion.spans)
         print_json(document | {name: getattr(tally, name) for name in counts})
         return
     number = Column(heading="Letters", number=True)
@@ -184,5 +257,14 @@ def _report(tally: Tally, output: str, *, is_preview: bool) -> None:
         *tally.notes(),
         *(tally.warnings() + hints) * is_preview,
         *twice_texts(*tally.twice.items()),
+        *(deletion.lines(is_preview=is_preview) if deletion else ()),
     ):
         print_line(line)
+
+
+def _spans_json(spans: Mapping[int, range]) -> list[dict[str, int]]:
+    return [
+        {"partition": partition, "first_offset": span[0], "last_offset": span[-1]}
+        for partition, span in spans.items()
+        if span
+    ]

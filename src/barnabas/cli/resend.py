@@ -30,8 +30,9 @@ from barnabas.cli.schema_options import (
 )
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.redrive import Item, mark_resent, prepare_letter
-from barnabas.client.resend import Copy, resend
+from barnabas.client.redrive import mark_resent, prepare_letter
+from barnabas.client.redrive_decision import Item
+from barnabas.client.resend import Copy, resend, with_edits_named
 from barnabas.client.selection import read_record
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import DataError
@@ -176,7 +177,7 @@ def _changing(name: str) -> Iterator[None]:
 
 
 def _print_copy(record: ConsumedRecord, copy: Copy, topic: str) -> None:
-    fields: dict[str, Any] = copy._asdict()
+    fields: dict[str, Any] = with_edits_named(record, copy, topic)._asdict()
     document = record_document(record._replace(**fields))
     print_json({"topic": topic} | {name: document[name] for name in fields}, indent=None)
 

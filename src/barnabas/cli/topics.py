@@ -16,11 +16,20 @@ from barnabas.cli.options import (
     output_option,
     selection_options,
 )
-from barnabas.cli.output import Column, counted, print_json, print_line, print_notice, print_table
+from barnabas.cli.output import (
+    Column,
+    counted,
+    print_json,
+    print_line,
+    print_notice,
+    print_table,
+    print_warnings,
+)
 from barnabas.client import admin, configs, purge
 from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import Selection, user_topic
+from barnabas.client.unsent_letters import count_unsent
 from barnabas.metadata.image_types import ConfigResourceType
 
 
@@ -182,6 +191,13 @@ def delete(
 @click.argument("topic", type=TopicName())
 @selection_options
 @click.option("--confirm", metavar="TOPIC", help="The topic's name again, instead of the question.")
+@click.option(
+    "--group",
+    "-g",
+    metavar="ID",
+    default="",
+    help="The group with a redrive's progress, if it is not the default.",
+)
 @click.option("--dry-run", is_flag=True, help="Show what would be deleted.")
 @bootstrap_option
 @output_option
@@ -193,11 +209,13 @@ def purge_topic(
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
+    group: str = "",
     **bounds: Any,
 ) -> None:
     """Delete the records of TOPIC, or those before an offset or time. The topic and its offsets stay.
 
-    It shows the offsets, and asks for the topic's name. Records that arrive meanwhile are kept.
+    It shows the offsets, and asks for the topic's name. Records that arrive meanwhile are kept. For a dead
+    letter topic, it warns of the letters that no redrive has sent.
 
     \b
     Examples:
@@ -216,6 +234,9 @@ def purge_topic(
             headings = ("Partition", "First deleted", "Last deleted", "Offsets")
             rows = [(number, one[0], one[-1], len(one)) for number, one in spans.items()]
             print_table([Column(heading=text, number=True) for text in headings], rows)
+        unsent = count_unsent(cluster, topic, spans, group) if spans else None
+        if unsent is not None:
+            print_warnings(unsent.warnings())
         if spans and not dry_run:
             if confirm is None:
                 confirm = click.prompt("This cannot be undone. Type the topic's name", err=True)
@@ -226,7 +247,10 @@ def purge_topic(
             {"partition": number, "first_offset": one[0], "last_offset": one[-1]}
             for number, one in spans.items()
         ]
-        print_json({"name": topic, "purged": not dry_run, "partitions": partitions})
+        document = {"name": topic, "purged": not dry_run, "partitions": partitions}
+        if unsent is not None:
+            document["unsent_letters"] = None if unsent.obstacle else unsent.letters + unsent.unsure
+        print_json(document)
     else:
         offsets = counted(sum(map(len, spans.values())), "offset")
         print_line(f"{'would purge' if dry_run else 'purged'} {offsets} of {topic}")

@@ -11,6 +11,10 @@ from barnabas.client.consumer import ConsumedRecord
 
 Headers = tuple[tuple[str, bytes | None], ...]
 
+EDITED_HEADER: Final = "barnabas.redrive.edited"
+"""Lists the parts of a letter that `resend` changed: key, value or headers, separated by commas."""
+
+_PARTS: Final = frozenset({"key", "value", "headers"})
 _TOPIC_NAME: Final = re.compile(rb"[A-Za-z0-9._-]{1,249}")
 _CAUSED_BY: Final = b"\nCaused by: "
 _SPRING_GROUP: Final = "kafka_dlt-original-consumer-group"
@@ -20,13 +24,13 @@ class _Format(NamedTuple):
     """One product's headers.
 
     Attributes:
-        origin: the prefix of the headers `topic`, `partition`, `offset` and `timestamp`.
+        origin: the prefix of the headers `topic`, `partition`, `offset` and the one that `timestamp` names.
         added: the prefixes of all headers that the product adds.
         errors: the headers with an exception's class and message, the innermost exception first.
         is_binary: numbers are big-endian integers instead of decimal text.
         is_chain: repeated headers are the steps through retry topics, and the first names the main topic.
         is_prepended: the product's headers come before the record's own.
-        is_new: release 0.6.0 did not recognise them.
+        since: the first version of a redrive's progress whose writer recognised them.
     """
 
     origin: str
@@ -36,7 +40,10 @@ class _Format(NamedTuple):
     is_binary: bool = False
     is_chain: bool = False
     is_prepended: bool = False
-    is_new: bool = False
+    is_verbatim: bool = False
+    keeps_timestamp: bool = False
+    timestamp: str = "timestamp"
+    since: int = 1
 
 
 def _spring_errors(*prefixes: str) -> tuple[tuple[str, str], ...]:
@@ -44,7 +51,11 @@ def _spring_errors(*prefixes: str) -> tuple[tuple[str, str], ...]:
 
 
 _SHARE_GROUP: Final = _Format(
-    "__dlq.errors.", ("__dlq.errors.",), (("__dlq.errors.message", ""),), "__dlq.errors.group"
+    "__dlq.errors.",
+    ("__dlq.errors.",),
+    (("__dlq.errors.message", ""),),
+    "__dlq.errors.group",
+    is_verbatim=True,
 )
 _FORMATS: Final = {
     f"{one.origin}topic": one
@@ -54,12 +65,16 @@ _FORMATS: Final = {
             "__connect.errors.",
             ("__connect.errors.",),
             (("__connect.errors.exception.class.name", "__connect.errors.exception.message"),),
+            is_verbatim=True,
+            keeps_timestamp=True,
         ),
         _Format(
             "__streams.errors.",
             ("__streams.errors.",),
             (("__streams.errors.exception", "__streams.errors.message"),),
-            is_new=True,
+            is_verbatim=True,
+            keeps_timestamp=True,
+            since=2,
         ),
         _Format(
             "dead-letter-",
@@ -69,7 +84,19 @@ _FORMATS: Final = {
                 ("dead-letter-exception-class-name", "dead-letter-reason"),
             ),
             is_prepended=True,
-            is_new=True,
+            since=2,
+        ),
+        _Format(
+            "delayed-retry-",
+            ("delayed-retry-", "deserialization-failure-"),
+            (
+                ("delayed-retry-cause-class-name", "delayed-retry-cause"),
+                ("delayed-retry-exception-class-name", "delayed-retry-reason"),
+            ),
+            is_chain=True,
+            is_prepended=True,
+            timestamp="original-timestamp",
+            since=3,
         ),
         _Format(
             "x-original-",
@@ -79,7 +106,7 @@ _FORMATS: Final = {
             ),
             _spring_errors("x-"),
             is_binary=True,
-            is_new=True,
+            since=2,
         ),
         _Format(
             "kafka_dlt-original-",
@@ -128,8 +155,12 @@ class Letter(NamedTuple):
         key, value, headers: the letter's, without what its writer added.
         error: the root cause, as a class and a message.
         lacks_headers: the writer does not copy the record's own headers.
-        timestamp_ms: the record's timestamp, which only Spring reports.
+        timestamp_ms: the record's timestamp, if a header has it.
         older_topic: the origin as release 0.6.0 read it, which its progress refers to.
+        previous_topic: the same for release 0.7.0; None if that is `topic`.
+        is_verbatim: the writer copies the key and value, instead of serializing what it parsed.
+        keeps_timestamp: the writer gives the letter its record's timestamp.
+        edited: the parts that a user has changed; see EDITED_HEADER.
     """
 
     topic: str
@@ -143,6 +174,10 @@ class Letter(NamedTuple):
     group: str = ""
     timestamp_ms: int | None = None
     older_topic: str = ""
+    previous_topic: str | None = None
+    is_verbatim: bool = False
+    keeps_timestamp: bool = False
+    edited: frozenset[str] = frozenset()
 
     @property
     def exception(self) -> str:
@@ -170,22 +205,25 @@ def parse_letter(record: ConsumedRecord) -> Letter:
     topic = name.decode() if _TOPIC_NAME.fullmatch(name) else ""
     partition, offset, timestamp_ms = (
         _number(values.get(kind.origin + field), size_bytes, kind)
-        for field, size_bytes in (("partition", 4), ("offset", 8), ("timestamp", 8))
+        for field, size_bytes in (("partition", 4), ("offset", 8), (kind.timestamp, 8))
     )
     group = values.get(kind.group, b"")
     if kind is _SHARE_GROUP and key == group + f":{topic}:{partition}:{offset}".encode():
         key, value = None, value or None  # placeholders of a compacted queue
     is_one_set = kind.is_chain or found.count(kind) == 1
     removed = {at for at, _, _ in added} if is_one_set else {*{name: at for at, name, _ in added}.values()}
-    own = tuple(one for at, one in enumerate(headers) if at not in removed)
+    own = tuple(one for at, one in enumerate(headers) if at not in removed and one[0] != EDITED_HEADER)
     error, group_id = (one[:1000].decode(errors="replace") for one in (_root_cause(newest, kind), group))
-    older = topic
-    if kind.is_new:
+    older, previous = topic, None
+    if kind.since > 1:
         others = tuple(one for one in headers if one[0] != f"{kind.origin}topic")
-        older = parse_letter(record._replace(headers=others)).older_topic
+        unrecognised = parse_letter(record._replace(headers=others))
+        older, previous = unrecognised.older_topic, unrecognised.topic if kind.since > 2 else None
+    edited = _PARTS.intersection((dict(headers).get(EDITED_HEADER) or b"").decode("latin-1").split(","))
     return Letter(
-        topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP, group_id, timestamp_ms, older
-    )
+        topic, partition, offset, key, value, own, error, kind is _SHARE_GROUP, group_id, timestamp_ms,
+        older, previous, kind.is_verbatim, kind.keeps_timestamp, edited,
+    )  # fmt: skip
 
 
 def _root_cause(values: dict[str, bytes], kind: _Format) -> bytes:

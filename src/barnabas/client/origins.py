@@ -1,11 +1,6 @@
-"""Finds the records that dead letters report: in their origins, and among the letters that were sent.
+"""Collects what the origins of dead letters hold: the records at their offsets, and newer values."""
 
-A topic, partition and offset name a record only until the topic is recreated, and no letter has a topic id.
-Timestamps and contents therefore have to agree too. In doubt, two letters report different records, because
-a duplicate does less harm than a loss.
-"""
-
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Final
 
@@ -15,9 +10,10 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter
 from barnabas.client.errors import BrokerError, ClientError
+from barnabas.client.newest_values import NewestValues, Version
+from barnabas.client.redrive_decision import AHEAD_MS_MAX, Evidence, digest, mismatch, reported_time_ms
 from barnabas.client.selection import Selection, read_offsets
 
-CLOCK_SKEW_MS: Final = 1000
 NOT_AVAILABLE: Final = (
     ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -26,14 +22,12 @@ NOT_AVAILABLE: Final = (
 PAUSE_RECORDS: Final = 5000
 """A long scan yields this often, so that its caller can stop it."""
 
-_AHEAD_MS_MAX: Final = 86_400_000
-"""Covers a clock that is set to the wrong time zone."""
 
-_DIGESTS_MAX: Final = 1_500_000
-"""About 100 bytes each, and up to three for a letter."""
-
-_KEYS_MAX: Final = 500_000
-"""About 200 bytes each. Compacted origins with more keys are scanned again for each chunk."""
+def pauses(steps: Iterable[object]) -> Iterator[None]:
+    """Run a scan that yields after each record, and yield only now and then."""
+    for count, _ in enumerate(steps, 1):
+        if count % PAUSE_RECORDS == 0:
+            yield
 
 
 class Origins:
@@ -48,8 +42,7 @@ class Origins:
         self._cluster = cluster
         self._configs: dict[str, Mapping[str, str]] = {}
         self._removed: set[tuple[str, int | None, int | None]] = set()
-        self._newest: dict[int, tuple[int, int]] = {}  # a key's digest -> its offset and its value's digest
-        self._scanned: dict[tuple[str, int], range] = {}
+        self._newest = NewestValues(cluster)
         self.denied: set[str] = set()
         self.unavailable: set[tuple[str, int]] = set()
 
@@ -101,55 +94,45 @@ class Origins:
                 yield record
             self._removed.update((topic, partition, one) for one in left)
 
-    def mismatch(self, letter: Letter, written_ms: int, original: ConsumedRecord | None) -> str:
-        """Return why `original`, which is at a letter's offset, is not the record that failed, or ""."""
-        if original is None:
-            is_denied = letter.topic in self.denied
-            return (
-                "reading its origin is not authorized" if is_denied else "its origin has no committed record"
-            )
-        if letter.timestamp_ms is not None:
-            return "the record at its origin has another time" * (
-                letter.timestamp_ms != original.timestamp_ms
-            )
-        if letter.key not in (None, original.key):
-            return "the record at its origin has another key"
-        ahead_ms = original.timestamp_ms - written_ms - CLOCK_SKEW_MS
-        if ahead_ms <= 0 or (letter.key, letter.value) == (original.key, original.value):
-            return ""
-        if letter.lacks_headers and letter.value is None and not original.log_append_time:
-            # The letter has the broker's time, and the broker accepts a producer's clock this far ahead.
-            allowed_ms = self.config(letter.topic).get("message.timestamp.after.max.ms", _AHEAD_MS_MAX)
-            if ahead_ms <= min(int(allowed_ms), _AHEAD_MS_MAX):
-                return ""
-        return "the record at its origin is newer than the letter"
+    def attach(self, evidence: Evidence, at_offset: ConsumedRecord | None) -> None:
+        """Add what `records` found at a letter's offset."""
+        letter = evidence.letter
+        evidence.at_offset, evidence.is_denied = at_offset, letter.topic in self.denied
+        if letter[:2] in self.unavailable:
+            evidence.facts.append("uncompared")
+        if at_offset is not None and letter.lacks_headers and letter.value is None:
+            allowed_ms = self.config(letter.topic).get("message.timestamp.after.max.ms", AHEAD_MS_MAX)
+            evidence.ahead_ms_max = min(int(allowed_ms), AHEAD_MS_MAX)
 
-    def scan(self, letters: list[Letter]) -> Iterator[None]:
-        """Learn the newest value of each key from the letters' offsets on. Only unread offsets are read."""
-        if len(self._newest) >= _KEYS_MAX:
-            self._newest, self._scanned = {}, {}
-        newest, wanted = self._newest, {hash((*one[:2], one.key)) for one in letters}
-        for place, offsets in _by_partition(letters).items():
-            with self._if_allowed(place[0]):
-                held = self._held(*place)
-                start = max(min(*offsets, held.stop), held.start)
-                done = self._scanned.get(place, range(start, start))
-                for span in (range(start, done.start), range(max(done.stop, held.start), held.stop)):
-                    records = read_offsets(self._cluster, *place, span, read_committed=True)
-                    for count, record in enumerate(records, 1):
-                        if (key := hash((*place, record.key))) in wanted or len(newest) < _KEYS_MAX:
-                            newest[key] = max(newest.get(key, (-1, 0)), (record.offset, hash(record.value)))
-                        if count % PAUSE_RECORDS == 0:
-                            yield
-                self._scanned[place] = range(min(start, done.start), held.stop)
+    def find_newer_values(self, topic: str, chunk: Sequence[Evidence]) -> Iterator[None]:
+        """After `attach`, add newer values to letters that return to `topic`. Yields after each record."""
+        policy = self.config(topic).get("cleanup.policy")
+        if policy is not None and "compact" not in policy:
+            return
+        keyed = [(evidence, version) for evidence in chunk if (version := _version(evidence)).key is not None]
+        if keyed and policy is not None:
+            with self._if_allowed(topic):
+                yield from self._newest.scan(topic, [version for _, version in keyed])
+        for evidence, version in keyed:
+            if policy is None or topic in self.denied:
+                evidence.facts.append("unchecked")
+            else:
+                evidence.newer_values = self._newer_values(version)
 
-    def is_superseded(self, letter: Letter) -> bool:
-        """Whether a letter's key has changed or was deleted since. Call `records` and `scan` first."""
-        offset, digest = self._newest.get(hash((*letter[:2], letter.key)), (-1, 0))
-        if letter.offset is not None and offset > letter.offset:
-            return digest != hash(letter.value)
-        # Compaction may have removed both the record and its tombstone.
-        return letter.value is not None and letter[:3] in self._removed
+    def _newer_values(self, version: Version) -> set[bytes]:
+        found = self._newest.after(version)
+        if not found and (version.topic, version.partition, version.offset) in self._removed:
+            return {digest(None)}  # compaction may have removed both the record and its tombstone
+        return found
+
+
+def _version(evidence: Evidence) -> Version:
+    letter, original = evidence.letter, None if mismatch(evidence) else evidence.at_offset
+    timestamp_ms = reported_time_ms(evidence) if original is None else original.timestamp_ms
+    if "key" in letter.edited:
+        return Version(letter.topic, letter.key, None, None, timestamp_ms, is_found=False)
+    key = (original or letter).key
+    return Version(letter.topic, key, letter.partition, letter.offset, timestamp_ms, original is not None)
 
 
 def _by_partition(letters: Iterable[Letter]) -> dict[tuple[str, int], list[int]]:
@@ -158,38 +141,3 @@ def _by_partition(letters: Iterable[Letter]) -> dict[tuple[str, int], list[int]]
         if letter.topic and letter.partition is not None and letter.offset is not None:
             found.setdefault((letter.topic, letter.partition), []).append(letter.offset)
     return found
-
-
-class SentRecords:
-    """Recognises further letters about the records that were sent, by digests of their letters."""
-
-    def __init__(self) -> None:
-        self._written_ms: dict[int, int] = {}
-
-    @property
-    def is_full(self) -> bool:
-        return len(self._written_ms) >= _DIGESTS_MAX
-
-    def add(self, letter: Letter, written_ms: int) -> None:
-        if letter.topic and None not in letter[1:3] and not self.is_full:
-            record = *letter[:3], letter.timestamp_ms
-            reporters = () if letter.timestamp_ms is None else ((), (letter.group,))
-            for detail in ((letter.key, letter.value), *reporters):
-                self._written_ms[hash((*record, *detail))] = written_ms
-
-    def has(self, letter: Letter, written_ms: int, original: ConsumedRecord | None) -> bool:
-        """Whether a letter's record was sent. `original` is that record, if its origin still has it."""
-
-        def find(*detail: object) -> int | None:
-            return self._written_ms.get(hash((*letter[:3], letter.timestamp_ms, *detail)))
-
-        earlier = [find(letter.key, letter.value)]
-        if letter.timestamp_ms is not None:
-            # Groups serialize a record differently. Other content from the same group is a correction.
-            return earlier != [None] or (find() is not None and find(letter.group) is None)
-        if original is None:
-            return earlier != [None]
-        if letter.value in (None, original.value):  # a share group may or may not copy the record
-            earlier += find(original.key, original.value), find(None, None)
-        existed_ms = min(original.timestamp_ms, written_ms) - CLOCK_SKEW_MS
-        return any(one is not None and existed_ms <= one for one in earlier)

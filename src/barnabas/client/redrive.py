@@ -1,8 +1,9 @@
 """Sends dead letters back to their origins, at least once and in the order of each partition.
 
-The letters are handled in chunks. A chunk is recorded as unsure, sent, and then recorded as sent, so after
-any interruption the next preview knows which letters may arrive twice. A preview takes the same steps
-without writing. The ends of the range are fixed beforehand, so letters that fail again cause no loop.
+The letters are handled in chunks: collect the evidence, `decide` each letter, and send. A chunk is recorded
+as unsure, sent, and then recorded as sent, so after any interruption the next redrive knows which letters to
+look for in the destination. A preview takes the same steps without writing. The ends of the range are fixed
+beforehand, so letters that fail again cause no loop.
 """
 
 import time
@@ -15,25 +16,20 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client import admin
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.dead_letters import Letter, parse_letter
+from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import BrokerError, ClientError, error_name
-from barnabas.client.origins import CLOCK_SKEW_MS, NOT_AVAILABLE, PAUSE_RECORDS, Origins, SentRecords
+from barnabas.client.origins import NOT_AVAILABLE, Origins, pauses
+from barnabas.client.redrive_decision import FACTS, LETTER_HEADER, Choices, Evidence, Item, decide
 from barnabas.client.redrive_progress import (
     PartitionProgress,
     ProgressStore,
     default_group,
-    route_of,
     route_parts,
 )
 from barnabas.client.resend import Copy, Sender
 from barnabas.client.selection import Selection, is_internal, read_offsets, user_topic
+from barnabas.client.sent_copies import SentCopies
 from barnabas.security.resources import Operation
-
-LETTER_HEADER: Final = "barnabas.redrive.letter"
-"""Names the letter that a record was sent from, as TOPIC:PARTITION:OFFSET."""
-
-RECORD_HEADER: Final = "barnabas.redrive.record"
-"""Names the record that first failed in the same way, so a consumer that has handled it can drop the copy."""
 
 NO_ORIGIN: Final = "?"
 _NAMES_NO_ORIGIN: Final = "no header names its origin; choose a topic to send it to"
@@ -42,62 +38,6 @@ CHUNK_LETTERS: Final = 1000
 _CHUNK_BYTES: Final = 16 << 20
 _NAMES_MAX: Final = 1000
 """Limits the distinct destinations and exceptions, which the letters choose."""
-
-FACTS: Final = {
-    "same_record": "Left out because another letter sends the same record",
-    "superseded": "Left out because the compacted origin has since changed or deleted the key",
-    "overwrites": "Replacing a newer value or reviving a deleted key in the compacted origin",
-    "unchecked": "Not checked for a newer value, which needs Read and DescribeConfigs on the origin",
-    "differs": "Different from the record in the origin; the letter's version is used",
-    "restored": "Different from the record in the origin; the origin's version is used",
-    "unrestored": "Used in the letter's version, because the origin cannot supply the record",
-    "uncompared": "Not compared with the record, because the origin is unavailable",
-    "newer_origin": "Read from a newer record; its producer's clock was ahead, or its topic was recreated",
-    "sent_elsewhere": "Already sent to another topic",
-    "untracked": "Possibly a repeated record, because there are too many letters to compare",
-}
-"""What may surprise the user about a letter, by its key in JSON output."""
-
-
-@dataclass(slots=True)
-class Item:
-    """A selected letter that was not sent before, and the `copy` to send unless it has a `problem`.
-
-    Attributes:
-        original: the record that failed, if its origin still has it.
-        facts: keys of FACTS.
-    """
-
-    record: ConsumedRecord
-    letter: Letter
-    route: str
-    destination: str
-    copy: Copy
-    problem: str = ""
-    is_from_origin: bool = False
-    lost_headers: bool = False
-    original: ConsumedRecord | None = None
-    facts: list[str] = field(default_factory=list)
-
-    @property
-    def is_sent(self) -> bool:
-        return self.is_done and "same_record" not in self.facts
-
-    @property
-    def is_done(self) -> bool:
-        """Whether this or another letter sends the record."""
-        return not self.problem and "superseded" not in self.facts
-
-    def stamped(self) -> Copy:
-        """Return the copy, with the headers that name the letter and the record."""
-        (key, value, headers), stamps = self.copy, {}
-        for name, place in ((LETTER_HEADER, self.record[:3]), (RECORD_HEADER, self.letter[:3])):
-            if place[0] and None not in place:
-                stamps[name] = ":".join(map(str, place)).encode()
-        first = dict(headers).get(RECORD_HEADER) or b""
-        if first.startswith(f"{self.letter.topic}:".encode()):  # applications forward headers to other topics
-            stamps[RECORD_HEADER] = first
-        return Copy(key, value, [*(one for one in headers if one[0] not in stamps), *stamps.items()])
 
 
 @dataclass(slots=True)
@@ -109,6 +49,7 @@ class Tally:
         sent: destination -> letters.
         failed: problem -> letters.
         facts, exceptions: a key of FACTS, or a root cause's class -> letters.
+        unselected: letters of another origin or exception.
         unrecorded: letters that were sent, but are recorded as unsure for lack of room.
         twice: partition -> the span of the sent letters that an interrupted redrive may have sent too.
     """
@@ -124,15 +65,20 @@ class Tally:
     twice: dict[int, range] = field(default_factory=dict)
     facts: Counter[str] = field(default_factory=Counter)
     exceptions: Counter[str] = field(default_factory=Counter)
+    unselected: int = 0
 
     def warnings(self) -> list[str]:
-        return [f"{text}: {self.facts[name]:,}." for name, text in FACTS.items() if self.facts[name]]
+        lines = [f"{text}: {self.facts[name]:,}." for name, text in FACTS.items() if self.facts[name]]
+        if self.unselected and not (self.sent or self.failed or self.facts or self.sent_before):
+            lines.append("No letter has the chosen origin and exception.")
+        return lines
 
     def notes(self) -> list[str]:
         """Return sentences about whatever is unusual."""
         counts = {
             "Left out because an earlier redrive sent them": self.sent_before,
-            "Sent between too many failures to record, so the next redrive sends them again": self.unrecorded,
+            "Left out because they have another origin or exception": self.unselected,
+            "Sent between too many failures to record, so the next redrive looks for them": self.unrecorded,
             "Without a value, and read from their origin": self.from_origin,
             "Without the record's own headers, because the origin cannot supply them": self.lost_headers,
             "Came back after an earlier redrive": self.returned,
@@ -182,15 +128,15 @@ class Redrive:
     ) -> None:
         if again and exception:  # the progress could not say which letters are left
             raise ClientError("letters that were sent before cannot be selected by exception")
-        self._exception, self._prefer = exception, prefer
-        self._superseded, self._partitioner = superseded, partitioner
-        self._origins, self._sent = Origins(cluster), SentRecords()
+        self._choices, self._partitioner = Choices(to, exception, prefer, superseded), partitioner
+        self._origins, self._copies = Origins(cluster), SentCopies(cluster)
         self._cluster, self._topic, self._spans = cluster, topic, spans
         self._to, self._origin, self._again = to, origin, again
         if to:
             user_topic(cluster, to)
         self._store = ProgressStore(cluster, topic, group or default_group(topic))
         self._obstacles: dict[str, str] = {}
+        self._unreadable: set[str] = set()
         self._senders: dict[str, Sender] = {}
         self.offsets = sum(map(len, spans.values()))
         self.tally = Tally()
@@ -204,29 +150,26 @@ class Redrive:
         recall = iter(()) if self._again else self._recall_sent()
         if self._again and not is_preview:
             self._forget_sent()
+        starts = admin.list_offsets(self._cluster, self._topic, self._spans, admin.EARLIEST)
         for partition, span in self._spans.items():
             progress, passed = self._store.load(partition), self.tally.offsets
+            progress.forget_before(starts[partition])
             marked: dict[str, int] = {}
             for records in self._chunks(partition, span):
-                pending = [self._items(records, progress)]
+                pending = [self._selected(records, progress)]
                 while pending:
-                    items = pending.pop()
-                    if not self._complete(items):
-                        pending += items[len(items) // 2 :], items[: len(items) // 2]
+                    chunk = pending.pop()
+                    if not self._read_origins(chunk):
+                        pending += chunk[len(chunk) // 2 :], chunk[: len(chunk) // 2]
                         continue
-                    if items:
-                        yield from recall  # runs once
-                        yield from self._hold_superseded(items)
-                    unsure = [
-                        one
-                        for one in items
-                        if one.destination in progress.unsure.destinations(one.letter, one.record.offset)
-                    ]
+                    for _ in pauses(self._investigate(chunk, recall)):
+                        yield []
+                    items = [self._decide(evidence) for evidence in chunk]
                     if is_preview:
-                        self._deliver(items, is_preview=True)
+                        self._deliver(chunk, items, is_preview=True)
                     else:
-                        self._send(items, progress, marked, span.start)
-                    self._count(items, unsure)
+                        self._send(chunk, items, progress, marked, span.start)
+                    self._count(chunk, items)
                     self.tally.offsets = passed + records[-1].offset + 1 - span.start
                     yield items
             self.tally.offsets = passed + len(span)
@@ -244,29 +187,32 @@ class Redrive:
         """Mark the selected letters as not sent, so that a redrive without `again` can continue this one."""
         for partition, span in self._spans.items():
             progress = self._store.load(partition)
-            if span and progress.sent.routes:
+            if span and (progress.sent.routes or progress.unsure.routes):
+                progress.unsure_since_ms = _now_ms()
                 for route in list(progress.sent.routes):
                     origin, to, _ = route_parts(route)
                     if to == (self._to or origin) and self._origin in ("", origin or NO_ORIGIN):
                         progress.sent.remove(route, span.start, span.stop)
                 self._store.save(partition, span.start, progress)
 
-    def _recall_sent(self) -> Iterator[list[Item]]:
-        """Learn which records earlier redrives sent, from the letters that the topic still has."""
+    def _recall_sent(self) -> Iterator[None]:
+        """Learn which letters earlier redrives sent or may have sent. Yields after each record."""
         for partition in range(len(self._cluster.topic(self._topic).partitions)):
-            sent = self._store.load(partition).sent
-            if not (pairs := [pair for one in sent.routes.values() for pair in one]):
+            progress = self._store.load(partition)
+            routes = [*progress.sent.routes.values(), *progress.unsure.routes.values()]
+            if not (pairs := [pair for route in routes for pair in route]):
                 continue
             held = Selection(partitions=[partition]).spans(self._cluster, self._topic, read_committed=True)
             start, stop = min(pairs)[0], max(high for _, high in pairs)
             span = range(max(start, held[partition].start), min(stop, held[partition].stop))
-            records = read_offsets(self._cluster, self._topic, partition, span, read_committed=True)
-            for count, record in enumerate(records, 1):
-                letter = parse_letter(record)
-                if (self._to or letter.topic) in sent.destinations(letter, record.offset):
-                    self._sent.add(letter, record.timestamp_ms)
-                if count % PAUSE_RECORDS == 0:
-                    yield []
+            for record in read_offsets(self._cluster, self._topic, partition, span, read_committed=True):
+                letter = self._copies.with_revision(parse_letter(record))
+                destination, since_ms = self._to or letter.topic, progress.unsure_since_ms
+                if destination in progress.sent.destinations(letter, record.offset):
+                    self._copies.expect(record, letter, destination, None)
+                elif since_ms and destination in progress.unsure.destinations(letter, record.offset):
+                    self._copies.expect(record, letter, destination, since_ms)
+                yield
 
     def _chunks(self, partition: int, span: range) -> Iterator[list[ConsumedRecord]]:
         chunk, size_bytes = [], 0
@@ -279,22 +225,25 @@ class Redrive:
         if chunk:
             yield chunk
 
-    def _items(self, records: Sequence[ConsumedRecord], progress: PartitionProgress) -> list[Item]:
-        items = []
+    def _selected(self, records: Sequence[ConsumedRecord], progress: PartitionProgress) -> list[Evidence]:
+        """Return the letters that the user chose, unless they are recorded as sent."""
+        chunk, exception = [], self._choices.exception
         for record in records:
             letter = parse_letter(record)
-            if self._origin not in ("", letter.topic or NO_ORIGIN):
-                continue
-            if self._exception and self._exception not in letter.exception_names:
+            is_other_origin = self._origin not in ("", letter.topic or NO_ORIGIN)
+            if is_other_origin or (exception and exception not in letter.exception_names):
+                self.tally.unselected += 1
                 continue
             destination, sent_to = self._to or letter.topic, progress.sent.destinations(letter, record.offset)
             if destination in sent_to and not self._again:
                 self.tally.sent_before += 1
                 continue
-            route, copy = route_of(letter.topic, self._to, self._exception), Copy(*letter[3:6])
-            items.append(item := Item(record, letter, route, destination, copy, self._obstacle(destination)))
-            item.facts += ["sent_elsewhere"] * bool(sent_to - {destination})
-        return items
+            evidence = Evidence(record, letter, self._obstacle(destination))
+            evidence.is_unsure = destination in progress.unsure.destinations(letter, record.offset)
+            if sent_to - {destination}:
+                evidence.facts.append("sent_elsewhere")
+            chunk.append(evidence)
+        return chunk
 
     def _obstacle(self, topic: str) -> str:
         """Return why no letter can be sent to a topic, or ""."""
@@ -321,85 +270,66 @@ class Redrive:
                 return f"topic {topic} does not exist"
         return f"not authorized to write to {topic}"
 
-    def _complete(self, items: Sequence[Item]) -> bool:
-        """Compare the letters with their origins. Return False, unchanged, if that is too much to hold."""
-        ready, size_bytes = [one for one in items if not one.problem], 0
-        needy = [one.letter for one in ready if self._needs_origin(one)]
+    def _read_origins(self, chunk: Sequence[Evidence]) -> bool:
+        """Add the records at the letters' offsets. Return False, unchanged, if that is too much to hold."""
+        ready, size_bytes = [evidence for evidence in chunk if not evidence.obstacle], 0
+        needy = [evidence.letter for evidence in ready if self._needs_origin(evidence)]
         found: dict[tuple[str, int | None, int | None], ConsumedRecord] = {}
-        for record in self._origins.records((one.letter for one in ready), needy):
+        for record in self._origins.records((evidence.letter for evidence in ready), needy):
             found[record[:3]] = record
             size_bytes += Copy(record.key, record.value, record.headers).size_bytes
-            if size_bytes > _CHUNK_BYTES and len(items) > 1:
+            if size_bytes > _CHUNK_BYTES and len(chunk) > 1:
                 return False
-        for one in ready:
-            self._merge(one, found.get(one.letter[:3]))
+        for evidence in ready:
+            self._origins.attach(evidence, found.get(evidence.letter[:3]))
         return True
 
-    def _needs_origin(self, item: Item) -> bool:
+    def _needs_origin(self, evidence: Evidence) -> bool:
         """Whether the origin decides what is sent, instead of only what is warned about."""
-        letter = item.letter
-        is_restored = self._prefer == "origin" and item.destination == letter.topic
-        return letter.value is None or letter.lacks_headers or is_restored or "compact" in self._policy(item)
+        letter = evidence.letter
+        if letter.value is None or letter.lacks_headers:
+            return True
+        if self._to not in ("", letter.topic):
+            return False
+        policy = self._origins.config(letter.topic).get("cleanup.policy", "")
+        return self._choices.prefer == "origin" or "compact" in policy
 
-    def _policy(self, item: Item) -> str:
-        """Return the `cleanup.policy` under which an item may replace a newer value, or "unknown"."""
-        if item.problem or item.destination != item.letter.topic:
-            return ""
-        return self._origins.config(item.destination).get("cleanup.policy", "unknown")
+    def _investigate(self, chunk: Sequence[Evidence], recall: Iterator[None]) -> Iterator[None]:
+        """Add what the destinations hold: earlier copies, and newer values. Yields after each record."""
+        by_destination: dict[str, list[Evidence]] = {}
+        for evidence in chunk:
+            if not evidence.obstacle:
+                by_destination.setdefault(self._to or evidence.letter.topic, []).append(evidence)
+        for destination, letters in by_destination.items():
+            yield from recall  # runs once
+            yield from self._read_back(destination, letters)
+            for evidence in letters:
+                evidence.letter = self._copies.with_revision(evidence.letter)
+                evidence.has_arrived = evidence.is_unsure and self._copies.has_arrived(evidence.record)
+                if self._copies.is_full:
+                    evidence.facts.append("untracked")
+            if returning := [evidence for evidence in letters if evidence.letter.topic == destination]:
+                yield from self._origins.find_newer_values(destination, returning)
 
-    def _merge(self, item: Item, original: ConsumedRecord | None) -> None:
-        """Complete an item from the record at its origin, unless that is another record.
+    def _read_back(self, destination: str, letters: Sequence[Evidence]) -> Iterator[None]:
+        times_ms = (self._copies.expected_since_ms(evidence.letter) for evidence in letters)
+        since_ms = min((time_ms for time_ms in times_ms if time_ms is not None), default=None)
+        if since_ms is not None and destination not in self._unreadable:
+            try:
+                yield from self._copies.read_back(destination, since_ms)
+            except ClientError:  # the letters are then sent, perhaps twice
+                self._unreadable.add(destination)
 
-        A null value is sent only if the origin has a tombstone, because it deletes a compacted key.
-        """
-        letter, written_ms = item.letter, item.record.timestamp_ms
-        if (reason := self._origins.mismatch(letter, written_ms, original)) or original is None:
-            if letter.value is None:
-                item.problem = (
-                    f"it has no value, and {reason if letter.topic else 'no header names its origin'}"
-                )
-            item.lost_headers = letter.lacks_headers
-            item.facts += ["unrestored"] * (self._prefer == "origin")
-            item.facts += ["uncompared"] * (letter[:2] in self._origins.unavailable)
-            return
-        item.original, item.is_from_origin = original, letter.value is None
-        item.copy = Copy(
-            original.key if item.is_from_origin or letter.lacks_headers else letter.key,
-            original.value if item.is_from_origin else letter.value,
-            original.headers if letter.lacks_headers else letter.headers,
-        )
-        if (
-            item.is_from_origin
-            and letter.lacks_headers
-            and original.timestamp_ms > written_ms + CLOCK_SKEW_MS
-        ):
-            item.facts.append("newer_origin")
-        record = Copy(original.key, original.value, original.headers)
-        if item.copy[:2] != record[:2] or set(item.copy.headers) != set(record.headers):
-            item.copy = record if self._prefer == "origin" else item.copy
-            item.facts.append("restored" if self._prefer == "origin" else "differs")
-
-    def _hold_superseded(self, items: Sequence[Item]) -> Iterator[list[Item]]:
-        keyed = [one for one in items if one.copy.key is not None]
-        compacted = [one for one in keyed if "compact" in self._policy(one) and not self._is_repeat(one)]
-        letters = [
-            one.letter._replace(key=(one.original or one.copy).key, value=one.copy.value) for one in compacted
-        ]
-        for _ in self._origins.scan(letters):
-            yield []
-        for one, letter in zip(compacted, letters, strict=True):
-            if letter.topic in self._origins.denied:
-                one.facts.append("unchecked")
-            elif self._origins.is_superseded(letter):
-                one.facts.append("overwrites" if self._superseded else "superseded")
-        for one in keyed:
-            one.facts += ["unchecked"] * (self._policy(one) == "unknown")
-
-    def _is_repeat(self, item: Item, among: SentRecords | None = None) -> bool:
-        return (among or self._sent).has(item.letter, item.record.timestamp_ms, item.original)
+    def _decide(self, evidence: Evidence) -> Item:
+        return decide(evidence, self._choices, self._copies.fingerprints)
 
     def _send(
-        self, items: Sequence[Item], progress: PartitionProgress, marked: dict[str, int], start: int
+        self,
+        chunk: Sequence[Evidence],
+        items: list[Item],
+        progress: PartitionProgress,
+        marked: dict[str, int],
+        start: int,
     ) -> None:
         """Send the items and save the progress. `marked` has the offset up to which each route is done."""
         if not items:
@@ -408,11 +338,13 @@ class Redrive:
         if ready := [one for one in items if one.is_done]:
             routes = {one.route for one in ready}
             self._store.check_alone()
+            if progress.unsure_since_ms is None or not progress.unsure.routes:
+                progress.unsure_since_ms = _now_ms()
             for route in routes:
                 progress.unsure.add(route, span.start, span.stop)
             self._store.save(partition, span.start, progress)
             self.in_flight = partition, _span(ready)
-            self._deliver(ready)
+            self._deliver(chunk, items)
             for route in routes:
                 progress.unsure.clear(route, span)
                 own = [one for one in items if one.route == route]
@@ -426,34 +358,33 @@ class Redrive:
         known = (one for one in items if one.destination in self._obstacles)  # which bounds `marked`
         marked.update((one.route, span.stop) for one in known)
 
-    def _deliver(self, items: Sequence[Item], *, is_preview: bool = False) -> None:
-        """Send each record once. A further letter about it waits for the first, which may be refused."""
-        waiting = [one for one in items if one.is_done]
+    def _deliver(self, chunk: Sequence[Evidence], items: list[Item], *, is_preview: bool = False) -> None:
+        """Send the items. One that repeats another is decided again after the first, which may be refused."""
+        waiting = [at for at, item in enumerate(items) if item.is_sent]
         while waiting:
-            first, later, among = [], [], SentRecords()
-            for one in waiting:
-                if self._is_repeat(one):
-                    one.facts = ["same_record"]
-                    self._sent.add(one.letter, one.record.timestamp_ms)
-                elif self._is_repeat(one, among):
-                    later.append(one)
+            first, later, seen = [], [], set()
+            for at in waiting:
+                if items[at].fingerprint and items[at].fingerprint in seen:
+                    later.append(at)
                 else:
-                    first.append(one)
-                    among.add(one.letter, one.record.timestamp_ms)
-                    one.facts += ["untracked"] * self._sent.is_full
+                    first.append(items[at])
+                    seen.add(items[at].fingerprint)
             if not is_preview:
                 self._write(first)
-            for one in first:
-                if not one.problem:
-                    self._sent.add(one.letter, one.record.timestamp_ms)
-            waiting = later
+            for item in first:
+                if not item.problem:
+                    self._copies.add(item)
+            for at in later:
+                items[at] = self._decide(chunk[at])
+            waiting = [at for at in later if items[at].is_sent]
 
     def _write(self, items: Sequence[Item]) -> None:
         batches: dict[tuple[str, int], list[Item]] = {}
         for one in items:
             if (topic := one.destination) not in self._senders:
                 self._senders[topic] = Sender(self._cluster, topic, self._partitioner)
-            preferred = one.letter.partition if topic == one.letter.topic else None
+            is_in_place = topic == one.letter.topic and "key" not in one.letter.edited
+            preferred = one.letter.partition if is_in_place else None
             partition = self._senders[topic].partition_for(one.copy.key, preferred, one.record.partition)
             batches.setdefault((topic, partition), []).append(one)
         for (topic, partition), batch in batches.items():
@@ -462,11 +393,14 @@ class Redrive:
                 if isinstance(result, BrokerError):
                     one.problem = f"{topic} refuses it: {error_name(result.code)}"
 
-    def _count(self, items: Sequence[Item], unsure: Sequence[Item]) -> None:
+    def _count(self, chunk: Sequence[Evidence], items: Sequence[Item]) -> None:
         tally = self.tally
         for one in items:
             if one.problem:
                 tally.failed[one.problem] += 1
+                continue
+            if one.has_arrived:
+                tally.sent_before += 1
                 continue
             tally.facts.update(one.facts if one.is_done else ["superseded"])
             if (name := one.letter.exception) and (
@@ -479,9 +413,15 @@ class Redrive:
             tally.from_origin += one.is_from_origin
             tally.lost_headers += one.lost_headers
             tally.returned += any(name == LETTER_HEADER for name, _ in one.copy.headers)
-        if unsure := [one for one in unsure if one.is_sent]:
+        if unsure := [
+            item for item, known in zip(items, chunk, strict=True) if known.is_unsure and item.is_sent
+        ]:
             partition, span = unsure[0].record.partition, _span(unsure)
             tally.twice[partition] = range(tally.twice.get(partition, span).start, span.stop)
+
+
+def _now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def _span(items: Sequence[Item]) -> range:
@@ -501,7 +441,7 @@ def prepare_letter(
         for items in redrive.run(is_preview=True):
             if time.monotonic() > deadline_s:
                 raise ClientError("checking the letter takes too long; use the command line")
-            if not items or "same_record" in items[0].facts:
+            if not items or (items[0].is_done and not items[0].is_sent):
                 continue
             if items[0].problem:
                 raise ClientError(items[0].problem)

@@ -4,8 +4,8 @@ The cluster holds it, so the console can continue what the command line began. R
 each route, `ORIGIN[>DESTINATION][#EXCEPTION]`, and cover only the letters that the route selects. They
 therefore stay few when the letters of a missing topic or of another exception alternate with others.
 
-Release 0.6.0 recognised fewer writers, so its routes select other letters. They get the prefix `~` when they
-are loaded, and keep their meaning.
+Releases 0.6.0 and 0.7.0 recognised fewer writers, so their routes select other letters. They get the prefixes
+`~` and `^` when they are loaded, and keep their meaning.
 """
 
 import base64
@@ -26,6 +26,8 @@ from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter
 from barnabas.client.errors import BrokerError, ClientError
 
+_VERSION: Final = 3
+_PREFIX_OF_VERSION: Final = {1: "~", 2: "^", _VERSION: ""}
 _HOLES_MAX: Final = 1000
 _PLAIN_CHARS_MAX: Final = 1000
 """Longer JSON is compressed, because `offset.metadata.max.bytes` is 4,096 by default."""
@@ -37,7 +39,7 @@ def route_of(origin: str, to: str = "", exception: str = "") -> str:
 
 def route_parts(route: str) -> tuple[str, str, str]:
     """Return a route's origin, destination and exception."""
-    topics, _, exception = route.removeprefix("~").partition("#")
+    topics, _, exception = route.lstrip("~^").partition("#")
     origin, _, to = topics.partition(">")
     return origin, to or origin, exception
 
@@ -59,13 +61,15 @@ class Ranges:
 
     def destinations(self, letter: Letter, offset: int) -> set[str]:
         """Return the destinations of the routes that cover the letter at `offset`."""
-        prefixes = letter.topic, f"~{letter.older_topic}"
+        previous = letter.topic if letter.previous_topic is None else letter.previous_topic
+        read_as = {"~": letter.older_topic, "^": previous}
+        prefixes = letter.topic, f"~{letter.older_topic}", f"^{previous}"
         found = set()
         for route in self.routes:
             if route.startswith(prefixes) and self.has(route, offset):
                 origin, to, exception = route_parts(route)
                 is_selected = not exception or exception in letter.exception_names
-                if is_selected and origin == (letter.older_topic if route[:1] == "~" else letter.topic):
+                if is_selected and origin == read_as.get(route[:1], letter.topic):
                     found.add(to)
         return found
 
@@ -100,7 +104,10 @@ class Ranges:
 
     @classmethod
     def from_steps(cls, steps: Mapping[str, Iterable[int]], prefix: str = "") -> "Ranges":
-        bounds = {prefix + route: list(accumulate(map(int, one))) for route, one in steps.items()}
+        bounds = {
+            route if route.startswith(("~", "^")) else prefix + route: list(accumulate(map(int, one)))
+            for route, one in steps.items()
+        }
         return cls({route: list(zip(one[::2], one[1::2], strict=True)) for route, one in bounds.items()})
 
 
@@ -110,10 +117,18 @@ class PartitionProgress:
 
     Attributes:
         unsure: letters whose sending began, but was not recorded as finished.
+        unsure_since_ms: a copy of an unsure letter with this timestamp or a later one shows that it was sent.
     """
 
     sent: Ranges = field(default_factory=Ranges)
     unsure: Ranges = field(default_factory=Ranges)
+    unsure_since_ms: int | None = None
+
+    def forget_before(self, offset: int) -> None:
+        """Drop the ranges of deleted letters, whose gaps would otherwise count for ever."""
+        for ranges in (self.sent, self.unsure):
+            for route in list(ranges.routes):
+                ranges.remove(route, 0, offset)
 
     def mark_sent(self, route: str, span: range, failed: Iterable[int]) -> bool:
         """Record that a route's letters in `span` were sent, except the `failed` offsets.
@@ -146,6 +161,10 @@ class ProgressStore:
         self._writer = secrets.token_hex(4)
         self._stored = self._fetch()
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._stored
+
     def _fetch(self) -> dict[int, str]:
         try:
             found = groups.committed_with_metadata(self._cluster, self._group)
@@ -164,8 +183,9 @@ class ProgressStore:
             document = json.loads(text if text.startswith("{") else zlib.decompress(base64.b85decode(text)))
             if document["topic_id"] != self._topic_id:  # a commit can arrive after its topic was recreated
                 return PartitionProgress()
-            old = "~" * ("version" not in document)
-            return PartitionProgress(*(Ranges.from_steps(document[name], old) for name in ("sent", "unsure")))
+            prefix, since_ms = _PREFIX_OF_VERSION[document.get("version", 1)], document.get("since_ms")
+            sent, unsure = (Ranges.from_steps(document[name], prefix) for name in ("sent", "unsure"))
+            return PartitionProgress(sent, unsure, None if since_ms is None else int(since_ms))
         except (
             ValueError,
             LookupError,
@@ -194,11 +214,12 @@ class ProgressStore:
 
     def save(self, partition: int, position: int, progress: PartitionProgress) -> None:
         document = {
-            "version": 2,
+            "version": _VERSION,
             "writer": self._writer,
             "topic_id": self._topic_id,
             "sent": progress.sent.steps(),
             "unsure": progress.unsure.steps(),
+            "since_ms": progress.unsure_since_ms,
         }
         text = json.dumps(document, separators=(",", ":"))
         if len(text) > _PLAIN_CHARS_MAX:

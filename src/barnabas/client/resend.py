@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.dead_letters import parse_letter
+from barnabas.client.dead_letters import EDITED_HEADER, parse_letter
 from barnabas.client.errors import BrokerError
 from barnabas.client.partitioner import partition_of
 from barnabas.client.producer import DEFAULT_BATCH_BYTES, Headers, Producer
@@ -88,6 +88,17 @@ class Sender:
         self._base_offset = base_offset
 
 
+def with_edits_named(record: ConsumedRecord, copy: Copy, topic: str) -> Copy:
+    """If `copy` is a corrected dead letter, name its changes, so that no redrive undoes them."""
+    old = parse_letter(record)
+    new = parse_letter(record._replace(key=copy.key, value=copy.value, headers=tuple(copy.headers)))
+    edited = {part for part in Copy._fields if getattr(old, part) != getattr(new, part)}
+    if not edited or not new.topic or topic in (old.topic, new.topic):
+        return copy
+    kept = [header for header in copy.headers if header[0] != EDITED_HEADER]
+    return copy._replace(headers=[*kept, (EDITED_HEADER, ",".join(sorted(edited | old.edited)).encode())])
+
+
 def resend(
     cluster: Cluster,
     record: ConsumedRecord,
@@ -109,7 +120,7 @@ def resend(
         preferred = known.get(topic) if copy.key == record.key else None
         partition = sender.partition_for(copy.key, preferred, record.partition)
     cluster.leader_of(topic, partition)
-    [result] = sender.send(partition, [copy])
+    [result] = sender.send(partition, [with_edits_named(record, copy, topic)])
     if isinstance(result, BrokerError):
         raise result
     return partition, result

@@ -323,6 +323,8 @@ NAMES: dict[str, dict[str, str]] = {
     "cli.explain.output": {"": "answer_lines=response_lines"},
     "client.cluster": {"": "Answer=Result Patience=Backoff"},
     "client.groups": {"": "Answer=Result"},
+    "client.origins": {".client.redrive_decision": "CLOCK_SKEW_MS", ".compat.redrive": "SentRecords"},
+    "client.redrive": {".client.redrive_decision": "RECORD_HEADER"},
     "client.transactions": {"": "Answer=Result"},
     "diagnostics.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
     "diagnostics.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
@@ -546,6 +548,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         }
     },
     "testing.processes": {"NodeProcess": {".compat.testing": "send_signal"}},
+    "client.origins": {"Origins": {".compat.redrive": "is_superseded mismatch scan"}},
     "client.cluster": {"Retry": {"": "patience=backoff"}},
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},
     "offline.doctor.producers": {"ProducerTracker": {"": "lost_some=mark_uncertain"}},

@@ -16,6 +16,8 @@ import org.springframework.util.backoff.FixedBackOff;
 public class OrderService {
   public record Order(int id, String item) {}
 
+  public record Parcel(int id, String item, boolean express) {}
+
   private final KafkaTemplate<Object, Object> template;
   private final boolean isRepaired;
 
@@ -31,20 +33,23 @@ public class OrderService {
 
   @KafkaListener(groupId = "billing", topics = "orders")
   void bill(ConsumerRecord<String, Order> record) {
-    handle("billing", record);
+    handle("billing", record, record.value().item());
   }
 
-  @KafkaListener(groupId = "shipping", topics = "orders")
-  void ship(ConsumerRecord<String, Order> record) {
-    handle("shipping", record);
+  @KafkaListener(
+      groupId = "shipping",
+      topics = "orders",
+      properties = "spring.json.value.default.type=OrderService$Parcel")
+  void ship(ConsumerRecord<String, Parcel> record) {
+    handle("shipping", record, record.value().item());
   }
 
-  private void handle(String group, ConsumerRecord<String, Order> record) {
+  private void handle(String group, ConsumerRecord<String, ?> record, String item) {
     if (!isRepaired) {
       throw new IllegalStateException("no stock service", new SocketTimeoutException("read timed out"));
     }
     String first = new String(record.headers().lastHeader("barnabas.redrive.record").value());
-    template.send("handled", group + " " + record.value().item() + " " + first);
+    template.send("handled", group + " " + item + " " + first);
   }
 
   public static void main(String[] arguments) {

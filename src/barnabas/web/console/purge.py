@@ -2,6 +2,8 @@
 
 from barnabas.client import purge
 from barnabas.client.selection import user_topic
+from barnabas.client.unsent_letters import count_unsent
+from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import plan_text, planned, selection
 from barnabas.web.console.visit import InputError, Row, Visit, url
 
@@ -16,7 +18,9 @@ def preview_purge(visit: Visit) -> Row:
     rows = [
         {"partition": key, "first": one[0], "last": one[-1], "count": len(one)} for key, one in spans.items()
     ]
+    unsent = count_unsent(visit.cluster, info.name, spans, visit.text("group"), TIMEOUT_S) if spans else None
     return {
+        "warnings": unsent.warnings() if unsent else [],
         "spans": visit.table("spans", rows, "partition"),
         "count": sum(map(len, spans.values())),
         "plan": plan_text(info, spans),

@@ -208,12 +208,14 @@ def _status(visit: Visit, record: ConsumedRecord, letter: Letter) -> str:
     with suppress(ClientError):
         store = ProgressStore(visit.cluster, record.topic, visit.text("group", default_group(record.topic)))
         progress = store.load(record.partition)
-        for text, ranges in (("Sent", progress.sent), ("Possibly sent", progress.unsure)):
-            if topics := ranges.destinations(letter, record.offset):
-                return f"{text} to {', '.join(sorted(topics))}"
+        if topics := progress.sent.destinations(letter, record.offset):
+            return f"Sent to {', '.join(sorted(topics))}"
+        unsure = progress.unsure.destinations(letter, record.offset)
         with suppress(ClientError):
-            _, warnings = prepare_letter(visit.cluster, record, _STATUS_S, group=visit.text("group"))
+            group = visit.text("group")
+            _, warnings = prepare_letter(visit.cluster, record, _STATUS_S, group=group, prefer="origin")
             if SENT_BEFORE in warnings:
-                return f"Sent to {letter.topic}, by another letter about the same record"
-        return "Not sent"
+                how = "" if unsure else ", by another letter about the same record"
+                return f"Sent to {letter.topic}{how}"
+        return f"Possibly sent to {', '.join(sorted(unsure))}" if unsure else "Not sent"
     return "Unknown, because the progress group cannot be read"

@@ -35,7 +35,7 @@ def preview(visit: Visit) -> Row:
     for items in redrive.run(is_preview=True):
         for one in items:
             rows = failures if one.problem else letters if one.is_sent else left_out
-            if len(rows) < LETTERS_SHOWN:
+            if len(rows) < LETTERS_SHOWN and not one.has_arrived:
                 rows.append(letter_row(one))
         if time.monotonic() > deadline_s:
             break

@@ -11,7 +11,8 @@ from typing import Literal
 
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
-from barnabas.client.redrive import Item, Redrive, Tally
+from barnabas.client.redrive import Redrive, Tally
+from barnabas.client.redrive_decision import Item
 
 LETTERS_SHOWN = 25
 _RUNNING_MAX = 4
@@ -30,6 +31,7 @@ def letter_row(item: Item) -> dict[str, object]:
         "error": letter.error[:200],
         "facts": item.facts,
         "problem": item.problem,
+        "report": item.report,
     }
 
 
@@ -46,6 +48,7 @@ class Job:
         self.must_stop = False
         self.tally = Tally()
         self.failures: list[dict[str, object]] = []
+        self.reported: list[dict[str, object]] = []
         self.reason = ""
         self.in_flight: tuple[int, range] | None = None
 
@@ -57,6 +60,8 @@ class Job:
                     self.tally = deepcopy(redrive.tally)
                     failures = [letter_row(one) for one in items if one.problem]
                     self.failures = (self.failures + failures)[:LETTERS_SHOWN]
+                    reported = [letter_row(item) for item in items if item.report and not item.problem]
+                    self.reported = (self.reported + reported)[:LETTERS_SHOWN]
                     if self.must_stop or not has_session():
                         break
             state = "finished" if redrive.tally.offsets == self.offsets else "stopped"
