@@ -36,7 +36,7 @@ def test_each_action_needs_its_acl(tmp_path):
         assert "needs Read and DescribeConfigs" in ann("/redrive?topic=dlq")[1]
         for path, expected in (
             ("/redrive?topic=dlq", "1 sent, 2 not"),
-            ("/redrive?topic=dlq&to=open", "2 sent, 1 not"),
+            ("/redrive?topic=dlq&to=open&again=1", "2 sent, 1 not"),
         ):
             assert ann(path, form_of(ann, path))[0] == 303
             wait_until(lambda: ">finished<" in ann("/redrive-progress?topic=dlq")[1], "the redrive")
