@@ -172,7 +172,7 @@ def test_a_compose_service_for_another_image_works_unchanged(buildah, container,
         host = network.add(1)
         (tmp_path / "hosts").write_text(f"127.0.0.1 localhost\n{host} kafka\n")
         run = [*network.prefix(1), *buildah, "run", "--hostname=kafka", f"--volume={tmp_path}:/test"]
-        run.append(f"--volume={tmp_path}/hosts:/etc/hosts")
+        run += ["--no-hosts", f"--volume={tmp_path}/hosts:/etc/hosts"]
 
         def client(settings, script):
             variables = [
