@@ -172,6 +172,46 @@ def test_the_progress_of_release_0_7_0_covers_only_the_writers_that_it_knew(kafk
     assert values(kafka, origin) == [b"0", b"4"]
 
 
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_purge_keeps_what_release_0_7_0_may_have_marked_without_sending(kafka, topic, version):
+    origin, dlq = topic(), topic()
+    for group in "abc":
+        kafka.produce(dlq, group, headers=spring_report(origin, 0, 50, 5, group))
+    with client(kafka) as cluster:  # 0.6.0 sent a and b, but 0.7.0 only a
+        topic_id = uuid_text(cluster.topic(dlq).topic_id)
+        progress = {"version": version, "topic_id": topic_id, "sent": {origin: [0, 2]}, "unsure": {}}
+        commit_offsets(cluster, f"barnabas-redrive-{dlq}", {(dlq, 0): 2}, metadata=json.dumps(progress))
+    output = run(kafka, f"redrive {dlq} --yes --purge").stdout
+    assert values(kafka, origin) == [b"c"]
+    if version == 2:
+        assert values(kafka, dlq) == [b"a", b"b", b"c"]
+        assert "from offset 0 on, as release 0.7.0" in output
+        assert "may not have been sent: 2." in run(kafka, f"topics purge {dlq} --dry-run").stderr
+        assert redrive(kafka, f"{dlq} --again --purge")["sent"] == {origin: 3}
+    assert values(kafka, dlq) == []
+
+
+def test_a_purge_keeps_a_letter_without_an_origin_after_a_trial(kafka, topic):
+    trial, real, dlq = topic(), topic(), topic()
+    kafka.produce(dlq, "a")
+    redrive(kafka, f"{dlq} --to {trial}")
+    assert redrive(kafka, f"{dlq} --purge", code=1)["purged"] == []
+    redrive(kafka, f"{dlq} --origin ? --to {real} --purge")
+    assert (values(kafka, real), values(kafka, dlq)) == ([b"a"], [])
+
+
+def test_a_purge_keeps_a_letter_that_an_unconfirmed_record_has_just_replaced(kafka, topic):
+    origin, dlq = topic(), topic()
+    kafka.produce(origin, "payment 3", "payment 7")
+    for offset, value in enumerate(["payment 3", "payment 4"]):
+        kafka.produce(dlq, value, headers=text_headers(origin, 0, offset, QUARKUS))
+    for option in ("--dry-run", "--yes"):
+        done = run(kafka, f"redrive {dlq} --prefer origin --purge -o json {option}")
+        assert json.loads(done.stdout)["purged"] == [{"partition": 0, "first_offset": 0, "last_offset": 0}]
+        assert "from offset 1 on, as another record" in done.stderr
+    assert values(kafka, dlq) == [b"payment 4"]
+
+
 def test_the_released_methods_of_origins_still_judge_a_letter(kafka, topic):
     origin, dlq = topic(), topic()
     kafka.produce(origin, "old", "new", key="k")

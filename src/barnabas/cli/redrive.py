@@ -164,6 +164,7 @@ class _Deletion:
     group: str
     to: str
     spans: dict[int, range] = field(default_factory=dict)
+    reasons: dict[int, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         purge.check_policy(self.cluster, self.topic)
@@ -172,33 +173,42 @@ class _Deletion:
     def offsets(self) -> int:
         return sum(map(len, self.spans.values()))
 
-    def plan(self, done: set[tuple[int, int]]) -> None:
-        self.spans = sent_spans(
-            self.cluster, self.topic, self.selected, group=self.group, to=self.to, done=done
+    def plan(self, tally: Tally, done: set[tuple[int, int]]) -> None:
+        self.spans, self.reasons = sent_spans(
+            self.cluster,
+            self.topic,
+            self.selected,
+            group=self.group,
+            to=self.to,
+            done=done,
+            unverified=tally.first_unverified,
         )
 
     def execute(self, topic_id: bytes, tally: Tally) -> None:
         if tally.unrecorded:  # the next redrive needs the sent letters to recognise their copies
-            self.spans = {}
+            self.spans, self.reasons = {}, {}
             print_warnings(["Nothing is purged while too many letters are unsent to record the progress."])
             return
-        self.plan(set())
+        self.plan(tally, set())
         ends = {partition: span.stop for partition, span in self.spans.items() if span}
         purge.purge(self.cluster, self.topic, topic_id, self.topic, ends)
 
-    def lines(self, *, is_preview: bool) -> list[str]:
-        return [f"{'To be purged' if is_preview else 'Purged'}: {counted(self.offsets, 'offset')}."] + [
-            f"Partition {partition} keeps its letters from offset {span.stop} on, as that one is unsent."
-            for partition, span in self.spans.items()
-            if span.stop < self.selected[partition].stop
+    def kept_lines(self) -> list[str]:
+        return [
+            f"Partition {partition} keeps its letters from offset {self.spans[partition].stop} on, as {why}."
+            for partition, why in self.reasons.items()
         ]
+
+    def lines(self, *, is_preview: bool) -> list[str]:
+        verb = "To be purged" if is_preview else "Purged"
+        return [f"{verb}: {counted(self.offsets, 'offset')}.", *self.kept_lines()]
 
 
 def _preview(redrive: Redrive, deletion: _Deletion | None, output: str, *, names_letters: bool) -> Tally:
     done: set[tuple[int, int]] = set()
     tally = _run(redrive, is_preview=True, names_letters=names_letters, done=done if deletion else None)
     if deletion is not None:
-        deletion.plan(done)
+        deletion.plan(tally, done)
     _report(tally, deletion, output, is_preview=True)
     return tally
 
@@ -241,6 +251,7 @@ def _report(tally: Tally, deletion: _Deletion | None, output: str, *, is_preview
         document |= {"exceptions": tally.exceptions} | {name: tally.facts[name] for name in FACTS}
         if deletion is not None:
             document["purged"] = _spans_json(deletion.spans)
+            print_warnings(deletion.kept_lines())
         print_json(document | {name: getattr(tally, name) for name in counts})
         return
     number = Column(heading="Letters", number=True)

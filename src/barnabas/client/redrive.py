@@ -52,6 +52,7 @@ class Tally:
         unselected: letters of another origin or exception.
         unrecorded: letters that were sent, but are recorded as unsure for lack of room.
         twice: partition -> the span of the sent letters that an interrupted redrive may have sent too.
+        first_unverified: partition -> the offset of its first letter with the fact "unverified".
     """
 
     offsets: int = 0
@@ -66,6 +67,7 @@ class Tally:
     facts: Counter[str] = field(default_factory=Counter)
     exceptions: Counter[str] = field(default_factory=Counter)
     unselected: int = 0
+    first_unverified: dict[int, int] = field(default_factory=dict)
 
     def warnings(self) -> list[str]:
         lines = [f"{text}: {self.facts[name]:,}." for name, text in FACTS.items() if self.facts[name]]
@@ -403,6 +405,8 @@ class Redrive:
                 tally.sent_before += 1
                 continue
             tally.facts.update(one.facts if one.is_done else ["superseded"])
+            if one.is_done and "unverified" in one.facts:
+                tally.first_unverified.setdefault(one.record.partition, one.record.offset)
             if (name := one.letter.exception) and (
                 name in tally.exceptions or len(tally.exceptions) < _NAMES_MAX
             ):

@@ -124,6 +124,12 @@ class PartitionProgress:
     unsure: Ranges = field(default_factory=Ranges)
     unsure_since_ms: int | None = None
 
+    @property
+    def unproven(self) -> Ranges:
+        """The sent ranges of release 0.7.0, which also marked letters whose bytes it had not sent."""
+        prefix = _PREFIX_OF_VERSION[2]
+        return Ranges({route: pairs for route, pairs in self.sent.routes.items() if route.startswith(prefix)})
+
     def forget_before(self, offset: int) -> None:
         """Drop the ranges of deleted letters, whose gaps would otherwise count for ever."""
         for ranges in (self.sent, self.unsure):

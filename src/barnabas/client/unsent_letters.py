@@ -17,13 +17,16 @@ from barnabas.client.redrive_progress import ProgressStore, Ranges, default_grou
 from barnabas.client.selection import Selection, read_offsets
 
 _SAMPLED_PARTITIONS = 8
+_UNVERIFIED = "another record may have been sent for that one; check it, because the next --purge deletes it"
+_UNPROVEN = "release 0.7.0 may have marked that one without sending it; use --again or `topics purge`"
 
 
 def _covers(ranges: Ranges, record: ConsumedRecord, to: str = "") -> bool:
     """Whether a letter went to its origin or to `to`. A copy in another topic may have been a trial."""
+    if not ranges.routes:
+        return False
     letter = parse_letter(record)
-    destinations = ranges.destinations(letter, record.offset)
-    return bool(destinations & {letter.topic, to} if letter.topic else destinations)
+    return bool(ranges.destinations(letter, record.offset) & {letter.topic, to})
 
 
 def sent_spans(
@@ -34,21 +37,33 @@ def sent_spans(
     group: str,
     to: str,
     done: Container[tuple[int, int]],
-) -> dict[int, range]:
-    """Return each partition's offsets before its first unsent letter and the end of its span.
+    unverified: Mapping[int, int],
+) -> tuple[dict[int, range], dict[int, str]]:
+    """Return each partition's offsets before its first letter that must stay, and why that one must.
 
     Args:
         done: the partition and offset of further letters that count as sent, for a preview.
+        unverified: partition -> the first letter for which an unconfirmed record was sent.
     """
-    store, found = ProgressStore(cluster, topic, group or default_group(topic)), {}
+    store = ProgressStore(cluster, topic, group or default_group(topic))
+    found, reasons = {}, {}
     for partition, held in Selection(partitions=list(spans)).spans(cluster, topic).items():
-        sent, span = store.load(partition).sent, range(held.start, spans[partition].stop)
+        progress, span = store.load(partition), range(held.start, spans[partition].stop)
+        unproven = progress.unproven
         for record in read_offsets(cluster, topic, partition, span, read_committed=True):
-            if record[1:3] not in done and not _covers(sent, record, to):
+            if record.offset == unverified.get(partition):
+                reasons[partition] = _UNVERIFIED
+            elif record[1:3] in done:
+                continue
+            elif _covers(unproven, record, to):
+                reasons[partition] = _UNPROVEN
+            elif not _covers(progress.sent, record, to):
+                reasons[partition] = "that one is unsent"
+            if partition in reasons:
                 span = range(span.start, record.offset)
                 break
         found[partition] = span
-    return found
+    return found, reasons
 
 
 @dataclass(slots=True)
@@ -92,12 +107,13 @@ def count_unsent(
         unsent = Unsent()
         for partition, span in spans.items():
             progress = store.load(partition)
+            unproven = progress.unproven
             for record in _unaborted(cluster, topic, partition, span):
                 if time.monotonic() > deadline_s:
                     raise ClientError("that takes too long; use the command line")
                 if _covers(progress.sent, record):
-                    continue
-                if _covers(progress.unsure, record):
+                    unsent.unsure += _covers(unproven, record)
+                elif _covers(progress.unsure, record):
                     unsent.unsure += 1
                 else:
                     unsent.letters += 1
