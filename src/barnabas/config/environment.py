@@ -111,6 +111,10 @@ class Environment:
                 layer[name] = (text, SettingSource(variable))
         return bitnami, found
 
+    def mounted_config_dir(self) -> str:
+        """Return the folder that the user chose for Bitnami's mounted files, or ""."""
+        return self._take("KAFKA_MOUNTED_CONF_DIR")
+
     def cluster_id(self) -> str | None:
         """Return the cluster id in the environment, if any, to format empty log directories with."""
         for variable in ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"):
@@ -148,7 +152,7 @@ class Environment:
             return {}
         kind = self._take_or_read("KAFKA_TLS_TYPE").upper() or "JKS"
         password = self._take_or_read("KAFKA_CERTIFICATE_PASSWORD")
-        certs = f"{self._take('KAFKA_MOUNTED_CONF_DIR') or '/bitnami/kafka/config'}/certs"
+        certs = f"{self.mounted_config_dir() or '/bitnami/kafka/config'}/certs"
         if not os.path.isdir(certs):
             certs = "/opt/bitnami/kafka/config/certs"
         found = {"ssl.client.auth": "required", "ssl.key.password": password}

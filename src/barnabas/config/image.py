@@ -6,6 +6,7 @@ image looks for them, so those paths are used too.
 
 import logging
 import os
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -26,6 +27,8 @@ _CONFIG_DIRS: Final = (
     "/opt/bitnami/kafka/config",
     "/opt/kafka/config",
     "/etc/kafka",
+    "/etc/kafka/docker",
+    "/etc/barnabas",
 )
 _DATA_DIR_OF_MOUNT: Final = {
     "/var/lib/kafka/data": "/var/lib/kafka/data",
@@ -36,13 +39,21 @@ _DATA_DIR_OF_MOUNT: Final = {
 }
 
 
-def mounted_files(read_text: ReadText) -> list[str]:
-    """Return the mounted server.properties files, the one that wins last."""
-    paths = (f"{folder}/server.properties" for folder in reversed(_CONFIG_DIRS))
-    found = [path for path in paths if _may_exist(path, read_text)]
-    for path in found:
-        _log.info("reading the settings in %s", path)
-    return found
+def settings_files(given: Sequence[str], chosen_dir: str, read_text: ReadText) -> Sequence[str]:
+    """Return the `given` files, or else the mounted server.properties files, the one that wins last."""
+    found = []
+    for folder in reversed(dict.fromkeys(filter(None, (chosen_dir, *_CONFIG_DIRS)))):
+        # Kafka 3 has a file for each mode, so a copy of its whole folder holds one that is not in use.
+        paths = (f"{folder}/server.properties", f"{folder}/kraft/server.properties")
+        present = [path for path in paths if _may_exist(path, read_text)]
+        found += present[:1]
+        read = [os.path.abspath(path) for path in given] or present[:1]
+        for path in present:
+            if path in read:
+                _log.info("reading the settings in %s", path)
+            else:
+                _log.warning("%s is ignored, with any security settings: %s is read instead", path, read[-1])
+    return given or found
 
 
 def _may_exist(path: str, read_text: ReadText) -> bool:

@@ -320,8 +320,8 @@ def load_settings(
     environ, read_text = environ or {}, read_text or read_text_file
     values: Values = {name: (text, BUILT_IN) for name, text in SHIPPED.items()}
     environment = Environment(environ, read_text)
-    if environment.is_image and not files:
-        files = image.mounted_files(read_text)
+    if environment.is_image:
+        files = image.settings_files(files, environment.mounted_config_dir(), read_text)
     from_files = [from_file(path, read_text, is_meant_as_key) for path in files]
     overridden = from_overrides(overrides)
     stronger = [*environment.layers(), overridden]

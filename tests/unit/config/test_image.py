@@ -11,7 +11,7 @@ MOUNTED = "/mnt/shared/config/server.properties"
 WARNING = "replaces a secured listener with an open one"
 
 
-def load(mounted=None, *, overrides=(), **variables):
+def load(mounted=None, *, files=(), overrides=(), **variables):
     def read_text(path):
         found = (mounted or {}).get(path, FileNotFoundError())
         if isinstance(found, OSError):
@@ -20,7 +20,7 @@ def load(mounted=None, *, overrides=(), **variables):
 
     environ = {"BARNABAS_IMAGE": "1"} | {f"KAFKA_{name}": text for name, text in variables.items()}
     return load_settings(
-        environ=environ, read_text=read_text, overrides=overrides, data_dir=("/own", BUILT_IN)
+        files=files, environ=environ, read_text=read_text, overrides=overrides, data_dir=("/own", BUILT_IN)
     )
 
 
@@ -52,6 +52,21 @@ def test_the_listeners_of_the_image_are_defaults(text, variables, bound, adverti
     assert ",".join(map(str, settings.listeners)) == bound
     assert ",".join(map(str, settings.advertised_listeners)) == advertised
     assert WARNING not in caplog.text
+
+
+@pytest.mark.parametrize("folder", ["/etc/kafka/docker", "/opt/kafka/config/kraft", "/etc/barnabas", "/mine"])
+def test_a_secured_file_applies_in_each_usual_folder(folder):
+    settings = load({f"{folder}/server.properties": SASL}, MOUNTED_CONF_DIR="/mine")
+    assert list(map(str, settings.listeners)) == ["SASL_PLAINTEXT://:9092"]
+
+
+def test_a_mounted_file_that_is_not_read_causes_a_warning(caplog):
+    load({MOUNTED: SASL}, files=[MOUNTED])
+    assert "is ignored" not in caplog.text
+    load({MOUNTED: SASL, "/tuning": ""}, files=["/tuning"])
+    assert f"{MOUNTED} is ignored, with any security settings" in caplog.text
+    load({"/etc/kafka/server.properties": "", "/etc/kafka/kraft/server.properties": SASL})
+    assert "kraft/server.properties is ignored" in caplog.text
 
 
 def test_an_unreadable_mounted_file_stops_startup():
