@@ -73,7 +73,10 @@ groups:
           summary: A transaction has blocked read_committed consumers for 20 minutes. Run `barnabas transactions list`.
 
       - alert: BarnabasConsumerStalled
-        expr: kafka_consumergroup_lag > 0 and changes(kafka_consumergroup_current_offset[5m]) == 0
+        # A transaction marker counts as lag in offsets, but not in seconds.
+        expr: >-
+          kafka_consumergroup_lag > 0 and changes(kafka_consumergroup_current_offset[5m]) == 0
+          unless barnabas_group_lag_seconds == 0
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -135,6 +135,36 @@ def test_the_unit_is_valid_and_restarts_after_a_clean_exit(tmp_path):
     assert unit.name not in done.stdout + done.stderr
 
 
+def run_guide(section, root, setup):
+    """Run a section of the guide on the files below `root`, without a broker. Return systemctl's verbs."""
+    page = (ROOT / "docs/guides/single-node.md").read_text()
+    script = re.search(f"(?s)## {section}\n.*?```sh\n(.*?)```", page)[1]
+    script = script.replace("/var/", "./var/").replace("-C / ", "-C . ")
+    stand_ins = "systemctl() { echo $1; }; barnabas() { :; }; runuser() { :; }"
+    line = ["bash", "-c", f"{stand_ins}\n{setup}\n{script}"]
+    return subprocess.run(line, cwd=root, stdout=subprocess.PIPE, text=True, check=False).stdout.split()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the guide uses GNU's tools")
+def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
+    for folder in ("var/lib/barnabas", "var/backups", "etc/barnabas"):
+        (tmp_path / folder).mkdir(parents=True)
+    data = tmp_path / "var/lib/barnabas/data"
+    data.write_bytes(bytes(100_000))
+    assert run_guide("Back up", tmp_path, "trap '' XFSZ; ulimit -f 20") == ["stop", "start"]
+    assert list(tmp_path.glob("var/backups/*")) == []
+    run_guide("Back up", tmp_path, "")
+    (backup,) = tmp_path.glob("var/backups/*.tar")
+    (tmp_path / "cut.tar").write_bytes(backup.read_bytes()[:50_000])
+    (tmp_path / "between.tar").write_bytes(backup.read_bytes()[:512])
+    data.write_bytes(b"newer")
+    for name in ("", "missing.tar", "cut.tar", "between.tar"):
+        assert run_guide("Restore", tmp_path, f"backup={name}") == []
+        assert data.read_bytes() == b"newer"
+    assert run_guide("Restore", tmp_path, f"backup=var/backups/{backup.name}") == ["stop", "start"]
+    assert data.read_bytes() == bytes(100_000)
+
+
 HEALTHY = {
     "up": "1x30",
     "process_start_time_seconds": "1x15 2x14",
@@ -185,6 +215,9 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
     documented = set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
     assert HEALTHY.keys() - documented <= {"up", "process_start_time_seconds"}
     cases = [case([], HEALTHY), *(case([name], HEALTHY | fault) for name, fault in FAULTS.items())]
+    stalled = HEALTHY | FAULTS["BarnabasConsumerStalled"]
+    cases.append(case([], stalled | {"barnabas_group_lag_seconds": "0x30"}))  # only a marker is left
+    cases.append(case(["BarnabasConsumerStalled"], stalled | {"barnabas_group_lag_seconds": "_x30"}))
     (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))
     config = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/single-node.md").read_text())[1]
     (tmp_path / "config.yml").write_text(config.replace("/etc/prometheus/barnabas-alerts.yml", str(RULES)))
