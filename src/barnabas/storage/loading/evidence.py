@@ -1,10 +1,12 @@
 """Collects the evidence for `verdict.judge`, from a log directory and from a partition's own files."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from barnabas.storage import log_notes
+from barnabas.base.errors import ApiError
+from barnabas.storage import batch_scan, log_notes
 from barnabas.storage.checkpoints import checkpoint_file, directory_checkpoints
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_config import LogConfig
@@ -128,12 +130,30 @@ def _was_deleting(evidence: Evidence, disk: Disk, path: str, names: Sequence[str
     before = next((one for one in reversed(notes) if one.next_base == first), None)
     if before is None:  # a power failure took its note, or Apache Kafka closed it
         is_noted = any(one.next_base > one.base_offset == max(deleted) for one in notes)
-        return not is_noted and not evidence.compacted and max(deleted) >= evidence.deleted_to
+        return (
+            not is_noted
+            and not evidence.compacted
+            and _reaches(disk, path, max(deleted), evidence.deleted_to)
+        )
     if before.base_offset not in deleted:
         return False
     sizes = [one.size for one in notes if one.next_base > one.base_offset == before.base_offset]
+    if evidence.noted_start is None and not evidence.compacted:
+        sizes = list(dict.fromkeys(sizes))  # a power failure during a rewrite of the notes repeats some
     renamed = file_stem(path, before.base_offset) + LOG_SUFFIX + DELETED_SUFFIX
     return len(sizes) == 1 or (disk.exists(renamed) and disk.size(renamed) not in sizes[:-1])
+
+
+def _reaches(disk: Disk, path: str, base_offset: int, start: int) -> bool:
+    """Whether a deleted segment has offsets from `start` on. DeleteRecords can put that in its middle."""
+    if base_offset >= start:
+        return True
+    renamed = file_stem(path, base_offset) + LOG_SUFFIX + DELETED_SUFFIX
+    if not disk.exists(renamed):
+        return False
+    with closing(disk.open_readonly(renamed)) as file, suppress(ApiError):
+        return any(head.last_offset >= start for head in batch_scan.read_heads(file, 0, file.size()))
+    return False
 
 
 def lost_segments(disk: Disk, path: str, names: Sequence[str]) -> list[int]:
