@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.errors import ApiError, DecodeError, ErrorCode
 from barnabas.base.retries import next_backoff
 from barnabas.client.errors import error_name
 from barnabas.cluster.channel import Channel, OnResponse
@@ -549,7 +549,10 @@ def _rest_of_dropped(log: Log, records: Any) -> bytes | None:
     end = log.log_end_offset
     if not records or len(records) < HEADER_BYTES or int.from_bytes(records[:8]) >= end:
         return None
-    header = parse_header(records)
+    try:
+        header = parse_header(records)
+    except DecodeError:
+        return None  # the append refuses it as corrupt
     is_sound = header.size_bytes <= len(records) and crc_matches(records, 0, header)
     if not is_sound or not replaces_lost_records(header) or header.last_offset < end:
         return None
