@@ -115,7 +115,7 @@ def world():
 
 def problems(world):
     local = SimpleNamespace(
-        services=world.services(1), reactor=SimpleNamespace(state=SimpleNamespace(name="running"))
+        tls={}, services=world.services(1), reactor=SimpleNamespace(state=SimpleNamespace(name="running"))
     )
     return health(local, {})["problems"]
 
