@@ -333,7 +333,7 @@ def test_the_commands_consume_and_manage_a_share_group(broker):
     assert consume("-n 1 --ack reject") == ["a"]
     assert consume("-n 3") == ["b", "c", "d"]
     assert consume("--idle-exit 0") == []
-    assert re.search(r"Start +End +Lag\njobs +0 +1 +4 +0\n", cli(broker, "groups describe crew"))
+    assert re.search(r"Start +End +Lag +Behind\njobs +0 +1 +4 +0 +0s\n", cli(broker, "groups describe crew"))
     cli(broker, "groups reset-offsets crew --topic jobs:0 --to-offset 2 --execute")
     assert consume("-n 2") == ["c", "d"]
     for line, text in (
