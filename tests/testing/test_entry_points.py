@@ -153,6 +153,8 @@ def test_the_python_tests_in_the_examples_folder_pass():
 
 def test_the_examples_of_the_manual_run(tmp_path):
     for page in (ROOT / "README.md", *ROOT.glob("docs/guides/testing*.md")):
+        if page.stem in ("testing-exploration", "testing-databases"):
+            continue  # they need a service, and run in tests/bugs
         blocks = re.findall(r"```python\n(.*?)```", page.read_text(), re.DOTALL)
         (tmp_path / f"test_{page.stem.replace('-', '_')}.py").write_text("\n".join(blocks))
     done = run_pytest(tmp_path)

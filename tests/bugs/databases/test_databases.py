@@ -2,12 +2,14 @@
 
 import re
 
+import psycopg2
 import pytest
 
 from barnabas.testing.exploration.planning import DEFAULT_KINDS
-from harness.postgres import running_postgres
+from harness.postgres import create_database, running_postgres
 from harness.toolchain import TESTS
 from tests.bugs.databases.services import BUGS, TWINS, run_test
+from tests.support.user_commands import run_pytest
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -101,3 +103,31 @@ def test_a_whole_exploration_reports_nothing_about_a_twin_or_a_missed_bug(name, 
     found = run_test(name, tmp_path, postgres, "--kafka-explore")
     assert (found.code, found.findings) == (0, []), found.output
     assert found.faults >= 15, found.output
+
+
+SHOP = """
+import os, psycopg2
+from confluent_kafka import Consumer
+group = {"group.id": "shop", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+consumer = Consumer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]} | group)
+consumer.subscribe(["orders"])
+database = psycopg2.connect(os.environ["DATABASE_URL"])
+while order := consumer.poll():
+    with database:
+        database.cursor().execute("INSERT INTO orders VALUES (%s)", [int(order.value())])
+    consumer.commit(order, asynchronous=False)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.interop
+def test_the_example_of_the_guide_finds_a_second_row(tmp_path, postgres):
+    url = create_database(postgres)
+    with psycopg2.connect(url) as database:
+        database.cursor().execute("CREATE TABLE orders (id int)")
+    page = (TESTS.parent / "docs/guides/testing-databases.md").read_text()
+    example = re.search(r"(?s)```python\n(.*?)```", page)[1]
+    (tmp_path / "test_shop.py").write_text(re.sub('"postgresql://.*"', repr(url), example))
+    (tmp_path / "shop.py").write_text(SHOP)
+    done = run_pytest(tmp_path, *exploring("crash", 1))
+    assert "takes effect twice. [duplicates]" in done.stdout, done.stdout
