@@ -19,6 +19,7 @@ from barnabas.cli.output import print_notice, warn_once
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import exiting_at_stop_signals, run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
+from barnabas.system.processes import split_command
 from barnabas.testing.exploration import page, shared_trial
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain
@@ -302,7 +303,7 @@ def _check_combinations(given: Mapping[str, Any]) -> None:
 
 def _service_command(text: str) -> list[str]:
     try:
-        words = shlex.split(text.replace("\\", "\\\\") if os.name == "nt" else text)
+        words = split_command(text)
     except ValueError as error:
         raise click.UsageError(f"--service: {error}") from None
     if not words:

@@ -67,6 +67,13 @@ def leave_group() -> None:
             os.setsid()
 
 
+def split_command(text: str) -> list[str]:
+    """Split a command at unquoted spaces, or raise ValueError. On Windows a backslash is part of a path."""
+    import shlex  # noqa: PLC0415
+
+    return shlex.split(text.replace("\\", "\\\\") if sys.platform == "win32" else text)
+
+
 def resolved(arguments: Sequence[str]) -> list[str]:
     """Return a command as a shell would find it. Windows by itself finds `npm.exe`, but not `npm.cmd`."""
     import shutil  # noqa: PLC0415
