@@ -235,6 +235,8 @@ def test_input_gets_more_partitions_before_output():
         ("hold_output*", NONE, "commit 1, store a1 b2 a3", True),
         ("hold_output:2,topic=audit", NONE, "commit 1, store a1 b2 a3", False),
         ("hold_output:6,topic=invoices", HOLD, "commit 1, fault, store a1 b2 a3", True),
+        ("hold_output*", LATE, "commit 1, fault, store a1 b2 a3", True),
+        ("hold_output:2,topic=audit", LATE, "commit 1, fault, store a1 b2 a3", False),
         (REFUSE, ALONE, "fault, refuse a1, commit 1", True),
         ("redelivery", REFUSE, "fault, refuse a1, read 0 3, commit 1", True),
         ("redelivery", REFUSE, "fault, refuse a1, commit 1", False),

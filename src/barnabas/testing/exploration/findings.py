@@ -5,12 +5,12 @@ from __future__ import annotations
 import textwrap
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.advice import CAUSES, assumption, fix
-from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.fault import NO_FAULT, Fault
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.properties.result import Verdict
 
@@ -142,7 +142,15 @@ def check_acceptance(text: str) -> str:
 def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
     """Return the acceptances that cover a finding."""
     causes = (verdict.cause, *verdict.broader)
-    return {text for text in accepted if (text in causes if text in CAUSES else fault.is_covered_by(text))}
+    faults = [fault]
+    if "early_commit" in causes and fault.method not in NO_FAULT.spec.variant_of and not verdict.calls:
+        # Any fault can show the early commit for which a hold or a refusal at its topic was accepted.
+        faults.append(replace(NO_FAULT, topic=verdict.subject))
+    return {
+        text
+        for text in accepted
+        if (text in causes if text in CAUSES else any(shown.is_covered_by(text) for shown in faults))
+    }
 
 
 def options(faults: Sequence[Fault]) -> str:
