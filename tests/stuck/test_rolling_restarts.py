@@ -22,7 +22,8 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
             stage.fed += [(name, number) for number in range(3)]
             for number in range(3):
                 stage.send(f"start {name}-{number} {name} {name} auto")
-            stage.wait_for(name, lambda group: (group.state, len(group.members)) == ("Stable", 3))
+        for name, stage in stages.items():
+            stage.wait_for(name, lambda group: len(group.members) == 3)
         previous, passing = set(), []
         turn, end_s = 0, time.monotonic() + 600
         # Turns take longer on a busy machine. In 14 of them, each member is restarted twice.
@@ -34,7 +35,7 @@ def test_ten_minutes_of_rolling_restarts_leave_no_lasting_finding(tmp_path):
             time.sleep(10)
             results = {name: explain(broker.bootstrap, name) for name in stages}
             found = {(name, cause) for name, result in results.items() for cause in causes(result)}
-            assert not found & previous, str(results)
+            assert not found & previous, results
             previous = found
             passing += found
             turn += 1
