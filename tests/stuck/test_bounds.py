@@ -1,19 +1,24 @@
 """What the broker keeps for the diagnosis is bounded, and 10,000 groups make no client wait."""
 
+import json
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from types import SimpleNamespace
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.model import history as member_history
+from barnabas.diagnostics import lag_times
 from barnabas.fetch import history as fetch_history
 from barnabas.handlers import refusals
 from barnabas.net.local_client import ask, socket_path
 from barnabas.protocol import messages as m
 from barnabas.replica.fetch import FetchIsolation, FetchParams
+from barnabas.replica.partition_state import PartitionState
+from barnabas.timing.steps import StepRunner, wait_for
 from harness.console import Visitor, console_broker
 from harness.flood import cpu_s, slowness
 from harness.waiting import poll
@@ -78,6 +83,32 @@ def add_groups(wire, numbers):
         )  # fmt: skip
         wire.send(join, 1)
     return {(wire.receive().topics[0].partitions[0].error_code, wire.receive().error_code) for _ in numbers}
+
+
+def test_scrapes_do_not_pile_up_reads_at_a_disk_that_hangs(monkeypatch):
+    reads = []
+    monkeypatch.setattr(lag_times, "_first_waiting", lambda *_: wait_for(reads.append))
+    monkeypatch.setattr(
+        lag_times, "_committed", lambda _: [("late", "orders", 0, 1), ("done", "orders", 0, 5)]
+    )
+    log = SimpleNamespace(local_log_start_offset=0)
+    partition = SimpleNamespace(state=PartitionState.ONLINE, log=log, high_watermark=5, topic_id=b"id")
+    replicas = SimpleNamespace(
+        steps=StepRunner(), partitions=SimpleNamespace(by_name={("orders", 0): partition})
+    )
+    clock = SimpleNamespace(monotonic_ms=count(0, 100).__next__, wall_ms=lambda: 9000)
+    services = SimpleNamespace(clock=clock, replicas=replicas)
+    local = SimpleNamespace(services=services, batch_timestamps={}, lag_measurements=0)
+
+    def scrape():
+        rows = b"".join(part for part in lag_times.lag_time_rows(local) if part is not lag_times.WAITING)
+        return json.loads(b"[%s]" % rows)
+
+    assert [scrape() for _ in range(50)][-1] == [["done", "orders", 0, 0]]
+    assert len(reads) == 4
+    for finish in reads:
+        finish(SimpleNamespace(max_timestamp=2000, is_transactional=False))
+    assert (scrape()[0], local.lag_measurements) == (["late", "orders", 0, 7000], 0)
 
 
 @pytest.mark.slow

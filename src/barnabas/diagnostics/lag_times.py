@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 _READING_MS_MAX: Final = 1000
 """Per scrape. Results are kept, so later scrapes get to the offsets that this one leaves out."""
 
+_READERS_MAX: Final = 4
+"""Further scrapes report only what needs no read, so that reads do not pile up at a disk that hangs."""
+
 _BATCHES_MAX: Final = 1000
 
 Row = tuple[str, str, int, int]
@@ -41,7 +44,12 @@ def lag_time_rows(local: LocalServices) -> Iterator[bytes]:
 
     def measure() -> Steps[None]:
         nonlocal is_done
-        yield from _measure(local, rows, deadline_ms)
+        may_read = local.lag_measurements < _READERS_MAX
+        local.lag_measurements += 1
+        try:
+            yield from _measure(local, rows, deadline_ms if may_read else clock.monotonic_ms())
+        finally:
+            local.lag_measurements -= 1
         is_done = True
 
     local.services.replicas.steps.run(measure())

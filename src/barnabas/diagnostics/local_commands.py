@@ -69,6 +69,8 @@ class LocalServices:
     progress: ProgressSampler | None = None
     batch_timestamps: dict[tuple[bytes, int, int], int] = field(default_factory=dict)
     """By topic id, partition and offset: what the last scrape read. At most one for each committed offset."""
+    lag_measurements: int = 0
+    """Those under way. One that waits for a disk outlasts its scrape."""
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]
