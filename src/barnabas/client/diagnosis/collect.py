@@ -246,8 +246,7 @@ class Collector:
             return
         evidence.unseen.append(
             f"The next record of {some([partitions[key].name for key in sorted(unread)])} could not be "
-            "read, so it "
-            "may be a transaction marker or aborted. That needs Read on the topic, and time."
+            "read, so it may be a transaction marker or aborted. That needs Read on the topic, and time."
         )
         # Describe is enough to learn whether the record is old.
         then_ms = evidence.now_ms - _OLD_RECORD_MS

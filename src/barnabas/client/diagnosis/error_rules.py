@@ -190,12 +190,10 @@ def expired(case: Case) -> Iterator[Finding]:
             yield Finding(
                 cause=Cause.EXPIRED,
                 summary=f"Records of {partition.name} from offset {offset} on were deleted before "
-                f"{case.name} "
-                f"committed them. The log now starts at {partition.start}.",
+                f"{case.name} committed them. The log now starts at {partition.start}.",
                 evidence=[*evidence, case.progress(partition)],
                 next_step="Raise the topic's retention, or keep the group running. With "
-                "auto.offset.reset=latest, "
-                "a consumer also skips the records that are left.",
+                "auto.offset.reset=latest, a consumer also skips the records that are left.",
                 **at(partition, offset),
                 **about(owner),
             )

@@ -16,8 +16,7 @@ from barnabas.client.groups import GroupMember
 _LOOKS_THE_SAME: Final = "A consumer that never commits, or commits this rarely, looks the same."
 _SHARED_ID: Final = (
     "Several consumers on that host have the client id {}, and a fetch names no group, so these "
-    "fetches may be "
-    "another one's. Give each its own client.id."
+    "fetches may be another one's. Give each its own client.id."
 )
 _REPEATS_MIN: Final = 3
 _REPEAT_GAP_MS: Final = 35_000
@@ -150,8 +149,7 @@ def started_at_end(case: Case) -> Iterator[Finding]:
         yield Finding(
             cause=Cause.STARTED_AT_END,
             summary=f"{case.name} had no committed offset, so it began at the end of {partition.name}, at "
-            "offset "
-            f"{offset}, and has received nothing.",
+            f"offset {offset}, and has received nothing.",
             evidence=[
                 f"It skipped offsets {partition.start} to {offset - 1}. That is intended if it should "
                 "read only new records."

@@ -121,8 +121,7 @@ def repeated_rebalances(case: Case) -> Finding | None:
     return Finding(
         cause=Cause.REBALANCING,
         summary=f"{case.name} keeps rebalancing. Member {name_of(last)} caused {plural(count, 'rebalance')} "
-        "in "
-        f"{duration(case.since(cycles[0].at_ms))}, and the last time it {_what(last)}.",
+        f"in {duration(case.since(cycles[0].at_ms))}, and the last time it {_what(last)}.",
         evidence=evidence,
         next_step=next_step,
         **about(last),
@@ -161,8 +160,7 @@ def unfinished_rebalance(case: Case) -> Finding | None:
         summary=summary,
         evidence=[f"Its state is {evidence.group.state}.", *_last_changes(case)],
         next_step="A member takes part only when it polls. Restart the one that is blocked, or wait until "
-        "its "
-        "max.poll.interval.ms removes it.",
+        "its max.poll.interval.ms removes it.",
         **about(awaited[0] if awaited else None),
     )
 
