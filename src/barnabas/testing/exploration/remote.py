@@ -41,10 +41,11 @@ from barnabas.testing.processes import now_s
 if TYPE_CHECKING:
     from barnabas.testing.kafka import _Kafka
 
-_WAY_OUT: Final = "`barnabas run --explore -- COMMAND` starts a new process for each run"
+_WAY_OUT: Final = "`barnabas run --explore -- COMMAND` repeats the whole command for each run"
 _NOT_REPEATABLE: Final = (
-    "The test fails when it runs again without a fault, so it cannot be explored in this process. It may "
-    f"depend on static state, a database, a fixed port or an earlier test. {_WAY_OUT}."
+    "The test fails when it runs again, alone and without a fault, so it cannot be explored. The failure "
+    "below may show why: it may need an earlier test, or its first run may have left something in a "
+    f"database, a port or static state. {_WAY_OUT}."
 )
 
 
