@@ -28,6 +28,9 @@ _ELSEWHERE_WITHHELD_MS: Final = 4_000
 _WORKING_MS: Final = 1_000
 """A consumer that has not committed gets this long for the records that it is to be sent again."""
 
+_KILLED_WORKING_MS: Final = 6_000
+"""The same for one that is killed, and so cannot finish its work. It outlasts an automatic commit."""
+
 _UNSEEN_WORKING_MS: Final = 7_000
 """A coordinator that sees no delivery first waits for an automatic commit, which proves one."""
 
@@ -259,7 +262,8 @@ class Replay(BatchCut):
         if key not in (ApiKey.HEARTBEAT, *_WITH_EPOCHS) or is_joining_or_leaving(key, request):
             return False
         if self._cut_ms is not None:
-            return incoming.now_ms < self._cut_ms + _WORKING_MS
+            working_ms = _KILLED_WORKING_MS if self._rule.kind.signal == "SIGKILL" else _WORKING_MS
+            return incoming.now_ms < self._cut_ms + working_ms
         return (
             self._has_delivered or incoming.now_ms < (self._joined_ms or incoming.now_ms) + _UNSEEN_WORKING_MS
         )

@@ -18,7 +18,7 @@ FOUND = {
     "thread_dies": ("calls", "stuck", 1),
     "fires_and_forgets": ("refuse_output", "lost", 1),
     "auto_commits": ("calls", "early_commit", 1),
-    "no_inbox": ("take_partitions", "duplicates", 1),
+    "no_inbox": ("crash", "duplicates", 1),
     "ends_at_kafka_error": ("take_partitions", "stuck", 1),
     "container_stops": ("calls", "stuck", 1),
     "reads_on": ("calls", "stuck", 1),

@@ -300,3 +300,34 @@ def test_a_replay_may_name_a_topic_that_looks_random():
 def test_a_changed_value_explains_a_failed_test_unless_values_may_be_random(output, expected):
     run = f"{START}, fault, store {output}, commit 2"
     assert ending(REBALANCE, run, SERIAL, has_failed=True).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "is_reported"),
+    [
+        (REDELIVER, "fail a, read 0 2, fail a, store a1 >dead", True),
+        (REDELIVER, "fail a", False),
+        (REDELIVER, "fail a, store a1 >duplicates", False),
+        (REDELIVER, "fail a, read 0 2, fail a, store y8 >alerts", False),
+        ("fail_calls", "fail a, read 0 2, fail a, store a1 >dead", False),
+    ],
+    ids=["retries at a unique key", "inbox", "sets it aside", "alerts", "outage"],
+)
+def test_a_record_that_is_done_must_not_become_a_dead_letter(fault, run, is_reported):
+    steps = f"{START}, call a, call C, fault, read 0 2, {run}, {SECOND}, settled"
+    assert [verdict.cause for verdict in verdicts(fault, steps, SINK)] == ["redelivery"] * is_reported
+
+
+@pytest.mark.parametrize(("api", "expected"), [("OffsetCommit", "safe"), ("Heartbeat", "not judged")])
+def test_a_crash_that_may_precede_every_effect_shows_nothing(api, expected):
+    run = f"{START}, call a, fault detail={api}, exited, read 0 2, call a, call C, {SECOND}, settled"
+    assert ending("crash:1,topic=orders,group=billing", run, SINK).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("client", "call"), [("kafkajs", "eachMessage"), ("aiokafka-0.12.0", "send_and_wait"), ("shop", "")]
+)
+def test_a_client_that_gives_no_software_name_is_known_by_its_default_id(client, call):
+    (found,) = verdicts(HOLD, f"{START}, fault, commit 2 client={client}, store a1 b2", SERIAL)
+    fix = explain(found, Outcome(True)).splitlines()[-1]
+    assert (call in fix, "With" in fix) == (True, bool(call))

@@ -90,8 +90,20 @@ _LIBRARIES: Final = {
         "call `session.MarkMessage` last",
         "set `Consumer.Offsets.Initial` to `sarama.OffsetOldest`",
     ),
+    "kafkajs": _Library(
+        "KafkaJS",
+        "`await producer.send(...)`, and do not swallow its error",
+        "finish the work before `eachMessage` returns",
+        "subscribe with `fromBeginning: true`",
+    ),
+    "aiokafka": _Library(
+        "aiokafka",
+        "`await producer.send_and_wait(...)`",
+        "set `enable_auto_commit=False`, and `await consumer.commit()` last",
+        'pass `auto_offset_reset="earliest"`',
+    ),
 }
-"""By the name that a client gives in ApiVersions (KIP-511)."""
+"""By the name that a client gives in ApiVersions (KIP-511), or else the first word of its default id."""
 
 _SPRING_GIVES_UP: Final = (
     "Spring's default error handler gives up after ten attempts. Declare a `DefaultErrorHandler` with "
@@ -102,6 +114,8 @@ _SPRING_GIVES_UP: Final = (
 def _library(verdict: Verdict, history: History) -> _Library | None:
     clients = {event.client for event in verdict.events if event.kind not in ("fault", "seeded")}
     names = {event.detail for event in history.of("software") if event.client in clients}
+    if not any(names):
+        names = {client.partition("-")[0] for client in clients if client}
     return _LIBRARIES.get(names.pop()) if len(names) == 1 else None
 
 

@@ -149,6 +149,11 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
 def _why_replay_shows_nothing(run: Ledger) -> str:
     if not run.redelivery:
         return "no record was delivered again"
+    if run.fault.spec.signal and run.hit and run.hit.detail.endswith("Heartbeat"):
+        # A call may be only a login or the start of a transaction, so it does not show finished work.
+        stored = [batch for batch in run.history.of("stored") if batch.topic in run.roles.outputs]
+        if not stored or stored[0].number > run.hit.number:
+            return "the service was killed before it tried to commit, and perhaps before its first effect"
     if end := run.history.first("test ended"):
         for account, expected in run.beside_base():
             repeated = [effect for effect in account.effects if effect.number > run.redelivery.number]

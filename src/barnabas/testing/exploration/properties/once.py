@@ -22,6 +22,7 @@ from barnabas.testing.exploration.properties.result import (
     link_of,
     violation,
 )
+from barnabas.testing.kinds import CallFault
 
 
 def check(run: Ledger, base: Ledger) -> Result:
@@ -32,6 +33,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     for account, expected in run.beside_base():
         if account.is_calls:
             yield _repeated_call(run, account, expected)
+            yield _dead_letter_of_duplicate(run, base, account, expected)
         else:
             yield _in_transactions(run, base, account, expected)
         if account.count > expected.count or (run.redelivery and account.count < expected.count):
@@ -176,6 +178,50 @@ def _repeated_call(run: Ledger, account: Account, expected: Account) -> Verdict 
         broader=("redelivery",),
         is_from_test=True,
     )
+
+
+def _dead_letter_of_duplicate(
+    run: Ledger, base: Ledger, account: Account, expected: Account
+) -> Verdict | None:
+    """A record that is done comes again, fails each retry as at a unique key, and becomes a dead letter.
+
+    A service that means to set duplicates aside does not retry them.
+    """
+    again = run.redelivery
+    if not again or issubclass(run.fault.spec, CallFault) or run.history.of("refused", "unreachable"):
+        return None
+    if not account.failures or account.failures[0].number < again.number or account.count < expected.count:
+        return None
+    consumed = {commit.topic for commit in run.history.end.commits if commit.group in account.groups}
+    letters = {
+        (record.key, record.value): record.event
+        for topic in run.surplus
+        if topic not in consumed and not base.history.end.visible[topic]
+        for record in reversed(run.history.records.get(topic, ()))
+    }
+    for row in account.rows:
+        if not (letter := letters.get((row.record.key, row.record.value))):
+            continue
+        failures = [call for call in account.failures if call.number < letter.number]
+        if failures and any(
+            failures[0].number < sent.number < failures[-1].number for sent in row.deliveries
+        ):
+            return violation(
+                run,
+                "redelivery",
+                row.record.event.topic,
+                account.effects[0],
+                again,
+                failures[-1],
+                letter,
+                harm=f"A record that is done, {run.record_text(row.record)}, becomes a dead letter in "
+                f"{run.name(letter.topic)} when it comes again.",
+                sentence=f"Its call to {account.sink} succeeded at first. After the redelivery it failed at "
+                "each attempt, although no fault hit a call.",
+                advice="Skip a record that is already stored, or make the call idempotent with an upsert.",
+                record=row.record,
+            )
+    return None
 
 
 def _redelivered(run: Ledger) -> Verdict | None:

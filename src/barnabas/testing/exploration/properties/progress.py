@@ -123,6 +123,7 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     ):
         seconds = (end.time_ms - run.hit.time_ms) // 1000
         evidence = f"is idle with lag {seconds} s after the fault began, although the service is alive"
+        evidence += ". A longer backoff before a retry looks the same"
     else:
         return None
     return violation(
