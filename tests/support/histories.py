@@ -38,7 +38,8 @@ def history(text, suffix=""):
 
     A record is a key and a value of one character each; the key `-` is null. `@name` is a group, `+N` a
     pause in seconds, and `key=text` a field of the event. `call x`, `fail x`, `hold x` and `drop x` are calls
-    with the request x, and `ping` is a background call. An underscore in a kind of event is a space.
+    with the request x, whose first character gives its size. `ping` is a background call.
+    An underscore in a kind of event is a space.
     """
     events, ends, now_ms = [], Counter(), 0
     for verb, *words in map(str.split, text.split(",")):
@@ -72,7 +73,8 @@ def history(text, suffix=""):
             call = {
                 "target": marks.get(">", "db"),
                 "offset": number,
-                "count": ord(request),
+                "count": ord(request[0]),
+                "connection": int(fields.get("connection", 0)),
                 "detail": request,
             }
             event = Event(kind=CALLS[verb], time_ms=now_ms, **call)

@@ -34,6 +34,7 @@ class Call:
     """One request, until the first byte of its response.
 
     Attributes:
+        connection: the id of the first call on its connection.
         number: among the work calls to its target; 0 for a background call.
         is_new: its request was not seen before the first delivery.
         opening: for one of a connection's first calls, the hash of its first request and the sizes of the
@@ -43,6 +44,7 @@ class Call:
 
     id: int
     target: str
+    connection: int = 0
     number: int = 0
     is_new: bool = False
     opening: tuple[object, ...] = ()
@@ -149,6 +151,7 @@ class Calls:
         """
         with self._changed:
             call = Call(id=next(self._ids), target=target)
+            call.connection = previous.connection if previous else call.id
             call.add(request)
             self._classify(call, previous, is_write)
             if hit := next((installed for installed in self._rules if installed.fires(call)), None):
@@ -212,7 +215,14 @@ class Calls:
     def _note(self, kind: Kind, call: Call) -> None:
         digest = call.digest.hexdigest()
         self._write(
-            Event(kind=kind, target=call.target, offset=call.number, count=call.size_bytes, detail=digest)
+            Event(
+                kind=kind,
+                target=call.target,
+                connection=call.connection,
+                offset=call.number,
+                count=call.size_bytes,
+                detail=digest,
+            )
         )
 
     def _write(self, event: Event) -> None:

@@ -331,3 +331,22 @@ def test_a_client_that_gives_no_software_name_is_known_by_its_default_id(client,
     (found,) = verdicts(HOLD, f"{START}, fault, commit 2 client={client}, store a1 b2", SERIAL)
     fix = explain(found, Outcome(True)).splitlines()[-1]
     assert (call in fix, "With" in fix) == (True, bool(call))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        ("h n1 a1 b2", "h n2", "safe"),
+        ("h n1 a1 b2", "g n2", "not judged"),
+        ("h n1 a1 b1", "h n2 a2", "not judged"),
+        ("h n1 a1 C b1 d1 C", "h n2 a2 C", "not judged"),
+    ],
+    ids=["only logs in", "begins otherwise", "works on a record", "has a transaction"],
+)
+def test_a_spare_connection_that_opens_after_the_commit_is_no_effect(first, second, expected):
+    before, after = (
+        ", ".join(f"call {request} connection={number}" for request in requests.split())
+        for number, requests in enumerate([first, second], 1)
+    )
+    steps = f"{START}, fault @, {before}, commit 2, {after}"
+    assert ending("hold_calls", steps, steps).startswith(expected)

@@ -13,6 +13,7 @@ from barnabas.testing.events import Event, Kind
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.history import NO_GROUP, History, Record
 from barnabas.testing.exploration.linking import link
+from barnabas.testing.exploration.logins import find_login, without_logins
 from barnabas.testing.exploration.roles import Roles
 from barnabas.testing.exploration.rows import Row, has_records, rows_of
 
@@ -151,20 +152,21 @@ class Ledger:
                 return False
         return output in self.history.records or not self.history.end.visible[output]
 
-    def _call_account(self, target: str) -> Account:
-        def work_calls(*kinds: Kind) -> list[Event]:
-            return [call for call in self.history.of(*kinds) if call.target == target and call.offset]
+    def _work_calls(self, target: str, *kinds: Kind) -> list[Event]:
+        return [call for call in self.history.of(*kinds) if call.target == target and call.offset]
 
-        groups = self.roles.targets[target]
+    def _call_account(self, target: str) -> Account:
+        groups, answered = self.roles.targets[target], self._work_calls(target, "called", "call unanswered")
+        login = find_login(self.base._work_calls(target, "called"), self.base.input_count(groups))
         return Account(
             sink=target,
             is_calls=True,
             groups=groups,
             has_commits=self._has_commits(groups),
             rows=self._rows(groups),
-            effects=work_calls("called", "call unanswered"),
-            failures=work_calls("call failed"),
-            holds=work_calls("call held"),
+            effects=without_logins(answered, login),
+            failures=self._work_calls(target, "call failed"),
+            holds=self._work_calls(target, "call held"),
         )
 
     def input_count(self, groups: Collection[str]) -> int:
