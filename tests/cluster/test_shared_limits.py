@@ -7,12 +7,13 @@ import threading
 from contextlib import closing, contextmanager, suppress
 
 import pytest
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
 from harness.batches import build_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually, start_together
+from harness.waiting import retry
 from tests.cluster import requests
 from tests.cluster.client_processes import GoProducer
 from tests.cluster.faults import TOPIC_RESOURCE, copy_running
@@ -180,7 +181,7 @@ def test_internal_topic_replicas_that_roll_at_different_offsets_differ_only_by_c
         closing(Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "group"})) as consumer,
     ):
         cluster.create_topic(TOPIC, [(1, 2)])
-        consumer.committed([TopicPartition(TOPIC, 0)], 180)
+        retry(lambda: consumer.committed([TopicPartition(TOPIC, 0)], 180), KafkaException, 180)
         cluster.wait_in_sync()
         commit_until(lambda: f"{0:020}.log" not in active_segments())
         eventually(lambda: compacted_count() == 2, "compaction of both replicas")
