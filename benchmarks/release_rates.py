@@ -1,0 +1,96 @@
+"""Fetch and commit rates over sockets, with this checkout and with an installed release. Linux only.
+
+    python -m benchmarks.release_rates OTHER_VENV/bin/barnabas [--rounds 25]
+
+The two brokers take short turns, so that a change in the machine's speed hits both. Each ratio is the median
+of the rounds. The rate per second of the broker's CPU time leaves out the cost of this client.
+"""
+
+import argparse
+import socket
+import statistics
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from barnabas.protocol import messages as m
+from benchmarks.micro.hot_path import Commit
+from benchmarks.tables import table
+from benchmarks.traffic import VERSIONS, Fetch, checked
+from harness.broker import BarnabasBroker
+from harness.waiting import wait_until
+from harness.wire import LENGTH_BYTES, Wire, frame_of
+
+CASES = {
+    "Fetch, no records": Fetch(1, offset=10),
+    "Fetch, 1 partition": Fetch(1),
+    "Fetch, 12 partitions": Fetch(12),
+    "OffsetCommit, 1 partition": Commit(1),
+    "OffsetCommit, 12 partitions": Commit(12),
+}
+CONNECTIONS = 16
+TURN_S = 0.4
+
+
+class Side(ExitStack):
+    """One broker with its topic and connections."""
+
+    def __init__(self, program: list[str] | None) -> None:
+        super().__init__()
+        folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
+        self._broker = self.enter_context(BarnabasBroker(folder, program=program))
+        self._wire = wire = self.enter_context(Wire(self._broker.port, 60))
+        wire.make_topic("orders", 12)
+        self._topic_id = wire.ask(m.MetadataRequest(topics=None), 12).topics[0].topic_id
+        for request in Fetch(12).contents(self._topic_id):
+            checked(wire.ask(request, VERSIONS[request.api_key]))
+        wire.ask(m.FindCoordinatorRequest(key="billing"), 3)
+        commit = Commit(1).request(self._topic_id)
+        wait_until(lambda: not wire.ask(commit, 8).topics[0].partitions[0].error_code, "the coordinator")
+        address = "127.0.0.1", self._broker.port
+        sockets = [self.enter_context(socket.create_connection(address)) for _ in range(CONNECTIONS)]
+        self._readers = {connection: self.enter_context(connection.makefile("rb")) for connection in sockets}
+
+    def _cpu_s(self) -> float:
+        return int(Path(f"/proc/{self._broker.pid}/schedstat").read_text().split()[0]) / 1e9
+
+    def turn(self, shape: Fetch | Commit) -> tuple[float, float]:
+        """Return the requests per second, and per second of the broker's CPU time."""
+        request = shape.request(self._topic_id)
+        checked(self._wire.ask(request, VERSIONS[request.api_key]))
+        frame = frame_of(request, VERSIONS[request.api_key])
+        count, cpu_before_s, began_s = 0, self._cpu_s(), time.monotonic()
+        for connection in self._readers:
+            connection.sendall(frame)
+        goes_on = True
+        while goes_on:
+            goes_on = time.monotonic() - began_s < TURN_S
+            for connection, reader in self._readers.items():
+                reader.read(int.from_bytes(reader.read(LENGTH_BYTES)))
+                if goes_on:
+                    connection.sendall(frame)
+            count += CONNECTIONS
+        return count / (time.monotonic() - began_s), count / (self._cpu_s() - cpu_before_s)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", type=Path, help="the `barnabas` of the release")
+    parser.add_argument("--rounds", type=int, default=25)
+    given = parser.parse_args()
+    lines = [("Request", "Rate", "Per CPU second")]
+    with Side([str(given.program.absolute())]) as old, Side(None) as new:
+        for name, shape in CASES.items():
+            rounds = []
+            for number in range(given.rounds):
+                rates = {side: side.turn(shape) for side in ((old, new) if number % 2 else (new, old))}
+                rounds.append([now / before for now, before in zip(rates[new], rates[old], strict=True)])
+            lines.append(
+                (name, *(f"{statistics.median(ratios):.3f}" for ratios in zip(*rounds, strict=True)))
+            )
+    print(table(lines))
+
+
+if __name__ == "__main__":
+    main()
