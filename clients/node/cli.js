@@ -10,6 +10,9 @@ function main() {
   if (process.env.BARNABAS_NPX_PID === String(process.ppid)) {
     throw new Error("this command would start itself; set BARNABAS_BIN to the path of Barnabas itself");
   }
+  // A wrapper that the library has started means the PATH's `barnabas`, but npm puts this one first.
+  const wrapper = process.env.BARNABAS_BIN;
+  if (wrapper && wrapper === process.env.BARNABAS_STARTED_BIN) process.env.BARNABAS_BIN = "barnabas";
   const program = findProgram();
   const env = { ...process.env, BARNABAS_NPX_PID: String(process.pid) };
   const child = spawn(program, process.argv.slice(2), { stdio: "inherit", env });

@@ -32,8 +32,9 @@ class Server {
 
   /** @param {string} program */
   constructor(program) {
+    const env = { ...process.env, BARNABAS_STARTED_BIN: program };
     // On Windows, Node.js kills an attached child when it exits, which would leave the brokers' data behind.
-    const options = { env: process.env, detached: process.platform === "win32", windowsHide: true };
+    const options = { env, detached: process.platform === "win32", windowsHide: true };
     const child = (this.#child = childProcess.spawn(program, ["test-server"], options));
     let stderr = "";
     child.stderr.setEncoding("utf8").on("data", (text) => (stderr = (stderr + text).slice(-4096)));

@@ -8,7 +8,6 @@ import os
 import re
 import shlex
 import shutil
-import sys
 from pathlib import Path
 
 import pytest
@@ -90,8 +89,7 @@ def test_jest_and_vitest_print_the_report_on_failure_and_jest_files_share_a_serv
     assert re.search(r"(?s)Tests: +1 passed.*Tests +1 passed", clone.shell("npm install; npm test", node))
     assert "open handle" not in clone.shell("npx jest --detectOpenHandles jest.test", node)
     wrapper = tmp_path / "barnabas"
-    program = f'"{sys.executable}" -m barnabas'  # npx puts the package's own `barnabas` first on the PATH
-    wrapper.write_text(f'#!/bin/sh\necho started | tee -a {tmp_path}/starts\nexec {program} "$@"\n')
+    wrapper.write_text(f'#!/bin/sh\necho started | tee -a {tmp_path}/starts\nexec barnabas "$@"\n')
     wrapper.chmod(0o755)
     for name in ("one", "two"):
         (node / f"failing-{name}.test.js").write_text(
