@@ -181,7 +181,9 @@ def test_internal_topic_replicas_that_roll_at_different_offsets_differ_only_by_c
         closing(Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "group"})) as consumer,
     ):
         cluster.create_topic(TOPIC, [(1, 2)])
-        retry(lambda: consumer.committed([TopicPartition(TOPIC, 0)], 180), KafkaException, 180)
+        if kind == KAFKA:  # on a busy machine, its new coordinator first responds with NOT_COORDINATOR
+            retry(lambda: consumer.committed([TopicPartition(TOPIC, 0)], 180), KafkaException, 180)
+        consumer.committed([TopicPartition(TOPIC, 0)], 180)
         cluster.wait_in_sync()
         commit_until(lambda: f"{0:020}.log" not in active_segments())
         eventually(lambda: compacted_count() == 2, "compaction of both replicas")
