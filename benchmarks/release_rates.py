@@ -19,6 +19,7 @@ from benchmarks.micro.hot_path import Commit
 from benchmarks.tables import table
 from benchmarks.traffic import VERSIONS, Fetch, checked
 from harness.broker import BarnabasBroker
+from harness.flood import cpu_s
 from harness.waiting import wait_until
 from harness.wire import LENGTH_BYTES, Wire, frame_of
 
@@ -52,15 +53,12 @@ class Side(ExitStack):
         sockets = [self.enter_context(socket.create_connection(address)) for _ in range(CONNECTIONS)]
         self._readers = {connection: self.enter_context(connection.makefile("rb")) for connection in sockets}
 
-    def _cpu_s(self) -> float:
-        return int(Path(f"/proc/{self._broker.pid}/schedstat").read_text().split()[0]) / 1e9
-
     def turn(self, shape: Fetch | Commit) -> tuple[float, float]:
         """Return the requests per second, and per second of the broker's CPU time."""
         request = shape.request(self._topic_id)
         checked(self._wire.ask(request, VERSIONS[request.api_key]))
         frame = frame_of(request, VERSIONS[request.api_key])
-        count, cpu_before_s, began_s = 0, self._cpu_s(), time.monotonic()
+        count, cpu_before_s, began_s = 0, cpu_s(self._broker.pid), time.monotonic()
         for connection in self._readers:
             connection.sendall(frame)
         goes_on = True
@@ -71,7 +69,7 @@ class Side(ExitStack):
                 if goes_on:
                     connection.sendall(frame)
             count += CONNECTIONS
-        return count / (time.monotonic() - began_s), count / (self._cpu_s() - cpu_before_s)
+        return count / (time.monotonic() - began_s), count / (cpu_s(self._broker.pid) - cpu_before_s)
 
 
 def main() -> None:
