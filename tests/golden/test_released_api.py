@@ -39,7 +39,7 @@ def check_calls(function, released):
 
 
 @pytest.mark.parametrize(
-    "release", ["d6a6e17", "e4a9968", "7977f995", "aee2a7b4", "feb5ee0e", "b98008d3", "4ddc44d9"]
+    "release", ["d6a6e17", "e4a9968", "7977f995", "aee2a7b4", "feb5ee0e", "b98008d3", "4ddc44d9", "13dea403"]
 )
 def test_released_names_resolve_and_take_their_arguments(release):
     broken = []
