@@ -35,29 +35,35 @@ nav:
       - docs/guides/testing-databases.md
       - docs/guides/testing-containers.md
   - Guides:
-      - docs/guides/configuration.md
-      - docs/guides/command-line.md
-      - docs/guides/single-node.md
-      - docs/guides/cluster.md
-      - docs/guides/lost-data.md
-      - docs/guides/tls.md
-      - docs/guides/security.md
-      - docs/guides/quotas.md
-      - docs/guides/monitoring.md
-      - docs/guides/console.md
-      - docs/guides/resending.md
-      - docs/guides/schema-registry.md
-      - docs/guides/container.md
-      - docs/guides/troubleshooting.md
-      - docs/guides/stuck-groups.md
-      - docs/guides/debugging-fetches.md
-      - docs/guides/backup.md
-      - docs/guides/repair.md
-      - docs/guides/log-directories.md
-      - docs/guides/share-groups.md
-      - docs/guides/streams-groups.md
-      - docs/guides/tiered-storage.md
-      - docs/guides/migration.md
+      - Set up a broker:
+          - docs/guides/single-node.md
+          - docs/guides/container.md
+          - docs/guides/cluster.md
+          - docs/guides/configuration.md
+          - docs/guides/migration.md
+      - Control access:
+          - docs/guides/tls.md
+          - docs/guides/security.md
+          - docs/guides/quotas.md
+      - Work with topics and groups:
+          - docs/guides/command-line.md
+          - docs/guides/console.md
+          - docs/guides/resending.md
+          - docs/guides/schema-registry.md
+          - docs/guides/share-groups.md
+          - docs/guides/streams-groups.md
+      - Manage storage:
+          - docs/guides/log-directories.md
+          - docs/guides/tiered-storage.md
+      - Monitor and troubleshoot:
+          - docs/guides/monitoring.md
+          - docs/guides/troubleshooting.md
+          - docs/guides/stuck-groups.md
+          - docs/guides/debugging-fetches.md
+      - Back up and recover:
+          - docs/guides/backup.md
+          - docs/guides/repair.md
+          - docs/guides/lost-data.md
   - Concepts:
       - docs/concepts/fetch.md
       - docs/concepts/durability.md
