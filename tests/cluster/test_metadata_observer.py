@@ -66,3 +66,26 @@ def test_the_observer_tries_the_next_controller_and_follows_its_leader_hint(scri
         error_code=ErrorCode.NOT_LEADER_OR_FOLLOWER,
         current_leader=m.FetchResponseLeaderIdAndEpoch(leader_id=7, leader_epoch=4),
     ) == ("c", 4, 0, 0)
+
+
+def test_only_one_fetch_under_the_brokers_replica_id_is_in_flight(script):
+    script.observer.when_current(mock.Mock())
+    in_flight = [call.args[1] for call in script.send.call_args_list[1:]]
+    assert [request.replica_state.replica_id for request in in_flight] == [load_settings().node_id, -1]
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_current"),
+    [
+        ({"high_watermark": 1}, True),
+        ({"high_watermark": 2}, False),  # the script's timers expire at once
+        ({"high_watermark": -1}, False),
+        ({"high_watermark": 0, "error_code": ErrorCode.NOT_LEADER_OR_FOLLOWER}, False),
+    ],
+)
+def test_the_image_is_current_only_at_the_active_controllers_high_watermark(script, fields, is_current):
+    script.fetched(records=topic("one", 0, 1), high_watermark=1)
+    results = []
+    script.observer.catch_up(results.append)
+    script.fetched(**fields)
+    assert results == [is_current]

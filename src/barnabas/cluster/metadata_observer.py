@@ -104,21 +104,34 @@ class MetadataObserver:
 
     def when_current(self, then: Callable[[], None]) -> None:
         """Call `then` once the image reaches the controller's high watermark, or on failure or timeout."""
+        self.catch_up(lambda _: then())
+
+    def catch_up(self, then: Callable[[bool], None]) -> None:
+        """Call `then` with True once the image has all that is committed now, or with False on failure.
+
+        The Fetch for the high watermark has no replica id. The controller tracks a replica's offset, so only
+        one Fetch under this broker's id may be in flight, and that one may be parked for half a second.
+        """
 
         def release() -> None:
-            if self._waiting.pop(release, None) is not None:
-                then()
+            committed = self._waiting.pop(release, None)
+            if committed is not None:
+                then(committed <= self.end_offset)
 
         def received(response: Any) -> None:
-            topics = response.responses if response else ()
-            committed = topics[0].partitions[0].high_watermark if topics else -1
-            if committed <= self.end_offset:
-                then()
+            data = response.responses[0].partitions[0] if response and response.responses else None
+            if data is None or data.error_code or data.high_watermark < 0:
+                then(False)
+            elif data.high_watermark <= self.end_offset:
+                then(True)
             else:
-                self._waiting[release] = committed
+                self._waiting[release] = data.high_watermark
                 self._quorum.connector.call_later(self._timeout_ms, release)
 
-        self._quorum.send("high-watermark", self._fetch_request(0, 1), received, self._timeout_ms)
+        request = self._fetch_request(0, 1)
+        request.replica_state = m.FetchRequestReplicaState()
+        request.topics[0].partitions[0].replica_directory_id = NULL_UUID
+        self._quorum.send("high-watermark", request, received, self._timeout_ms)
 
     def _send(self, request: m.Message, handle: Callable[[Any], None], again: Callable[[], None]) -> None:
         def received(response: Any) -> None:
