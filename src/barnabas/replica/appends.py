@@ -12,6 +12,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import IDEMPOTENT_REQUESTS_MAX
 from barnabas.base.uuids import NULL_UUID
 from barnabas.protocol.record_batch import HEADER, TimestampType
+from barnabas.replica._refused_batches import RefusedBatches
 from barnabas.replica.delayed_produce import DelayedProduce, DelayedSync, Undecided
 from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions
@@ -43,9 +44,13 @@ class Appends:
     Attributes:
         may_be_fenced: whether other brokers may have become leaders and stored batches that are missing here.
         note_writer: see `GroupCommit.note_writer`.
+        refused_batches: whoever refuses a client's batch without calling `append` notes it here.
     """
 
-    __slots__ = ("_clock", "_grants", "_partitions", "_produces", "_wake", "may_be_fenced", "note_writer")
+    __slots__ = (
+        "_clock", "_grants", "_partitions", "_produces", "_wake", "may_be_fenced", "note_writer",
+        "refused_batches",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -60,6 +65,7 @@ class Appends:
         self._produces = produces
         self._clock = clock
         self._wake = wake
+        self.refused_batches = RefusedBatches(partitions)
         self.may_be_fenced: Callable[[], bool] = lambda: False
         self.note_writer: Callable[[list[Log], Hashable, bool], None] = lambda *_: None
 
@@ -92,6 +98,7 @@ class Appends:
         by_name = self._partitions.by_name
         now_ms = self._clock.wall_ms()
         for request in partitions:
+            refusal_key = None
             try:
                 partition = by_name.get((request.topic, request.partition))
                 if (
@@ -100,6 +107,8 @@ class Appends:
                     or (request.topic in INTERNAL_TOPICS and origin is AppendOrigin.CLIENT)
                 ):
                     raise self._no_such_partition(request, partition)
+                if self.refused_batches.successors and partition.is_leader:
+                    refusal_key = self.refused_batches.check(owner, request)
                 info, high_watermark_moved = partition.append_as_leader(
                     request.records,
                     acks=acks,
@@ -110,8 +119,11 @@ class Appends:
                     validated=request.validated,
                 )
             except ApiError as error:
+                self.refused_batches.note(owner, request, error.code)
                 results.append(self._append_error(request, error))
                 continue
+            if refusal_key is not None:
+                self.refused_batches.forget(refusal_key)
             partition.traffic.appended(info)
             self._wake(partition, high_watermark_moved)
             result = AppendPartitionResult(

@@ -18,6 +18,7 @@ from barnabas.coordinator.classic.group import ClassicGroup
 from barnabas.coordinator.groups import member_requests
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.fetch.response import failed_partition
+from barnabas.handlers.api.api_00_produce import note_refusal
 from barnabas.handlers.dispatch import Dispatcher
 from barnabas.handlers.metering import MeteredContext
 from barnabas.handlers.request import RequestContext
@@ -522,6 +523,9 @@ class FaultDispatcher(Dispatcher):
                 hit[is_whole or any(map(rule.covers, topics_in(entry, services.image)))].append(entry)
             setattr(request, name, hit[True])
             setattr(rest, name, hit[False])
+        if key == ApiKey.PRODUCE:
+            for topic in request.topic_data:
+                note_refusal(context, topic, code)
         failed = served.route.error_response(request, error, version)
         if failed is None:
             context.hang_up(str(error))

@@ -9,6 +9,7 @@ Behaviour
 - Transactional records need a transactional id, and the partition must be in that transaction. Otherwise no
   marker would end it, and read_committed consumers would block forever. See transactional_produce.py.
 - An unknown topic gets UNKNOWN_TOPIC_OR_PARTITION, or UNKNOWN_TOPIC_ID if it is given by id.
+- A new producer's batch never overtakes one that this connection will retry (R29).
 Versions
 - 5 log start offset; 7 zstd (KIP-110); 8 record errors (KIP-467); 10 leader and endpoints on errors
   (KIP-951); 12 implicit add to a transaction (KIP-890); 13 topic ids (KIP-516)
@@ -141,6 +142,19 @@ def _admit(pending: _PendingProduce) -> None:
     admit(context, request.transactional_id, pending.known, pending.transactional, pending.append)
 
 
+def note_refusal(
+    context: RequestContext, topic: messages.ProduceRequestTopicProduceData, code: ErrorCode
+) -> None:
+    """Record that none of a topic's batches were stored, so that no later batch overtakes them (R29)."""
+    services = context.services
+    by_id = services.image.topics_by_id.get(topic.topic_id)
+    name = by_id.name if by_id else topic.name
+    for partition in topic.partition_data:
+        records: Buffer | None = partition.records  # type: ignore[assignment] # no FileSlice: of a frame
+        batch = AppendPartition(name, topic.topic_id, partition.index, records)
+        services.replicas.appends.refused_batches.note(context.connection, batch, code)
+
+
 def _has_producer_id(records: Buffer | None) -> bool:
     return records is not None and len(records) >= HEADER_BYTES and records[_PRODUCER_ID_POSITION] < 0x80
 
@@ -211,11 +225,15 @@ class _PendingProduce:
 
     def append(self, refused: Mapping[int, AppendPartitionResult] | None = None) -> None:
         """Append the records of all partitions except those in `refused`; `respond` gets the outcome."""
-        partitions = self.known
+        context, partitions = self.context, self.known
+        for position, code in self.unknown.items():
+            note_refusal(context, self.request.topic_data[position], code)
         if refused:
             self.refused = refused
+            refused_batches = context.services.replicas.appends.refused_batches
+            for position, result in refused.items():
+                refused_batches.note(context.connection, partitions[position], result.error_code)
             partitions = [one for position, one in enumerate(partitions) if position not in refused]
-        context = self.context
         context.services.replicas.append(
             acks=self.acks,
             timeout_ms=self.request.timeout_ms,

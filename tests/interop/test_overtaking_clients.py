@@ -1,0 +1,57 @@
+"""Real producers store every record in order after a passing error for their first batch (R29)."""
+
+import time
+from contextlib import closing
+
+import pytest
+
+from barnabas import native
+from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.replica.partition import Partition
+from harness.threaded_broker import ThreadedBroker
+from harness.wire import Wire
+from tests.interop.client import ProduceSettings
+from tests.interop.client_node import KafkajsClient
+from tests.interop.records import Record
+
+pytestmark = pytest.mark.interop
+
+RECORDS = 2500
+OTHERS = [
+    pytest.param(name, marks=pytest.mark.extended) for name in ("java", "franz-go", "sarama", "kafkajs")
+]
+
+
+@pytest.fixture(scope="module", params=["librdkafka", *OTHERS])
+def client(request, client_named):
+    if request.param == "kafkajs":
+        with closing(KafkajsClient()) as kafkajs:
+            yield kafkajs
+    else:
+        yield client_named(request.param)
+
+
+@pytest.mark.parametrize("code", ["NOT_ENOUGH_REPLICAS", "UNKNOWN_TOPIC_OR_PARTITION"])
+@pytest.mark.parametrize("path", ["fast path", "Python path"])
+def test_a_refused_first_batch_is_not_overtaken(client, code, path, tmp_path, monkeypatch):
+    if path == "Python path":
+        monkeypatch.setattr(native, "extension", None)
+    append, errors = Partition.append_as_leader, [ApiError(ErrorCode[code])]
+
+    def refuse_once(*arguments, **options):
+        if errors:
+            time.sleep(0.3)  # a client that pipelines sends its next batches meanwhile
+            raise errors.pop()
+        return append(*arguments, **options)
+
+    now_ms = time.time_ns() // 1_000_000
+    records = [Record(0, now_ms, None, b"%1000d" % number, ()) for number in range(RECORDS)]
+    with ThreadedBroker(tmp_path) as broker, Wire(broker.port) as wire:
+        broker.create("used")
+        wire.produce_values("used", [b"earlier"])
+        monkeypatch.setattr(Partition, "append_as_leader", refuse_once)
+        settings = ProduceSettings(idempotent=True)
+        offsets = client.produce(f"127.0.0.1:{broker.port}", "used", records, settings)
+        assert not errors
+        assert offsets == list(range(1, RECORDS + 1))
+        assert wire.end_offset("used") == RECORDS + 1
