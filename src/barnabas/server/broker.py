@@ -421,6 +421,7 @@ class Broker:
             entropy=self._entropy,
             disk=self._disk,
             run_blocking=self._threads.run,
+            isr_source=self._cluster.isr_source if self._cluster else None,
         )
         self._cleaning.start()
         self._controller.subscribe(self._metadata_changed)

@@ -15,6 +15,7 @@ from functools import partial
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid
+from barnabas.cluster._isr_source import ClusterIsrSource
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
 from barnabas.cluster.last_run import LastRunWriter
@@ -89,6 +90,7 @@ class ClusterMember:
         )
         quorum.voters = static_voters(settings)
         self.controller = RemoteController(quorum, settings, self._fail)
+        self.isr_source = ClusterIsrSource(self.controller.observer)
         self.routes = forwarded_routes(self.controller)
         self.peers = Peers(
             self._connector(inter_broker_listener(settings).name, "sasl.mechanism.inter.broker.protocol"),

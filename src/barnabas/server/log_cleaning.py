@@ -23,6 +23,7 @@ from barnabas.system.worker import POOLS, RunBlocking, WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.storage.compaction.task import Cleaning, CleaningTask
+    from barnabas.storage.log_cleaner._replica_hold import IsrSource
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
     from barnabas.storage.log_cleaner.config import CleanerConfig
     from barnabas.system.child_process import ChildProcess
@@ -51,7 +52,9 @@ class LogCleaning:
         entropy: Entropy,
         disk: Disk,
         run_blocking: RunBlocking,
+        isr_source: IsrSource | None = None,
     ) -> None:
+        self._isr_source = isr_source
         self._current_settings = current_settings
         self._logs = logs
         self._controller = controller
@@ -130,6 +133,7 @@ class LogCleaning:
             call_later=self._reactor.call_later,
             call_soon=self._reactor.call_soon,
             expire=self._logs.retention.check_soon,
+            isr_source=self._isr_source,
         )
 
     def _make_cleaning(self, task: CleaningTask) -> Cleaning:

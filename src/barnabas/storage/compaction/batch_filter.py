@@ -3,7 +3,8 @@
 Within the range of the offset map, a record is kept if it is the latest for its key and either has a value or
 is a tombstone whose delete horizon has not passed. Records without a key and aborted records are removed. A
 marker is removed once its transaction's batches are gone and its horizon has passed. The horizon is set when
-compaction first sees a tombstone or such a marker, and replaces the base timestamp (KIP-534).
+compaction first sees a tombstone or such a marker, and replaces the base timestamp (KIP-534). Unlike in
+Kafka, no horizon is set or passes while a replica may lack the batch (R28).
 
 An emptied batch keeps its header if it is an active producer's last, from which a restart reads the sequence
 number or epoch, or the last below the high watermark, so that the log does not appear to end earlier. Other
@@ -54,7 +55,9 @@ class BatchFilter:
         delete_retention_ms: int,
         statistics: CleaningStatistics,
         record_bytes_max: int = RECORD_BYTES_MAX,
+        is_on_all_replicas: bool = True,
     ) -> None:
+        self._is_on_all_replicas = is_on_all_replicas
         self._record_bytes_max = record_bytes_max
         self._map = offset_map
         self._verdicts = verdicts
@@ -78,6 +81,18 @@ class BatchFilter:
             return self._without_records(batch, header)
         return self._filter_data(batch, header)
 
+    # Delete horizons ---------------------------------------------------------------------------
+
+    def _has_passed(self, horizon_ms: int | None) -> bool:
+        return self._is_on_all_replicas and horizon_ms is not None and horizon_ms <= self._now_ms
+
+    def _sets_horizon(self, horizon_ms: int | None) -> bool:
+        """Whether a batch that keeps a tombstone or marker gets its horizon now. Counts the held ones."""
+        if not self._is_on_all_replicas:
+            self._statistics.batches_held += 1
+            return False
+        return horizon_ms is None
+
     # Control batches ---------------------------------------------------------------------------
 
     def _filter_control(self, batch: bytes, header: BatchHeader) -> WrittenBatch | None:
@@ -88,11 +103,11 @@ class BatchFilter:
         if aborted is not None:
             self.aborted_kept.append(aborted)
         horizon_ms = header.delete_horizon_ms
-        if control_type is None or (is_removable and horizon_ms is not None and horizon_ms <= self._now_ms):
+        if control_type is None or (is_removable and self._has_passed(horizon_ms)):
             self._statistics.records_read += header.records_count if self._must_keep(header) else 0
             return self._without_records(batch, header)
         self._statistics.records_read += header.records_count
-        if is_removable and horizon_ms is None:
+        if is_removable and self._sets_horizon(horizon_ms):
             section = records_of(batch, header)
             kept = Kept()
             for places in iter_record_places(section, header.records_count, is_dense=False):
@@ -112,7 +127,7 @@ class BatchFilter:
             if verdicts is not None:
                 return self._filter_by_verdicts(batch, header, verdicts)
         section = records_of(batch, header, self._record_bytes_max)
-        tombstones_stay = horizon_ms is None or self._now_ms < horizon_ms
+        tombstones_stay = not self._has_passed(horizon_ms)
         kept = Kept()
         for places in iter_record_places(
             section, count, is_dense=is_dense, offset_delta_max=header.last_offset_delta
@@ -120,7 +135,7 @@ class BatchFilter:
             self._choose(places, header.base_offset, kept, tombstones_stay=tombstones_stay)
         if kept.count == 0:
             return self._without_records(batch, header)
-        sets_horizon = kept.has_tombstone and horizon_ms is None
+        sets_horizon = kept.has_tombstone and self._sets_horizon(horizon_ms)
         if kept.count == count and not sets_horizon:
             return self._unchanged(batch, header)
         return self._rewritten(section, header, kept, self._horizon_ms if sets_horizon else horizon_ms)
@@ -134,7 +149,8 @@ class BatchFilter:
         self._statistics.invalid_records += keyless
         removed = verdicts.count(Verdicts.GOES) + keyless
         has_tombstone = Verdicts.TOMBSTONE in verdicts
-        if removed == 0 and not has_tombstone:
+        sets_horizon = has_tombstone and self._sets_horizon(None)
+        if removed == 0 and not sets_horizon:
             return self._unchanged(batch, header)
         if removed == count:
             return self._without_records(batch, header)
@@ -143,7 +159,7 @@ class BatchFilter:
         kept.has_tombstone = has_tombstone
         for places in iter_record_places(section, count, is_dense=True, wants_keys=False):
             kept.add_by_verdicts(places, verdicts)
-        return self._rewritten(section, header, kept, self._horizon_ms if has_tombstone else None)
+        return self._rewritten(section, header, kept, self._horizon_ms if sets_horizon else None)
 
     def _choose(self, places: RecordPlaces, base_offset: int, kept: Kept, *, tombstones_stay: bool) -> None:
         deltas, keys, valueless = places.offset_deltas, places.keys, places.valueless

@@ -156,6 +156,7 @@ class InProcessCleaning:
             delete_retention_ms=task.delete_retention_ms,
             record_bytes_max=task.max_decompressed_message_bytes,
             statistics=statistics,
+            is_on_all_replicas=task.is_on_all_replicas,
         )
         groups = group_segments(
             [self._sized(segment) for segment in task.segments if segment.base_offset < cleaned_to_offset],

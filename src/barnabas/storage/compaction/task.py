@@ -63,6 +63,8 @@ class CleaningTask:
         hash_seed: 64 random bits for the offset map.
         high_watermark: the batch before it is kept even without records. None means
             `first_uncleanable_offset`.
+        is_on_all_replicas: every assigned replica has these offsets. Otherwise no tombstone or marker
+            expires or gets a delete horizon (R28).
     """
 
     path: str
@@ -84,6 +86,7 @@ class CleaningTask:
     hash_seed: int = 0
     max_decompressed_message_bytes: int = RECORD_BYTES_MAX
     high_watermark: int | None = None
+    is_on_all_replicas: bool = True
 
     @property
     def size_bytes(self) -> int:
@@ -127,6 +130,7 @@ class CleaningStatistics:
         batches_kept: copied unchanged.
         batches_rewritten: lost records or got a delete horizon.
         batches_emptied: kept without records.
+        batches_held: have a tombstone or marker that waits for another replica.
         segments_unchanged: needed no replacement.
         map_elapsed_ms, elapsed_ms: for the map, and in total.
         throttled_ms: the part of `elapsed_ms` spent sleeping.
@@ -145,6 +149,7 @@ class CleaningStatistics:
     batches_rewritten: int = 0
     batches_emptied: int = 0
     batches_dropped: int = 0
+    batches_held: int = 0
     segments_unchanged: int = 0
     map_elapsed_ms: int = 0
     elapsed_ms: int = 0

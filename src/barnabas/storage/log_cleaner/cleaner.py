@@ -25,6 +25,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage.compaction.task import ActiveProducer, CleaningFactory, CleaningResult, FailureKind
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner import selection
+from barnabas.storage.log_cleaner._replica_hold import IsrSource, ReplicaHold
 from barnabas.storage.log_cleaner.config import CleanerConfig
 from barnabas.storage.log_cleaner.run import CleaningRun
 from barnabas.storage.log_cleaner.selection import LogToClean
@@ -59,6 +60,7 @@ class LogCleaner:
         run_blocking: runs syncs.
         expire: schedules a retention check of a log. As in Kafka, the cleaner triggers it for compact,delete
             logs, because a run defers the deletion of segments.
+        isr_source: None on a standalone broker.
     """
 
     def __init__(
@@ -74,7 +76,10 @@ class LogCleaner:
         call_later: CallLater,
         call_soon: CallSoon,
         expire: Callable[[TopicPartition], None],
+        isr_source: IsrSource | None = None,
     ) -> None:
+        self._isr_source = isr_source or IsrSource()
+        self._hold = ReplicaHold(self._isr_source, clock.wall_ms)
         self._registry = manager
         self._expire = expire
         self._config = config
@@ -159,6 +164,7 @@ class LogCleaner:
             time_since_last_run_ms=now_ms - self._last_scan_ms,
             waiting_after_crash=min(self.trouble.crashed, max(1, self._config.threads)),
             uncleanable=self._uncleanable_by_directory(),
+            held=self._hold.partitions_by_replica(),
         )
 
     # Scanning ------------------------------------------------------------------------------------
@@ -169,6 +175,7 @@ class LogCleaner:
         self._timer += 1
         self._last_scan_ms = self._clock.monotonic_ms()
         self.trouble.forget_unless(self._registry.logs)
+        self._hold.forget_unless(self._registry.logs)
         self._candidates = []
         self._waiting.clear()
         self._max_dirty_ratio, self._max_delay_ms = 0.0, 0
@@ -228,7 +235,8 @@ class LogCleaner:
             return
         self._max_dirty_ratio = max(self._max_dirty_ratio, found.cleanable_ratio)
         self._max_delay_ms = max(self._max_delay_ms, found.compaction_delay_ms)
-        if found.is_due(known.config.min_cleanable_dirty_ratio):
+        has_segments = found.first_uncleanable_offset > known.segments.first.base_offset
+        if found.is_due(known.config.min_cleanable_dirty_ratio) or (has_segments and self._hold.is_due(key)):
             self._candidates.append((key, known, found))
 
     def _choose(self) -> None:
@@ -272,13 +280,18 @@ class LogCleaner:
             if known.cleaning is run:
                 known.cleaning = None
             del self.running[key]
+            self._hold.run_ended(key)
             self._call_soon(self._clean_next)
 
         self._steps.run(steps())
 
     def _run(self, run: CleaningRun) -> Steps[None]:
         """Flush, compact and swap. The run can be aborted (`is_ended`) at each yield."""
-        known = run.log
+        known, began_ms = run.log, self._clock.wall_ms()
+        run.is_on_all_replicas = yield from self._isr_source.confirm_full_isr(run.key)
+        is_dirty = run.found.is_due(known.config.min_cleanable_dirty_ratio)
+        if run.is_ended or not (is_dirty or run.is_on_all_replicas):
+            return
         try:
             work = run.flush = known.begin_flush()
             if work is not None:
@@ -293,8 +306,14 @@ class LogCleaner:
             producers = yield from active_producers(known)
             if run.is_ended or not self._prepare(run, producers):
                 return
-            if result := (yield from self._compact(run)):
-                yield from self._swap(run, result)
+            result = yield from self._compact(run)
+            if result is None:
+                return
+            if run.is_on_all_replicas and self._isr_source.out_of_sync(run.key):
+                # A replica that was added or emptied meanwhile may have copied a value without its tombstone.
+                yield from self._off_loop(run.remove_files)
+            elif (yield from self._swap(run, result)):
+                self._complete(run, result, began_ms)
         except ApiError as failure:
             log.error("%s", failure)
             if known.damage is not None and known.directory.online:  # such as a removed segment
@@ -310,6 +329,7 @@ class LogCleaner:
             task = make_task(
                 known, found, self._config, now_ms=self._clock.wall_ms(), hash_seed=seed,
                 high_watermark=self._registry.retention_high_watermark(run.key), producers=producers,
+                is_on_all_replicas=run.is_on_all_replicas,
             )  # fmt: skip
         except OSError as error:
             raise known.directory.failed(error, f"reading the segments of {known.name}") from error
@@ -347,15 +367,15 @@ class LogCleaner:
             self._failed(run, FailureKind.CRASHED, "a checkpoint could not be written")
         return None
 
-    def _swap(self, run: CleaningRun, result: CleaningResult) -> Steps[None]:
-        """Swap the compacted segments into the log, one for each sync."""
+    def _swap(self, run: CleaningRun, result: CleaningResult) -> Steps[bool]:
+        """Swap the compacted segments into the log, one for each sync; return whether all are in."""
         try:
             replacement = run.replacement = run.log.replacer.begin(result.groups)
         except ValueError as error:  # an internal error: removing segments always aborts the run
             log.error("internal error: cannot swap in the compacted segments: %s", error)
             run.log.cleaning = None
             yield from self._off_loop(run.remove_files)
-            return
+            return False
         while run.log.replacer.step():
             failure = yield from self._off_loop(replacement.run)
             if failure is not None and not run.is_ended:
@@ -363,10 +383,14 @@ class LogCleaner:
                 run.is_ended = True
             replacement.synced()
             if run.is_ended:
-                return
-        self._complete(run, result)
+                return False
+        return True
 
-    def _complete(self, run: CleaningRun, result: CleaningResult) -> None:
+    def _complete(self, run: CleaningRun, result: CleaningResult, began_wall_ms: int) -> None:
+        if run.is_on_all_replicas:
+            self._hold.note_released(run.key, began_wall_ms)
+        elif result.statistics.batches_held:
+            self._hold.note_kept(run.key, run.log)
         run.log.cleaning = None
         self._cleaned += 1
         self._last_runs.append(result)

@@ -25,9 +25,13 @@ class CleaningRun:
         result: set once it has ended.
         replacement: set once the swap starts.
         is_ended: the run was aborted, and its result must be discarded.
+        is_on_all_replicas: see CleaningTask.
     """
 
-    __slots__ = ("began_ms", "cleaning", "flush", "found", "is_ended", "key", "log", "replacement", "result")
+    __slots__ = (
+        "began_ms", "cleaning", "flush", "found", "is_ended", "is_on_all_replicas", "key", "log",
+        "replacement", "result",
+    )  # fmt: skip
 
     def __init__(self, key: TopicPartition, log: Log, found: LogToClean, began_ms: int) -> None:
         self.key = key
@@ -39,6 +43,7 @@ class CleaningRun:
         self.result: CleaningResult | None = None
         self.replacement: SegmentReplacement | None = None
         self.is_ended = False
+        self.is_on_all_replicas = False
 
     def work(self) -> None:
         """Run the compaction, on a worker thread."""

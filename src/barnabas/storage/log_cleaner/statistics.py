@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from barnabas.storage.compaction.task import CleaningResult, CleaningStatistics
 from barnabas.storage.log_cleaner.run import CleaningRun
@@ -43,6 +43,7 @@ class CleanerStatistics:
         time_since_last_run_ms: since the last scan.
         waiting_after_crash: failed runs that wait for a retry.
         uncleanable: the number of corrupt logs and their dirty bytes, by directory.
+        held: the number of logs that keep tombstones or markers for a replica, by its broker id.
     """
 
     cleaned: int
@@ -54,6 +55,7 @@ class CleanerStatistics:
     time_since_last_run_ms: int
     waiting_after_crash: int
     uncleanable: dict[str, tuple[int, int]]
+    held: dict[int, int] = field(default_factory=dict)
 
     def figures(self) -> dict[str, object]:
         read = sum([one.bytes_read for one in self.last])
@@ -69,6 +71,7 @@ class CleanerStatistics:
             "time_since_last_run_ms": self.time_since_last_run_ms,
             "dead_thread_count": self.waiting_after_crash,
             "uncleanable": [[path, *counts] for path, counts in sorted(self.uncleanable.items())],
+            "held": sorted(map(list, self.held.items())),
             "running": [
                 {
                     "log": one.name,

@@ -23,6 +23,7 @@ def make_task(
     hash_seed: int,
     high_watermark: int | None = None,
     producers: tuple[ActiveProducer, ...] | None = None,
+    is_on_all_replicas: bool = True,
 ) -> CleaningTask:
     """Return the task that compacts the range `found`, which has at least one segment. Raises OSError.
 
@@ -53,6 +54,7 @@ def make_task(
         aborted_beyond=_aborted_beyond(cleaned, sealed[0].base_offset, limit),
         hash_seed=hash_seed,
         high_watermark=high_watermark,
+        is_on_all_replicas=is_on_all_replicas,
     )
 
 

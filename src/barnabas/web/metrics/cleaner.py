@@ -25,6 +25,11 @@ CLEANER_ROWS: Final = (
     ),
     MetricInfo("barnabas_log_cleanings", "counter", "Log cleanings completed."),
     MetricInfo("barnabas_log_cleaning_progress_ratio", "gauge", "Progress of a running cleaning, 0 to 1."),
+    MetricInfo(
+        "barnabas_log_cleaner_held_partitions",
+        "gauge",
+        "Partitions that keep tombstones or transaction markers until the broker `replica` is in their ISR.",
+    ),
 )
 _METRICS: Final = Catalogue.of(CLEANER_ROWS)
 
@@ -64,3 +69,7 @@ def cleaner_families(
         topic, _, partition = one["log"].rpartition("-")
         progress.add_sample(progress.name, {"topic": topic, "partition": partition}, min(1.0, share))
     yield progress
+    held = _METRICS.family("barnabas_log_cleaner_held_partitions")
+    for replica, count in statistics.get("held", ()):
+        held.add_sample(held.name, {"replica": str(replica)}, count)
+    yield held
