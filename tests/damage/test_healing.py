@@ -296,7 +296,7 @@ def test_r26_deleted_first_segments_make_no_other_replica_drop_records(has_room,
         for node_id in (3, 2, 1):
             stage.stop(node_id)
         remove_segment(stage, 1, 0), remove_segment(stage, 1, 10)
-        monkeypatch.setattr(stage.disks[1], "space", lambda _: (100_000, 90_000 if has_room else 20_000))
+        monkeypatch.setattr(stage.disks[1], "space", lambda _: (100_000, 90_000 if has_room else 3_500))
         for node_id in (1, 2, 3):
             stage.start(node_id)
         stage.run_until(stage.is_in_sync)
@@ -479,7 +479,7 @@ def test_r26_a_replica_that_lost_its_end_keeps_what_its_damaged_leader_needs(cap
 def test_r26_a_full_disk_is_not_told_to_take_a_second_copy(caplog, monkeypatch):
     with filled() as stage:
         stage.stop(2), remove_segment(stage, 2, 0)
-        monkeypatch.setattr(stage.disks[2], "space", lambda _: (100_000, 20_000))
+        monkeypatch.setattr(stage.disks[2], "space", lambda _: (100_000, 3_500))
         stage.start(2), stage.run_for(3000)
         assert ("free some disk space" in caplog.text, "Copying a replica" in caplog.text) == (True, False)
 

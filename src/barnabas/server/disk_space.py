@@ -86,7 +86,7 @@ class _Volume:
             self.total, self.free = reserve.volume_room(self.directory.path)
         except OSError:
             return False
-        self.floor = Room(min(8 * _MIB, self.total.size_bytes // 32), 16)
+        self.floor = Room(reserve.full_below_bytes(self.total.size_bytes), 16)
         share = min(self.total.size_bytes // 100, 256 * _MIB)
         self.margin = Room(max(self.floor.size_bytes * 3 // 2, share), 32)
         return self.directory.online

@@ -22,6 +22,11 @@ UNLIMITED: Final = 2**62
 _PIECE_BYTES: Final = 1 << 20
 
 
+def full_below_bytes(total_bytes: int) -> int:
+    """Return the free bytes below which a volume of this size is full."""
+    return min(8 << 20, total_bytes // 32)
+
+
 class Room(NamedTuple):
     """An amount of a volume's two resources."""
 

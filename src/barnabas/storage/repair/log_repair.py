@@ -23,6 +23,7 @@ from barnabas.storage.log import HOLE, WHOLE_LOG, Log
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.repair.ranges import (
+    NO_ROOM,
     LogChangedError,
     RangeRepair,
     Stage,
@@ -48,9 +49,6 @@ _PAUSE_MS_RANGE = 200, 300_000
 _AT_ONCE_MAX = 4
 _SECOND_CHANCES = 3
 """How often those who failed on a log try again, although its repair found nothing."""
-
-_FREE_SHARE_TO_REFILL = 4
-"""Segments may have been deleted to make room, so they return only if a quarter of the disk stays free."""
 
 
 class Replicas:
@@ -258,20 +256,26 @@ class LogRepair:
         lost = missing(0, first, end, LOG_START if is_hole else "offset-gap")
         if ranges.is_compacted or higher is None:
             return replace(lost, path=path, reason="only closed segments of an uncompacted log are put back")
-        if not ranges.peers or not self.replicas.can_spare(key):
-            why = "there is no other copy" if ranges.is_only_copy else "too few other replicas are in sync"
-            return replace(lost, path=path, reason=why)
         size = segment.size or known.size * (end - first) // max(1, known.log_end_offset - end)
-        try:
-            require_room(ranges.disk, known.path, size, _FREE_SHARE_TO_REFILL)
-        except OSError as error:
-            return replace(lost, path=path, reason=str(error.strerror))
+        if obstacle := self._obstacle_to_refill(key, known, ranges, size):
+            return replace(lost, path=path, reason=obstacle)
         if (yield from self._has_later_damage(key, known, segment)):
             return replace(lost, path=path, reason="the log could not be opened again with its later damage")
         install = partial(self._close_with, key, known, segment, ranges)
-        if rest := (yield from ranges.repair(path, lost, install, _FREE_SHARE_TO_REFILL)):
+        if rest := (yield from ranges.repair(path, lost, install)):
             return rest
         raise LogChangedError
+
+    def _obstacle_to_refill(self, key: TopicPartition, known: Log, ranges: RangeRepair, size: int) -> str:
+        if not ranges.peers or not self.replicas.can_spare(key):
+            return "there is no other copy" if ranges.is_only_copy else "too few other replicas are in sync"
+        if known.directory.is_full:  # what is free then belongs to its reserve
+            return f"{NO_ROOM} while the log directory is full"
+        try:
+            require_room(ranges.disk, known.path, size)
+        except OSError as error:
+            return str(error.strerror)
+        return ""
 
     def _has_later_damage(self, key: TopicPartition, known: Log, segment: LogSegment) -> Steps[bool]:
         for later in known.segments.at_or_above(segment.base_offset + 1):

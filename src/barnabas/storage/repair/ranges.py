@@ -36,6 +36,7 @@ from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Buffer, Disk
 from barnabas.system.page_cache import PAGE_BYTES
+from barnabas.system.reserve import full_below_bytes
 from barnabas.timing.steps import Steps, in_thread
 
 log = logging.getLogger(__name__)
@@ -48,8 +49,8 @@ _KEPT_BYTES_MAX = 64 * 1024 * 1024
 
 _PADDED_BYTES_MAX = 16 * 1024 * 1024
 
-_FREE_SHARE, _FREE_SHARE_TO_KEEP = 50, 10
-"""A repair leaves a fiftieth of the volume free, and keeps replaced bytes only if a tenth is."""
+_FREE_SHARE_TO_KEEP = 10
+"""Replaced bytes are kept only if a tenth of the volume is free. A repair does not wait for that."""
 
 
 class LogChangedError(Exception):
@@ -74,13 +75,12 @@ def read_file(disk: Disk, path: str, position: int, length: int) -> Buffer:
     return b""
 
 
-def require_room(disk: Disk, path: str, size: int, free_share: int = _FREE_SHARE) -> None:
-    """Raise ENOSPC unless 1/`free_share` of the volume stays free after `size` more bytes."""
+def require_room(disk: Disk, path: str, size: int, free_share: int | None = None) -> None:
+    """Raise ENOSPC if `size` more bytes would make the volume full, or leave less than 1/`free_share`."""
     total, free = disk.space(path)
-    if total and free - size < total // free_share:
-        raise OSError(
-            errno.ENOSPC, f"{NO_ROOM} for {size} more bytes, with 1/{free_share} of the disk left free"
-        )
+    floor = total // free_share if free_share else full_below_bytes(total)
+    if total and free - size < floor:
+        raise OSError(errno.ENOSPC, f"{NO_ROOM} for {size} more bytes, with {floor} bytes left free")
 
 
 class Stage:
@@ -90,7 +90,7 @@ class Stage:
         files: their paths, by base offset.
     """
 
-    def __init__(self, disk: Disk, directory: str, segment_bytes: int, free_share: int = _FREE_SHARE) -> None:
+    def __init__(self, disk: Disk, directory: str, segment_bytes: int, free_share: int | None = None) -> None:
         self.files: dict[int, str] = {}
         self.size = 0
         self._disk = disk
@@ -161,7 +161,7 @@ class RangeRepair:
         path: str,
         damage: Damage,
         install: Callable[[Stage], Steps[None]] | None = None,
-        free_share: int = _FREE_SHARE,
+        free_share: int | None = None,
     ) -> Steps[Damage | None]:
         """Repair a range of the segment at `path`, or return it with the reason. Raises LogChangedError.
 
