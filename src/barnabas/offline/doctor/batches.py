@@ -40,6 +40,7 @@ class SegmentPlace:
         synced_to: data at or after this offset was never guaranteed to be on disk.
         recovery_point: as checkpointed. It can confirm the end of a last batch with a corrupt base offset.
         epochs: the leader epoch cache, as far as it is complete.
+        live: a broker may be writing.
     """
 
     path: str
@@ -49,6 +50,7 @@ class SegmentPlace:
     synced_to: int
     recovery_point: int | None = None
     epochs: Sequence[EpochEntry] = ()
+    live: bool = False
 
 
 class SegmentScan:
@@ -88,11 +90,12 @@ class SegmentScan:
 
     def _add_findings(self) -> bool:
         damage, self._survey.damage = self._survey.damage, []
-        self.findings += (finding_of(one, self._place.path, self._place.synced_to) for one in damage)
+        place = self._place
+        self.findings += (finding_of(one, place.path, place.synced_to, live=place.live) for one in damage)
         return bool(damage)
 
 
-def finding_of(damage: Damage, path: str, synced_to: int) -> Finding:
+def finding_of(damage: Damage, path: str, synced_to: int, *, live: bool = False) -> Finding:
     """Return the finding for a range of the segment at `path`. From `synced_to` on, it is only torn."""
     first, following = damage.first_offset, damage.next_offset
     found = Finding(
@@ -101,7 +104,11 @@ def finding_of(damage: Damage, path: str, synced_to: int) -> Finding:
     )  # fmt: skip
     if damage.patches:
         return found
-    is_torn = first >= synced_to
+    is_torn, cause = first >= synced_to, damage.cause
+    if is_torn and live:
+        cause += "; they are past the last recorded sync, and may be an unfinished write"
+    elif is_torn:
+        cause += "; they were never synced, and startup quarantines the log from there"
     loss = Loss(
         first_offset=first,
         last_offset=-1 if following is None else following - 1,
@@ -111,7 +118,7 @@ def finding_of(damage: Damage, path: str, synced_to: int) -> Finding:
     return replace(
         found,
         severity=Severity.NOTE if is_torn else Severity.DAMAGE,
-        cause=damage.cause + "; they were never synced, and startup quarantines the log from there" * is_torn,
+        cause=cause,
         fix=Fix.CUT if following is None else Fix.DROP,
         loss=loss,
     )

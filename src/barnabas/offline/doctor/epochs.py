@@ -1,6 +1,6 @@
 """Checks leader-epoch-checkpoint against the epochs of the batches, after the survey has restored those."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
@@ -18,6 +18,7 @@ def check_epoch_file(
     log_start_offset: int,
     may_lack_from: int | None,
     compacted: bool,
+    ends: Mapping[int, int] | None = None,
 ) -> tuple[list[tuple[int, int]] | None, Finding | None]:
     """Check leader-epoch-checkpoint; return its entries (None if it is corrupt) and any finding.
 
@@ -25,6 +26,7 @@ def check_epoch_file(
         seen: (epoch, first offset) of the batches.
         log_start_offset: records below it are deleted, though their segment may still exist.
         may_lack_from: epochs that start at or after this offset may be missing; None if none may.
+        ends: by epoch, the offset after its last batch. By default no gap follows an epoch.
     """
     try:
         lines = read_lines(disk, path) or []
@@ -49,6 +51,7 @@ def check_epoch_file(
         log_end_offset=report.log_end_offset,
         may_lack_from=may_lack_from,
         compacted=compacted,
+        ends=ends or {},
     )
     return entries, None if cause is None else _finding(path, cause)
 
@@ -61,6 +64,7 @@ def _difference(
     log_end_offset: int,
     may_lack_from: int | None,
     compacted: bool,
+    ends: Mapping[int, int],
 ) -> str | None:
     """Describe the first mismatch between leader-epoch-checkpoint and the batches, or return None."""
     starts = dict(entries)
@@ -69,7 +73,7 @@ def _difference(
         if start is None:
             end = seen[number + 1][1] if number + 1 < len(seen) else log_end_offset
             # The checkpoint omits epochs that end at or before the log start offset.
-            if end > log_start_offset and (may_lack_from is None or first < may_lack_from):
+            if ends.get(epoch, end) > log_start_offset and (may_lack_from is None or first < may_lack_from):
                 return f"leader epoch {epoch} of offset {first} is missing"
         elif start == first or (first <= log_start_offset and start <= max(first, log_start_offset)):
             continue

@@ -252,6 +252,7 @@ class _Examination:
             self._epochs = [one for one in self._epochs if one.start_offset < incomplete_from]
             self._epochs.append(EpochEntry(UNDEFINED_EPOCH, incomplete_from))
         self._epoch = -1  # of the last valid batch
+        self._epoch_ends: dict[int, int] = {}
         self._decode = decoder_for(target.topic)
         self._first_corruption: Finding | None = None
         names = sorted(files.names)
@@ -293,7 +294,7 @@ class _Examination:
         indexes = IndexCheck(self._disk, index_paths, base, is_trimmed=is_finished)
         place = SegmentPlace(
             path=path, base_offset=base, limit=limit, gaps=target.compacted, synced_to=self._synced_to(),
-            recovery_point=self._evidence.known_end, epochs=self._epochs,
+            recovery_point=self._evidence.known_end, epochs=self._epochs, live=target.live,
         )  # fmt: skip
         with closing(self._disk.open_readonly(path)) as file:
             scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()
@@ -345,7 +346,7 @@ class _Examination:
 
     def _synced_to(self) -> int:
         if self._target.live:
-            return self._files.bases[-1]
+            return max(self._files.bases[-1], self._evidence.synced_to)
         return self._evidence.synced_to
 
     def _collect_findings(self, scan: SegmentScan) -> None:
@@ -402,6 +403,7 @@ class _Examination:
         if header.partition_leader_epoch > self._epoch:
             self._report.epochs.append((header.partition_leader_epoch, header.base_offset))
             self._epoch = header.partition_leader_epoch
+        self._epoch_ends[self._epoch] = header.next_offset
         self._report.batches += 1
         self._report.records += header.records_count
         self._producers.batch(batch, segment_base)
@@ -526,6 +528,7 @@ class _Examination:
             log_start_offset=max(target.log_start_offset, self._report.log_start_offset),
             may_lack_from=self._epochs_incomplete_from(),
             compacted=target.compacted,
+            ends=self._epoch_ends,
         )
         if finding is not None:
             self._report.add(finding)

@@ -21,6 +21,7 @@ from typing import NamedTuple
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.storage import log_notes
+from barnabas.storage.batch_scan import read_heads
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.durability import Durability
@@ -232,7 +233,8 @@ class OpeningLog:
                 self._mark_suspect()
             first = self._segments.first.base_offset if len(self._segments) else None
             epochs_start = entries[0].start_offset if entries else None
-            files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start)
+            has_gap = self._is_gap(max(evidence.deleted_to, first or 0), epochs_start or 0)
+            files = LogFiles(first, self._ends(scan), self._lost_segments, epochs_start, has_gap)
             verdict = judge(files, evidence)
             if verdict.state is State.DAMAGED:
                 self._mark_suspect()
@@ -376,6 +378,19 @@ class OpeningLog:
             if not segment.size and f"{segment.base_offset:020d}{INDEX_SUFFIX}" not in names:
                 segment.reset_indexes()
                 segment.write_indexes(even_if_empty=True)
+
+    def _is_gap(self, start: int, end: int) -> bool:
+        """Whether the batch headers show that the log skips the offsets [start, end). Raises OSError."""
+        if start >= end:
+            return False
+        with suppress(ApiError):
+            for segment in self._segments.from_floor(start):
+                if segment.base_offset >= end:
+                    return True
+                for head in read_heads(segment.leased.file, 0, segment.size):
+                    if head.last_offset >= start:
+                        return head.base_offset >= end
+        return False
 
     def _next_base(self, segment: LogSegment) -> int | None:
         higher = self._segments.higher(segment.base_offset)

@@ -102,12 +102,14 @@ class LogFiles(NamedTuple):
         ends: of the last segments, in order. It is consumed only up to the first flaw or missing offset.
         lost_segments: the base offsets of closed segments whose indexes are there without the log file.
         epochs_start: where the first leader epoch starts, which is a second copy of the log start offset.
+        starts_with_gap: no batch is stored between the log start offset and `epochs_start`.
     """
 
     first_offset: int | None
     ends: Iterable[SegmentEnd]
     lost_segments: Sequence[int] = ()
     epochs_start: int | None = None
+    starts_with_gap: bool = False
 
 
 class State(Enum):
@@ -290,10 +292,17 @@ def _log_start(files: LogFiles, evidence: Evidence) -> tuple[int, str]:
     kept = max(evidence.kept_start or 0, first)
     if copy is None:
         return max(start, kept), ""
+    if files.starts_with_gap:  # a follower of a compacted log begins an epoch with its first batch
+        copy = max(start, kept)
     if start == max(copy, first) or (start > copy and not evidence.clean):
         return start, ""
     used = sorted([start, max(copy, first), kept])[1]
-    return used, (
+    warning = (
         f"log-start-offset-checkpoint gives the log start offset {start} and leader-epoch-checkpoint {copy}; "
-        f"it starts at {used}" + ", so repeat any DeleteRecords" * (used != evidence.kept_start)
+        f"it starts at {used}"
     )
+    # After a crash both files may lag, but not behind a DeleteRecords, whose response awaits the checkpoint.
+    is_lagging = not evidence.clean and used < kept
+    if used != evidence.kept_start and not is_lagging:
+        warning += ", so repeat any DeleteRecords"
+    return used, warning
