@@ -13,7 +13,9 @@ from barnabas.handlers.request import RequestContext
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
+from barnabas.storage.repair._write_back import write_back
 from barnabas.system.worker import run_inline
+from barnabas.timing.steps import StepRunner
 from harness import toolchain
 from tests.fast_path.stage import Client, Coordinator, running, sizes, surviving_a_failure
 from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady, latest_offsets_request
@@ -322,3 +324,18 @@ def test_a_fetch_skips_no_records_when_an_index_entry_points_past_its_offset(tmp
             index.seek(4)
             index.write(later.to_bytes(4))
         assert bytes(steady.fetch(offset).records[:8]) == offset.to_bytes(8)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="an open file cannot be removed")
+def test_no_append_goes_into_a_file_that_is_known_to_be_removed(tmp_path):
+    with surviving_a_failure(tmp_path / "data") as broker:
+        steady = Steady(broker, partitions=1)
+        log = broker.partition("t", 0).log
+        path = log.segments.active.path(".log")
+        broker.logs.registry.on_damage = lambda _: None
+        os.unlink(path)
+        log.report_if_removed(log.segments.active)
+        assert [steady.produce() for _ in range(3)] == [[FAILED]] * 3
+        StepRunner().run(write_back(log))
+        assert [steady.produce() for _ in range(3)] == [[(0, 1)], [(0, 2)], [(0, 3)]]
+        assert os.path.getsize(path) == log.size

@@ -184,8 +184,6 @@ class ReplicaRepair:
             return False
         if condition.heir is not None:
             return True  # it has handed over before, and was elected only because it reported its directory
-        if self._logs.logs[key].segments.active.is_removed():
-            return True  # it can store no write
         is_blocking = key.topic in _COORDINATOR_TOPICS or not set(self._others.peers(key)) <= set(
             partition.isr
         )

@@ -122,6 +122,7 @@ class Grant:
         if (
             log.is_idle
             or log.directory.is_full
+            or log.lacks_active_file()
             or not log.topic_id_durable
             or log.durability.is_cut_unsynced
             or (log.durability.held is not None and not self.syncs)

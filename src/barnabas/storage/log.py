@@ -272,8 +272,18 @@ class Log:
         """Record a finding if a segment's log file is gone from a directory that is still there."""
         if not segment.is_removed():
             return False
+        self.watch.notify()  # even if that place has a finding already
         self.report_damage(f"{segment.path(LOG_SUFFIX)} is missing", at=(segment.base_offset, 0))
         return True
+
+    def lacks_active_file(self) -> bool:
+        """Whether appends are refused because the active segment is removed. Free for a sound log."""
+        return self.damage is not None and self.segments.active.is_removed()
+
+    def _require_active_file(self) -> None:
+        active = self.segments.active
+        if self.report_if_removed(active):
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"{active.path(LOG_SUFFIX)} is missing")
 
     def set_findings(self, findings: Mapping[tuple[int, int], str]) -> None:
         self.findings = findings
@@ -578,6 +588,8 @@ class Log:
     ) -> int:
         """Roll if due, write the batches, and return their position in the active segment."""
         self.directory.check()
+        if self.damage is not None:
+            self._require_active_file()
         self.watch.notify()
         self.is_idle = False
         try:
@@ -700,6 +712,8 @@ class Log:
                 raise self.directory.failed(error, f"rolling {self.name}") from error
 
     def _roll(self, first_offset: int) -> LogSegment:
+        if self.log_start_offset < self.log_end_offset and self.segments.active.has_descriptor:
+            self._require_active_file()  # a sealed segment would not be written back
         self.watch.notify()
         self.is_idle = False
         end = self.log_end_offset
@@ -789,6 +803,8 @@ class Log:
             return
         self.directory.check()
         if segments[-1] is self.segments.active:
+            if self.segments.active.needs_write_back():  # expired records need no copy
+                self.advance_log_start(self.log_end_offset)
             self.roll()
         higher = self.segments.higher(segments[-1].base_offset)
         if higher is not None:  # otherwise the active segment is empty and stays

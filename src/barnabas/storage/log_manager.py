@@ -47,6 +47,9 @@ LOCK_FILE = ".lock"
 _STARTUP_BYTES_RANGE = 2 * 1024 * 1024, 1024 * 1024 * 1024
 """A volume is full if less than 1% is free, within this range. Rebuilt indexes take less than that."""
 
+_REMOVAL_CHECKS_PER_SECOND = 100
+"""Each is a stat on the event loop, which an idle broker with many logs should not notice."""
+
 
 class LogManager:
     """Locks and loads the log directories, runs their periodic tasks, and closes them at shutdown.
@@ -119,6 +122,7 @@ class LogManager:
         self._due_ms["retention"] = min(self._due_ms["retention"], first_ms)
         self._due_ms["scrub"] = first_ms
         self._scrub: Scrub | None = None
+        self._unchecked: list[TopicPartition] = []  # the rest of the search for removed active segments
         self.run_housekeeping = run_housekeeping or run_blocking
         self.retention = Retention(
             disk=disk,
@@ -137,6 +141,7 @@ class LogManager:
             ("producers", config.producer_id_expiration_check_interval_ms),
             ("scrub", config.scrub_interval_ms),
             ("scrub_step", 1000),
+            ("removals", 1000),
             ("flush", min(config.flush_scheduler_interval_ms, 1000)),
         ]
 
@@ -320,6 +325,7 @@ class LogManager:
             "producers": self._expire_producers,
             "scrub": lambda: self.scrub.begin() if self.registry.config.scrub_bytes_per_second else None,
             "scrub_step": self._continue_scrub,
+            "removals": self._find_removed_segments,
             "flush": lambda: self._flushes.flush_due_in_steps(self.registry.logs, now_ms),
         }
         for task, interval_ms in self._task_intervals():
@@ -351,6 +357,15 @@ class LogManager:
     def _continue_scrub(self) -> None:
         if self._scrub is not None and (rate := self.registry.config.scrub_bytes_per_second):
             self._scrub.step(rate)
+
+    def _find_removed_segments(self) -> Steps[None]:
+        """Check the next logs' active segments, because writes and syncs of a removed file succeed."""
+        self._unchecked = self._unchecked or list(self.registry.logs)
+        for _ in range(min(len(self._unchecked), _REMOVAL_CHECKS_PER_SECOND)):
+            known = self.registry.logs.get(self._unchecked.pop())
+            if known is not None and known.directory.online and known.segments.active.has_descriptor:
+                known.report_if_removed(known.segments.active)
+                yield None
 
     def _checkpoint_recovery_points(self) -> Steps[None]:
         yield from self.registry.checkpoints.write_epochs()
@@ -388,7 +403,7 @@ class LogManager:
         """
         self.registry.group_commit.abandon()
         self._flushes.abandon()
-        all_clean = True
+        all_clean, incomplete = True, self._write_back_removed()
         if self.registry.made_future_logs is not None:
             self.registry.made_future_logs.stop()
         for directory, logs in self._logs_by_directory():
@@ -399,6 +414,7 @@ class LogManager:
                     self.registry.checkpoints.write_all_now(directory, high_watermarks)
                     # A marker would vouch for logs that were never opened.
                     clean = clean and not self.registry.checkpoints.unopened_starts[directory.path]
+                    clean = clean and directory not in incomplete
                     if clean:
                         directory_checkpoints.write_clean_marker(directory, broker_epoch)
                 except OSError as error:
@@ -410,6 +426,17 @@ class LogManager:
         self._started = False
         return all_clean
 
+    def _write_back_removed(self) -> list[LogDirectory]:
+        """Save removed active segments before their descriptors close; return the directories that failed."""
+        failed = []
+        for known in self.registry.logs.values():
+            if known.directory.online and known.segments.active.needs_write_back():
+                from barnabas.storage.repair import _write_back  # noqa: PLC0415 - rarely needed
+
+                if not _write_back.write_back_before_closing(known):
+                    failed.append(known.directory)
+        return failed
+
     def _out_of_time(self, deadline_ms: int | None) -> bool:
         return deadline_ms is not None and self._clock.monotonic_ms() >= deadline_ms
 
@@ -419,7 +446,8 @@ class LogManager:
         self._locks.clear()
 
     def release(self) -> None:
-        """Close the logs and unlock the directories after a failed startup, without syncing anything."""
+        """Close the logs and unlock the directories after a failure, without flushing them."""
+        self._write_back_removed()
         for known in self.registry.logs.values():
             known.abandon()
         self.registry.logs.clear()

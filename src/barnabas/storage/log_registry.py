@@ -336,12 +336,24 @@ class LogRegistry:
         return ApiError(code, f"{path} is missing")
 
     def _damage_found(self, damaged: Log, rescan: bool) -> None:
-        advice = "" if self.config.repairs else f"; {repair_advice(damaged.directory.path)}"
-        log.error("%s is corrupt: %s%s", damaged.name, list(damaged.findings.values())[-1], advice)
         self.conditions.setdefault(TopicPartition(damaged.topic, damaged.partition), Condition())
+        advice = ""
+        if not self.config.repairs:
+            advice = f"; {self.advice_to_keep_running() or repair_advice(damaged.directory.path)}"
+        log.error("%s is corrupt: %s%s", damaged.name, list(damaged.findings.values())[-1], advice)
         if rescan:
             self._store_findings(damaged)
         self.on_damage(damaged)
+
+    def advice_to_keep_running(self) -> str | None:
+        """Return what replaces the advice about any log while a stop could destroy records, or None."""
+        for key in self.conditions:
+            if key in self.logs and (active := self.logs[key].segments.active).needs_write_back():
+                return (
+                    f"keep the broker running until it has written {active.path(LOG_SUFFIX)} back from its "
+                    f"open file, which needs {active.size} bytes of disk space"
+                )
+        return None
 
     def _store_findings(self, damaged: Log) -> None:
         """If this fails, the scrub finds the damage again after a restart."""

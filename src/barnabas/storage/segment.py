@@ -22,7 +22,7 @@ from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_files import rename_to_deleted, sync_files
-from barnabas.system.disk import Buffer, Disk
+from barnabas.system.disk import Buffer, Disk, open_descriptor
 from barnabas.system.region import FileSlice, LeasedFile
 
 LOG_SUFFIX = ".log"
@@ -148,6 +148,28 @@ class LogSegment:
         except OSError as error:
             return isinstance(error, FileNotFoundError) and self._disk.is_dir(self.directory)
         return False
+
+    @property
+    def has_descriptor(self) -> bool:
+        """Whether the log file can be read without opening its path."""
+        leased = self._leased
+        return leased is not None and (not leased.is_plain or open_descriptor(leased.file) is not None)
+
+    def needs_write_back(self) -> bool:
+        """Whether this is a removed active segment whose bytes its descriptor still holds."""
+        return not self.sealed and self.has_descriptor and self.is_removed()
+
+    def adopt_file(self, copy_path: str) -> None:
+        """Rename an identical copy to the removed log file, and use it from now on. Raises OSError."""
+        path = self.path(LOG_SUFFIX)
+        if not self.has_descriptor:
+            self.abandon()  # or the rename would try to reopen a suspended file
+        self._disk.rename(copy_path, path)
+        self.abandon()
+        for index in (self._offset_index, self._time_index, self._transaction_index):
+            if index is not None:
+                index.mark_unwritten()  # its file may be removed too
+        _ = self.leased  # in case it is removed again
 
     # Loaded on demand ----------------------------------------------------------------------------
 

@@ -47,14 +47,17 @@ class SegmentCache:
 
         Clients visit their partitions in turn, so the least recently used file is often the next one needed:
         always closing it would make every access miss. Usually a recently opened file is closed instead.
+        A removed active segment stays open, because closing it would destroy its records.
         """
         self._open[segment] = None
         if len(self._open) > max(self._files_max, 1):
             self._misses += 1
             is_oldest = len(self._newest) < _NEWEST_FILES or self._misses % _OLDEST_CLOSED_EVERY == 0
-            closed = next(iter(self._open if is_oldest else self._newest))
-            self.closed(closed)
-            closed.close_file()
+            for closed in self._open if is_oldest else self._newest:
+                if closed is not segment and not closed.needs_write_back():
+                    self.closed(closed)
+                    closed.close_file()
+                    break
         self._newest.append(segment)
 
     def loaded(self, segment: "LogSegment") -> None:

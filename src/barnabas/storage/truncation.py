@@ -115,6 +115,8 @@ class LogTruncation:
         log.leader_epochs.truncate_from_end(end)
         self._set_start(min(log.log_start_offset, end))
         self._rebuild_producers(prepared)
+        if log.report_if_removed(last):
+            return  # the next append goes to a new file, once the segment is written back
         # A slice in flight that extends past the new end must find end of file, never new records (R13).
         if may_be_leased and last.size:
             log.roll()

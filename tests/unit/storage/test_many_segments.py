@@ -136,6 +136,9 @@ def test_the_first_timestamp_search_over_many_segments_pauses_and_resumes_until_
 class File:
     is_open = False
 
+    def needs_write_back(self):
+        return False
+
     def close_file(self):
         self.is_open = False
 

@@ -97,6 +97,10 @@ class SparseIndex(ABC):
         if count < len(self):
             self._keep(count)
 
+    def mark_unwritten(self) -> None:
+        """Make the next `write` replace the whole file."""
+        self._written = -1
+
     def clear(self) -> None:
         self._keep(0)
 

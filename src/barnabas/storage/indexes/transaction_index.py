@@ -91,6 +91,10 @@ class TransactionIndex:
             self._entries = kept
             self._written = -1
 
+    def mark_unwritten(self) -> None:
+        """Make the next `write` replace the whole file."""
+        self._written = -1
+
     def clear(self) -> None:
         self._entries = []
         self._written = -1

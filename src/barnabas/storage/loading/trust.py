@@ -76,6 +76,8 @@ class Trust:
                 if before is None and has_aborts:
                     _ = segment.transaction_index
                     segment.drop_transaction_index()
+                if has_aborts and next_base is None:
+                    _ = segment.transaction_index  # stays loaded, to be written back if it is removed
                 is_known = note == before and not self._lost_segments
                 if not is_known or number + 1 == limit:
                     head = self._check_end(segment, next_base, evidence, is_known=is_known)

@@ -7,6 +7,7 @@ Whole segments never join an open log. It is closed for them and then recovered 
 transaction indexes and the producer state of all later segments depend on their batches.
 """
 
+import errno
 import logging
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import suppress
@@ -21,6 +22,7 @@ from barnabas.storage.loading.evidence import with_own_evidence
 from barnabas.storage.loading.segment_check import UnsupportedLogError, scan_segment
 from barnabas.storage.log import HOLE, WHOLE_LOG, Log
 from barnabas.storage.log_manager import LogManager
+from barnabas.storage.repair import _write_back
 from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.repair.ranges import (
     NO_ROOM,
@@ -104,11 +106,11 @@ class LogRepair:
         room = _AT_ONCE_MAX - sum(one.is_busy for one in logs.conditions.values())
         for key in logs.repairable():
             condition = logs.conditions[key]
-            if not logs.config.repairs and condition.is_open:
+            is_allowed = logs.config.repairs
+            if not is_allowed and condition.is_open:
                 logs.logs[key].hole_is_final = True
-            elif (
-                logs.config.repairs and room and not condition.is_busy and condition.due_ms <= self._now_ms()
-            ):
+                is_allowed = logs.logs[key].segments.active.needs_write_back()
+            if is_allowed and room and not condition.is_busy and condition.due_ms <= self._now_ms():
                 condition.is_busy, room = True, room - 1
                 self.steps.run(self._attempt(key, condition))
 
@@ -136,7 +138,7 @@ class LogRepair:
 
     def _report(self, key: TopicPartition, condition: Condition) -> Steps[None]:
         advice = yield from self.replicas.examine(key, condition)
-        advice = advice or self._doctor_advice(key, condition)
+        advice = self._logs.advice_to_keep_running() or advice or self._doctor_advice(key, condition)
         places = {} if condition.left else {advice: condition.reason}
         for one in condition.left:
             responses = condition.responses.get(one, [])
@@ -159,6 +161,9 @@ class LogRepair:
     # Open logs
 
     def _repair_open(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
+        active = known.segments.active
+        if (active.has_descriptor or not active.size) and active.is_removed():
+            return (yield from self._write_back(key, known))
         findings, repairs, reached = sorted(known.findings), known.repairs, (-1, 0)
         places = [(one.base_offset, None) for one in known.segments] if WHOLE_LOG in findings else []
         left: dict[tuple[int, int], Damage] = {}
@@ -194,6 +199,33 @@ class LogRepair:
         self._logs.replace_findings(known, examined, {at: str(one) for at, one in left.items()})
         known.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
         return list(left.values())
+
+    def _write_back(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
+        """Return the active segment's range if that fails. Any other finding waits for the next attempt."""
+        active = known.segments.active
+        ranges, staged = self._ranges(key, known, active), _write_back.copy_path(active)
+        try:
+            require_room(ranges.disk, known.path, active.size)
+            yield from _write_back.write_back(known, ranges.require_current)
+        except (OSError, LogChangedError) as error:
+            with suppress(OSError):
+                yield from in_thread(partial(ranges.disk.unlink, staged))
+            ranges.require_current()
+            if not active.is_removed():
+                raise
+            lost = missing(
+                0, max(active.base_offset, known.log_start_offset), known.log_end_offset, "offset-gap"
+            )
+            reason = f"writes are refused until it is written back, which failed: {error}"
+            return [replace(lost, path=active.path(LOG_SUFFIX), reason=reason)]
+        ranges.require_current()
+        known.repairs += 1
+        self._logs.note_repair(known)
+        self._manager.scrub.check_soon(known, active.base_offset, again=True)
+        found, _ = yield from self._survey(known, active, 0, ranges)
+        if not found:  # the removal shares its place with any corruption of the first batch
+            self._logs.replace_findings(known, [(active.base_offset, 0)], {})
+        return []
 
     def _ranges(self, key: TopicPartition, known: Log, segment: LogSegment) -> RangeRepair:
         cuts, path, logs = known.durability.cuts, known.path, self._logs
@@ -249,11 +281,15 @@ class LogRepair:
         higher, path = known.segments.higher(segment.base_offset), segment.path(LOG_SUFFIX)
         first = max(segment.base_offset, known.log_start_offset)
         end = known.hole_end() if is_hole else higher.base_offset if higher else known.log_end_offset
+        if segment.needs_write_back():
+            raise LogChangedError  # removed during this attempt
         if end <= first:
-            if higher is None:
-                _renew_active_segment(known)
+            if higher is None and segment.is_removed():
+                known.roll()  # it has no record left to serve
             return None
         lost = missing(0, first, end, LOG_START if is_hole else "offset-gap")
+        if higher is None and first == segment.base_offset and ranges.peers:
+            return (yield from ranges.repair(path, lost, partial(_install_active, known, segment, ranges)))
         if ranges.is_compacted or higher is None:
             return replace(lost, path=path, reason="only closed segments of an uncompacted log are put back")
         size = segment.size or known.size * (end - first) // max(1, known.log_end_offset - end)
@@ -296,7 +332,7 @@ class LogRepair:
         disk, reason = ranges.disk, "its missing segments are put back"
         yield from in_thread(partial(log_notes.mark, disk, known.path, log_notes.SUSPECT_FILE))
         ranges.require_current()
-        if not self.replicas.can_spare(key):
+        if not self.replicas.can_spare(key) or known.segments.active.needs_write_back():
             raise LogChangedError
         known.end_cleaning()
         try:
@@ -347,17 +383,13 @@ class LogRepair:
         return []
 
 
-def _renew_active_segment(known: Log) -> None:
-    """Let appends go on after the removal of an active segment that had no record left to serve."""
-    active, disk = known.segments.active, known.directory.disk
-    if not active.is_removed():
-        return
-    if active.size:
-        known.roll()
-    else:
-        active.close_file()
-        disk.open(active.path(LOG_SUFFIX), create=True).close()
-        disk.sync_dir(known.path)
+def _install_active(known: Log, segment: LogSegment, ranges: RangeRepair, stage: Stage) -> Steps[None]:
+    """Write back an active segment that had no descriptor, from the batches of other replicas."""
+    ranges.require_current()
+    if list(stage.files) != [segment.base_offset] or stage.size != segment.size:
+        raise OSError(errno.EINVAL, "the other replicas' batches do not match the segment")
+    yield from _write_back.install(known, segment, stage.files[segment.base_offset])
+    known.repairs += 1
 
 
 def _advance(verifier: Verifier, batches: Iterator[object]) -> bool:

@@ -1,0 +1,82 @@
+"""Writes a removed active segment back from its descriptor, which may be the only copy of its records.
+
+The log refuses appends and rolls meanwhile, so the copy has nothing to catch up with. It is made under a
+quarantine name, which startup keeps after a crash, and gets the segment's name once it is synced. Slices and
+syncs in flight finish on the old descriptor.
+"""
+
+import errno
+import logging
+from collections.abc import Callable
+from contextlib import closing, suppress
+from functools import partial
+
+from barnabas.storage import quarantine
+from barnabas.storage.log import Log
+from barnabas.storage.repair.ranges import LogChangedError
+from barnabas.storage.repair.replacement import PIECE_BYTES
+from barnabas.storage.segment import LOG_SUFFIX, LogSegment
+from barnabas.system.disk import DiskFile
+from barnabas.timing.steps import StepRunner, Steps, in_thread
+
+log = logging.getLogger(__name__)
+
+
+def copy_path(segment: LogSegment) -> str:
+    """Return the name of the unfinished copy. All attempts of a run share it, and no earlier run has."""
+    return f"{segment.path(LOG_SUFFIX)}.{segment.created_ms}{quarantine.SUFFIX}"
+
+
+def write_back(known: Log, require_current: Callable[[], None] = lambda: None) -> Steps[None]:
+    """Restore the active segment's file. Raises OSError or LogChangedError, and then leaves `copy_path`."""
+    segment, disk = known.segments.active, known.directory.disk
+    staged, size = copy_path(segment), segment.size
+    with closing(disk.open(staged, create=True)) as copy:
+        for position in range(0, size, PIECE_BYTES):
+            source, length = segment.leased, min(PIECE_BYTES, size - position)
+            source.acquire()
+            try:
+                yield from in_thread(partial(_copy_piece, source.file, copy, position, length))
+            finally:
+                source.release()
+            require_current()
+        copy.truncate(size)
+        yield from in_thread(copy.sync)
+    require_current()
+    yield from install(known, segment, staged)
+    log.warning("%s was removed, and is written back", segment.path(LOG_SUFFIX))
+
+
+def _copy_piece(source: DiskFile, copy: DiskFile, position: int, length: int) -> None:
+    piece = source.read_at(position, length)
+    if len(piece) < length:
+        raise OSError(errno.EIO, "the file ends before its last batch", source.path)
+    copy.write_at(position, [piece])
+
+
+def install(known: Log, segment: LogSegment, staged: str) -> Steps[None]:
+    """Make a synced copy the active segment's file. Raises OSError or LogChangedError."""
+    if segment.sealed or not segment.is_removed():
+        raise LogChangedError
+    known.watch.notify()
+    known.is_idle = False
+    known.durability.names_unsynced = True  # appends resume before the sync below has finished
+    segment.adopt_file(staged)
+    with suppress(OSError):  # a roll or a shutdown writes them again, and recovery rebuilds them
+        segment.write_indexes()
+    yield from in_thread(partial(known.directory.disk.sync_dir, known.path))
+
+
+def write_back_before_closing(known: Log) -> bool:
+    """Make the last attempt, on this thread and with any room that is left. Return whether it succeeded."""
+    segment = known.segments.active
+    try:
+        StepRunner().run(write_back(known))
+    except (OSError, LogChangedError) as error:
+        log.error(
+            "%s was removed and cannot be written back: %s; this replica loses offsets %d to %d, except "
+            "for any in %s", segment.path(LOG_SUFFIX), error, segment.base_offset, known.log_end_offset - 1,
+            copy_path(segment),
+        )  # fmt: skip
+        return False
+    return True
