@@ -243,6 +243,23 @@ def test_a_closed_segment_that_is_removed_under_a_running_replica_is_restored(tm
         assert node.log_path.read_text().count("is repaired from") == 1
 
 
+def test_a_standalone_broker_loses_nothing_to_a_job_that_removes_its_log_files(tmp_path):
+    data = tmp_path / "data"
+    with BarnabasBroker(tmp_path / "1", data_dir=data) as broker, Wire(broker.port) as wire:
+        wire.make_topic("t")
+        for _ in range(20):
+            wire.append("t", build_batch([bytes(500_000)]))
+        for path in data.glob("t-0/0*"):
+            path.unlink()
+        wait_until(lambda: "is written back" in broker.log_path.read_text(), "the copy")
+        wire.append("t", build_batch([b"afterwards"]))
+        for path in data.glob("*/*.log"):
+            path.unlink()
+    subprocess.run([sys.executable, "-m", "barnabas", "doctor", data], check=True)
+    with BarnabasBroker(tmp_path / "2", data_dir=data) as broker, Wire(broker.port) as wire:
+        assert b"afterwards" in bytes(wire.fetch("t", 20).records)
+
+
 def follow(node):
     """Run the command of a broker's last message about t-0, as it stands."""
     command = eventually(lambda: advice(node.log_path.read_text(), "t-0"), "a command", 60)

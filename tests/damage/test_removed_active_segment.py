@@ -9,6 +9,7 @@ from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
 from barnabas.storage.segment_cache import SegmentCache
 from tests.cluster import requests
+from tests.cluster.simulator import CONTROLLER
 from tests.cluster.stage import TOPIC, values_of
 from tests.damage.operator import doctor
 from tests.damage.replicas import (
@@ -197,3 +198,19 @@ def test_the_limit_on_open_files_does_not_close_the_only_copy():
     for topic in "abcde":
         LogHarness(topic=topic, cache=cache).open()
     assert (log.segments.active.leased.file.size(), cache.statistics()["files"]) == (log.size, 2)
+
+
+@pytest.mark.parametrize("then", ["an append", "a failed copy"])
+def test_the_metadata_log_is_written_back_too(then):
+    with filled((1,)) as stage:
+        disk, change = stage.disks[CONTROLLER], requests.set_config(2, TOPIC, "retention.ms", "-1")
+        path = f"/data/__cluster_metadata-0/{0:020d}.log"
+        whole = disk.open(path).read_at(0, 1 << 20)
+        disk.unlink(path)
+        if then == "a failed copy":
+            fail_copies(disk, "write")
+            assert stage.result(1, change).error_code
+            stage.run_for(2000)
+            disk.on_operation = None
+        assert not stage.result(1, change).error_code
+        assert disk.open(path).read_at(0, len(whole)) == whole

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from copy import copy
 from dataclasses import dataclass
 from functools import partial
@@ -306,12 +306,20 @@ class MetadataLog:
         return base_offset
 
     def _write(self, batches: list[bytes], now_ms: int) -> None:
+        self._write_back_if_removed()
         info = self._opened.append_batches(
             [[batch] for batch in batches], leader_epoch=self.epoch, origin=AppendOrigin.COORDINATOR
         )
         self._bytes_since_snapshot += info.bytes_appended
         self._last_timestamp = now_ms
         self._last_epoch = self.epoch
+
+    def _write_back_if_removed(self) -> None:
+        """Restore a removed active segment, inline like all I/O of this log. Raises KAFKA_STORAGE_ERROR."""
+        if self._log is not None and self._directory.online and self._log.segments.active.needs_write_back():
+            from barnabas.storage.repair._write_back import write_back_now  # noqa: PLC0415 - rarely needed
+
+            write_back_now(self._log)
 
     def flush(self) -> None:
         """Return once everything written is durable.
@@ -453,7 +461,9 @@ class MetadataLog:
             file.close()
 
     def run_deletions(self) -> None:
-        """Delete the segment files that are due. Call it periodically."""
+        """Delete the segment files that are due, and restore a removed active one. Call it periodically."""
+        with suppress(ApiError):
+            self._write_back_if_removed()
         self._deletions.run(self._clock.monotonic_ms())
 
     def close(self, image: MetadataImage | None = None) -> None:
@@ -467,6 +477,7 @@ class MetadataLog:
             and self._bytes_since_snapshot > self._config.clean_stop_snapshot_bytes
         ):
             self.write_snapshot(image)
+        self._write_back_if_removed()
         opened, self._log = self._log, None
         if self._directory.online:
             opened.close()

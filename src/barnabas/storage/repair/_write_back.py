@@ -11,9 +11,10 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage import quarantine
 from barnabas.storage.log import Log
-from barnabas.storage.repair.ranges import LogChangedError
+from barnabas.storage.repair.ranges import LogChangedError, require_room
 from barnabas.storage.repair.replacement import PIECE_BYTES
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.system.disk import DiskFile
@@ -65,6 +66,23 @@ def install(known: Log, segment: LogSegment, staged: str) -> Steps[None]:
     with suppress(OSError):  # a roll or a shutdown writes them again, and recovery rebuilds them
         segment.write_indexes()
     yield from in_thread(partial(known.directory.disk.sync_dir, known.path))
+
+
+def write_back_now(known: Log) -> None:
+    """Make one attempt on this thread, for a log that no `LogRepair` serves. Raises KAFKA_STORAGE_ERROR."""
+    segment, disk = known.segments.active, known.directory.disk
+    try:
+        require_room(disk, known.path, segment.size)
+        StepRunner().run(write_back(known))
+    except (OSError, LogChangedError) as error:
+        with suppress(OSError):
+            disk.unlink(copy_path(segment))
+        problem = f"{segment.path(LOG_SUFFIX)} was removed and cannot be written back: {error}"
+        if known.damage is None:
+            log.error("%s; keep the broker running until it is", problem)
+            known.report_damage(problem)
+        raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, problem) from error
+    known.set_findings({})
 
 
 def write_back_before_closing(known: Log) -> bool:
