@@ -8,11 +8,14 @@ import time
 
 from click.testing import CliRunner
 
+from barnabas.base.uuids import uuid_text
 from barnabas.cli.root import root
 from barnabas.client.address import parse_bootstrap
 from barnabas.client.cluster import Cluster
+from barnabas.client.groups import commit_offsets
 from barnabas.client.producer import Producer
 from barnabas.client.redrive_decision import LETTER_HEADER, RECORD_HEADER
+from harness.waiting import wait_until
 
 STAMPS = (LETTER_HEADER, RECORD_HEADER)
 
@@ -38,6 +41,22 @@ def form_of(get, path):
     fields += re.findall(r'(?s)<textarea name="(\w+)"[^>]*>\n(.*?)</textarea>', text)
     fields += re.findall(r'(?s)<select name="(\w+)">.*?value="(\w+)" selected', text)
     return {name: html.unescape(value).replace("\n", "\r\n") for name, value in fields}
+
+
+def values(kafka, topic):
+    return [record.value for record in kafka.records(topic)]
+
+
+def redrive_in_console(get, dlq):
+    assert get(f"/redrive?topic={dlq}", form_of(get, f"/redrive?topic={dlq}"))[0] == 303
+    wait_until(lambda: ">finished<" in get(f"/redrive-progress?topic={dlq}")[1], "the redrive")
+    return get(f"/redrive-progress?topic={dlq}")[1]
+
+
+def store_progress(kafka, dlq, **fields):
+    with client(kafka) as cluster:
+        document = {"topic_id": uuid_text(cluster.topic(dlq).topic_id), "sent": {}, "unsure": {}} | fields
+        commit_offsets(cluster, f"barnabas-redrive-{dlq}", {(dlq, 0): 0}, metadata=json.dumps(document))
 
 
 def editor(monkeypatch, folder, *replacements):

@@ -10,23 +10,25 @@ from barnabas.client import origins
 from barnabas.client.admin import create_partitions
 from barnabas.client.dead_letters import parse_letter
 from barnabas.client.groups import commit_offsets
+from barnabas.client.redrive_decision import LETTER_HEADER
 from barnabas.client.resend import Sender
 from barnabas.client.selection import read_record
 from harness.console import Visitor
-from harness.waiting import wait_until
-from tests.redrive.letters import client, contents, form_of, redrive, run, spring_report, text_headers, write
+from tests.redrive.letters import (
+    client,
+    contents,
+    form_of,
+    redrive,
+    redrive_in_console,
+    run,
+    spring_report,
+    store_progress,
+    text_headers,
+    values,
+    write,
+)
 
 QUARKUS, OWN = "dead-letter-", [("trace", b"1")]
-
-
-def values(kafka, topic):
-    return [record.value for record in kafka.records(topic)]
-
-
-def redrive_in_console(get, dlq):
-    assert get(f"/redrive?topic={dlq}", form_of(get, f"/redrive?topic={dlq}"))[0] == 303
-    wait_until(lambda: ">finished<" in get(f"/redrive-progress?topic={dlq}")[1], "the redrive")
-    return get(f"/redrive-progress?topic={dlq}")[1]
 
 
 @pytest.mark.parametrize("is_quarkus", [False, True])
@@ -50,7 +52,7 @@ def test_duplicates_are_judged_by_what_is_sent(kafka, topic, is_quarkus, runs, s
     for options in runs:
         preview = redrive(kafka, f"{dlq} --prefer {options} --dry-run")
         assert redrive(kafka, f"{dlq} --prefer {options}") == preview | {"dry_run": False}
-    assert values(kafka, origin)[1:] == sent
+    assert values(kafka, origin)[1:] == ([b"a", b"b"] if is_quarkus else sent)  # it has no timestamp
 
 
 @pytest.mark.parametrize("writer", ["spring", QUARKUS, "__connect.errors.", "__dlq.errors."])
@@ -200,16 +202,34 @@ def test_a_purge_keeps_a_letter_without_an_origin_after_a_trial(kafka, topic):
     assert (values(kafka, real), values(kafka, dlq)) == ([b"a"], [])
 
 
-def test_a_purge_keeps_a_letter_that_an_unconfirmed_record_has_just_replaced(kafka, topic):
+@pytest.mark.parametrize("sender", ["command", "console", "resend"])
+def test_an_unconfirmed_record_replaces_no_part_of_a_letter(kafka, topic, sender):
     origin, dlq = topic(), topic()
-    kafka.produce(origin, "payment 3", "payment 7")
-    for offset, value in enumerate(["payment 3", "payment 4"]):
-        kafka.produce(dlq, value, headers=text_headers(origin, 0, offset, QUARKUS))
-    for option in ("--dry-run", "--yes"):
-        done = run(kafka, f"redrive {dlq} --prefer origin --purge -o json {option}")
-        assert json.loads(done.stdout)["purged"] == [{"partition": 0, "first_offset": 0, "last_offset": 0}]
-        assert "from offset 1 on, as another record" in done.stderr
-    assert values(kafka, dlq) == [b"payment 4"]
+    kafka.produce(origin, "payment 3", "payment 7", "tick")
+    letters = [(b"payment 3", []), (b"payment 4", []), (b"tick", OWN)]
+    for offset, (value, headers) in enumerate(letters):
+        kafka.produce(dlq, value, headers=text_headers(origin, 0, offset, QUARKUS) + headers)
+    preview = run(kafka, f"redrive {dlq} --prefer origin --dry-run -o json")
+    if sender == "console":
+        redrive_in_console(Visitor(kafka.console_url), dlq)
+    elif sender == "resend":
+        for offset in range(3):
+            run(kafka, f"resend {dlq} 0 {offset} --to-origin")
+    for _ in range(2):
+        redrive(kafka, f"{dlq} --prefer origin --purge")
+    assert contents(kafka.records(origin)[3:]) == [(0, None, *letter) for letter in letters]
+    assert values(kafka, dlq) == []
+    assert json.loads(preview.stdout)["unverified"] == preview.stderr.count("used as it is") == 2
+
+
+def test_an_unconfirmed_record_that_release_0_8_0_sent_before_it_died_is_no_copy(kafka, topic):
+    origin, dlq = topic(), topic()
+    for offset, (value, sent) in enumerate([("payment 3", "payment 3"), ("payment 4", "payment 7")]):
+        kafka.produce(dlq, value, headers=text_headers(origin, 0, 50 + offset, QUARKUS))
+        kafka.produce(origin, sent, headers=[(LETTER_HEADER, f"{dlq}:0:{offset}")])
+    store_progress(kafka, dlq, version=3, unsure={origin: [0, 2]}, since_ms=1)
+    redrive(kafka, f"{dlq} --purge")
+    assert (values(kafka, origin)[2:], values(kafka, dlq)) == ([b"payment 4"], [])
 
 
 def test_the_released_methods_of_origins_still_judge_a_letter(kafka, topic):

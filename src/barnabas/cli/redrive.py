@@ -173,15 +173,9 @@ class _Deletion:
     def offsets(self) -> int:
         return sum(map(len, self.spans.values()))
 
-    def plan(self, tally: Tally, done: set[tuple[int, int]]) -> None:
+    def plan(self, done: set[tuple[int, int]]) -> None:
         self.spans, self.reasons = sent_spans(
-            self.cluster,
-            self.topic,
-            self.selected,
-            group=self.group,
-            to=self.to,
-            done=done,
-            unverified=tally.first_unverified,
+            self.cluster, self.topic, self.selected, group=self.group, to=self.to, done=done
         )
 
     def execute(self, topic_id: bytes, tally: Tally) -> None:
@@ -189,7 +183,7 @@ class _Deletion:
             self.spans, self.reasons = {}, {}
             print_warnings(["Nothing is purged while too many letters are unsent to record the progress."])
             return
-        self.plan(tally, set())
+        self.plan(set())
         ends = {partition: span.stop for partition, span in self.spans.items() if span}
         purge.purge(self.cluster, self.topic, topic_id, self.topic, ends)
 
@@ -208,7 +202,7 @@ def _preview(redrive: Redrive, deletion: _Deletion | None, output: str, *, names
     done: set[tuple[int, int]] = set()
     tally = _run(redrive, is_preview=True, names_letters=names_letters, done=done if deletion else None)
     if deletion is not None:
-        deletion.plan(tally, done)
+        deletion.plan(done)
     _report(tally, deletion, output, is_preview=True)
     return tally
 

@@ -37,7 +37,7 @@ FACTS: Final = {
     "edited": "Edited after it failed; the edit is used",
     "differs": "Different from the record in the origin; the letter's version is used",
     "restored": "Different from the record in the origin; the origin's version is used",
-    "unverified": "Replaced by the record at its offset, although no timestamp confirms that it is the same",
+    "unverified": "Not restored, because no timestamp confirms the record at its offset",
     "unrestored": "Used in the letter's version, because the origin cannot supply the record",
     "contradicted": "Not restored, because the record at its offset has another key, time or value",
     "uncompared": "Not compared with the record, because the origin is unavailable",
@@ -125,7 +125,7 @@ class Item:
         if not self.is_done:
             return self.problem or "left out; its key has changed since"
         if "unverified" in self.facts:
-            return "replaced by the record at its offset, which no timestamp confirms"
+            return "used as it is, because no timestamp confirms the record at its offset"
         if "contradicted" in self.facts:
             return "used as it is, because the record at its offset has another key, time or value"
         return ""
@@ -178,7 +178,7 @@ def decide(evidence: Evidence, choices: Choices, sent: Mapping[bytes, int | None
     item.fingerprint = fingerprint(letter[:3], item.copy)
     # After a topic was recreated, the same offset and bytes with another timestamp are another record.
     if item.fingerprint in sent and len({sent[item.fingerprint], letter.timestamp_ms} - {None}) <= 1:
-        item.facts = ["same_record", "unverified"] if "unverified" in item.facts else ["same_record"]
+        item.facts = ["same_record"]
     elif evidence.newer_values:
         harmless = {digest(item.copy.value), digest((item.original or item.copy).value)}
         if not harmless.issuperset(evidence.newer_values):
@@ -215,12 +215,15 @@ def _choose_bytes(item: Item, evidence: Evidence, prefer: str) -> None:
     is_ahead = original.timestamp_ms > item.record.timestamp_ms + CLOCK_SKEW_MS
     if lacks_value and letter.lacks_headers and is_ahead:
         item.facts.append("newer_origin")
-    if item.copy[:2] != restored[:2] or set(item.copy.headers) != set(restored.headers):
-        item.facts.append("restored" if prefer == "origin" else "differs")
-    if prefer == "origin":
-        if item.copy.value != restored.value and letter.timestamp_ms is None:
-            item.facts.append("unverified")
-        item.copy = restored
+    differs = item.copy[:2] != restored[:2] or set(item.copy.headers) != set(restored.headers)
+    if prefer != "origin":
+        outcome = "differs"
+    elif reported_time_ms(evidence) == original.timestamp_ms:
+        outcome, item.copy = "restored", restored
+    else:  # it may be another record, and a purge would then delete the letter's only copy
+        outcome = "unverified"
+    if differs:
+        item.facts.append(outcome)
 
 
 def mismatch(evidence: Evidence) -> str:

@@ -11,6 +11,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter
 from barnabas.client.redrive_decision import LETTER_HEADER, Item, digest, fingerprint, stamp
+from barnabas.client.resend import Copy
 from barnabas.client.selection import Selection, read_offsets
 
 _LETTERS_MAX: Final = 500_000
@@ -19,12 +20,17 @@ _CLOCKS_APART_MS: Final = 3_600_000
 
 
 class _Earlier(NamedTuple):
-    """A letter that an earlier redrive may have sent, not before `since_ms`."""
+    """A letter that an earlier redrive may have sent, not before `since_ms`.
+
+    Attributes:
+        required: the fingerprint that its copy must have, or empty for any.
+    """
 
     destination: str
     place: tuple[str, int | None, int | None]
     timestamp_ms: int | None
     since_ms: int
+    required: bytes
 
 
 class SentCopies:
@@ -61,7 +67,12 @@ class SentCopies:
             place = letter[:3]
             if since_ms is not None or None not in place:
                 start_ms = record.timestamp_ms - _CLOCKS_APART_MS if since_ms is None else since_ms
-                self._earlier[stamp(record[:3])] = _Earlier(destination, place, letter.timestamp_ms, start_ms)
+                required = b""
+                if letter.timestamp_ms is None and letter.value is not None and not letter.is_verbatim:
+                    # Release 0.8.0 may have sent an unconfirmed record under this letter's name.
+                    required = fingerprint(place, Copy(letter.key, letter.value, letter.headers))
+                earlier = _Earlier(destination, place, letter.timestamp_ms, start_ms, required)
+                self._earlier[stamp(record[:3])] = earlier
                 self._since_ms[place] = min(start_ms, self._since_ms.get(place, start_ms))
 
     def expected_since_ms(self, letter: Letter) -> int | None:
@@ -77,8 +88,10 @@ class SentCopies:
                 name = dict(copy.headers).get(LETTER_HEADER) or b""
                 earlier = self._earlier.get(name)
                 if earlier and earlier.destination == destination and copy.timestamp_ms >= earlier.since_ms:
-                    self._arrived.add(name)
-                    self._add(fingerprint(earlier.place, copy), earlier.timestamp_ms)
+                    found = fingerprint(earlier.place, copy)
+                    if earlier.required in (b"", found):
+                        self._arrived.add(name)
+                    self._add(found, earlier.timestamp_ms)
                 yield
             self._read_from[destination, partition] = min(unread.start, unread.stop)
 

@@ -17,7 +17,6 @@ from barnabas.client.redrive_progress import ProgressStore, Ranges, default_grou
 from barnabas.client.selection import Selection, read_offsets
 
 _SAMPLED_PARTITIONS = 8
-_UNVERIFIED = "another record may have been sent for that one; check it, because the next --purge deletes it"
 _UNPROVEN = "release 0.7.0 may have marked that one without sending it; use --again or `topics purge`"
 
 
@@ -37,13 +36,11 @@ def sent_spans(
     group: str,
     to: str,
     done: Container[tuple[int, int]],
-    unverified: Mapping[int, int],
 ) -> tuple[dict[int, range], dict[int, str]]:
     """Return each partition's offsets before its first letter that must stay, and why that one must.
 
     Args:
         done: the partition and offset of further letters that count as sent, for a preview.
-        unverified: partition -> the first letter for which an unconfirmed record was sent.
     """
     store = ProgressStore(cluster, topic, group or default_group(topic))
     found, reasons = {}, {}
@@ -51,11 +48,9 @@ def sent_spans(
         progress, span = store.load(partition), range(held.start, spans[partition].stop)
         unproven = progress.unproven
         for record in read_offsets(cluster, topic, partition, span, read_committed=True):
-            if record.offset == unverified.get(partition):
-                reasons[partition] = _UNVERIFIED
-            elif record[1:3] in done:
+            if record[1:3] in done:
                 continue
-            elif _covers(unproven, record, to):
+            if _covers(unproven, record, to):
                 reasons[partition] = _UNPROVEN
             elif not _covers(progress.sent, record, to):
                 reasons[partition] = "that one is unsent"

@@ -582,6 +582,7 @@ The members of its class of the same name, or else its own, are lent to the rele
 """
 
 PARAMETERS: dict[str, dict[str, str]] = {
+    "client.unsent_letters": {"sent_spans": "unverified"},
     "coordinator.consumer.groups": {"ConsumerGroups.heartbeat": "pacer"},
     "coordinator.consumer.heartbeat": {"heartbeat": "pacer", "replace_static_member": "pacer"},
     "coordinator.consumer.resolution": {"note_regex": "defer"},
