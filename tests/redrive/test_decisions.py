@@ -174,8 +174,8 @@ def test_the_progress_of_release_0_7_0_covers_only_the_writers_that_it_knew(kafk
     assert values(kafka, origin) == [b"0", b"4"]
 
 
-@pytest.mark.parametrize("version", [1, 2])
-def test_a_purge_keeps_what_release_0_7_0_may_have_marked_without_sending(kafka, topic, version):
+@pytest.mark.parametrize("version", [1, 2, 3])
+def test_a_purge_keeps_what_an_earlier_release_may_have_marked_without_sending(kafka, topic, version):
     origin, dlq = topic(), topic()
     for group in "abc":
         kafka.produce(dlq, group, headers=spring_report(origin, 0, 50, 5, group))
@@ -185,11 +185,10 @@ def test_a_purge_keeps_what_release_0_7_0_may_have_marked_without_sending(kafka,
         commit_offsets(cluster, f"barnabas-redrive-{dlq}", {(dlq, 0): 2}, metadata=json.dumps(progress))
     output = run(kafka, f"redrive {dlq} --yes --purge").stdout
     assert values(kafka, origin) == [b"c"]
-    if version == 2:
-        assert values(kafka, dlq) == [b"a", b"b", b"c"]
-        assert "from offset 0 on, as release 0.7.0" in output
-        assert "may not have been sent: 2." in run(kafka, f"topics purge {dlq} --dry-run").stderr
-        assert redrive(kafka, f"{dlq} --again --purge")["sent"] == {origin: 3}
+    assert values(kafka, dlq) == [b"a", b"b", b"c"]
+    assert "from offset 0 on, as the progress has no topic id" in output
+    assert "may not have been sent: 2." in run(kafka, f"topics purge {dlq} --dry-run").stderr
+    assert redrive(kafka, f"{dlq} --again --purge")["sent"] == {origin: 3}
     assert values(kafka, dlq) == []
 
 

@@ -1,4 +1,4 @@
-"""Seeded histories of failures, edits, compaction, purges and kills on a real broker.
+"""Seeded histories of failures, edits, compaction, recreated topics, purges and kills on a real broker.
 
 The model knows the value that each letter stands for without asking the redrive, and it reads the
 destinations itself. A kill is an exception that nothing catches, before or after a write.
@@ -73,6 +73,23 @@ class History:
             partition = self.random.randrange(2)
             at = self.append(self.dlq, value, partition, key=key, headers=headers, timestamp_ms=now_ms)
             self.letters[partition, at] = f"{origin}:0:{offset}", cause, {value, whole}
+
+    def fail_at_a_shifted_offset(self):
+        """Write a letter that names another record, which nothing confirms or contradicts."""
+        self.count += 1
+        offset, value = self.append(self.plain, f"other {self.count}"), f"payment {self.count}"
+        partition, headers = self.random.randrange(2), text_headers(self.plain, 0, offset, "dead-letter-")
+        at = self.append(self.dlq, value, partition, headers=headers)
+        self.letters[partition, at] = f"{self.plain}:0:{offset}", "", {value}
+
+    def recreate_origin(self):
+        """Lose the copies in one destination. The letters that are still held must be sent again."""
+        held = self.held()
+        assert self.unsent() <= held
+        self.kafka.delete_topic(self.plain)
+        self.kafka.create_topic(self.plain)
+        self.letters = {place: letter for place, letter in self.letters.items() if place in held}
+        self.arrived = {copy for copy in self.arrived if not copy[0].startswith(f"{self.plain}:")}
 
     def edit(self):
         if held := self.held():
@@ -160,6 +177,7 @@ class History:
         assert unsent <= self.held(), line
         assert run(self.kafka, line).exit_code == 0
         assert self.copies() <= copies, line
+        assert unsent <= self.held(), line
         preview = json.loads(run(self.kafka, f"topics purge {self.dlq} --dry-run -o json").stdout)
         assert preview.get("unsent_letters", 0) >= len(unsent)
 
@@ -175,6 +193,7 @@ def test_each_letter_is_sent_or_named_and_a_second_run_sends_nothing(kafka, topi
     history = History(kafka, topic, generator)
     steps = [history.fail] * 24 + [history.edit, history.kill, history.redrive] * 4
     steps += [history.compact, history.purge_origin]
+    steps += [history.fail_at_a_shifted_offset] * 4 + [history.recreate_origin] * 2
     generator.shuffle(steps)
     for step in (*steps, history.redrive):
         step()

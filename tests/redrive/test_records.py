@@ -134,7 +134,10 @@ def test_share_groups_report_one_record_until_its_topic_is_recreated(kafka, topi
     kafka.create_topic(origin)
     kafka.produce(origin, "new", timestamp_ms=20_000)
     kafka.produce(dlq, None, headers=headers, timestamp_ms=30_000)
-    assert (redrive(kafka, dlq)["sent"], values(kafka, origin)) == ({origin: 1}, [b"new"] * 2)
+    for _ in range(2):
+        report = redrive(kafka, f"{dlq} --purge", code=1)
+        assert report["failed"] == {"it has no value, and its origin was recreated": 1}
+        assert (report["purged"], values(kafka, origin)) == ([], [b"new", b"old", b"new"])
 
 
 def test_a_producers_clock_may_be_as_far_ahead_as_the_origin_accepts(kafka, topic):

@@ -1,6 +1,7 @@
 """`barnabas redrive`: send dead letters back to where they came from."""
 
 import sys
+from bisect import bisect_right
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -144,14 +145,34 @@ def command(
                 raise CommandFailed(f"{topic} was recreated since the preview; nothing was sent")
         redrive = begin(prefer=prefer or "letter")
         try:
-            tally = _run(redrive, is_preview=False, names_letters=True)
+            done = _Done()
+            tally = _run(redrive, is_preview=False, names_letters=True, done=done if deletion else None)
             if deletion is not None:
-                deletion.execute(topic_id, tally)
+                deletion.execute(topic_id, redrive, done)
         except (ClientError, KeyboardInterrupt):
             _report_interruption(redrive, again=again)
             raise
     _report(tally, deletion, output, is_preview=False)
     context.exit(EXIT_FAILURE if tally.failed else 0)
+
+
+class _Done:
+    """The letters that one run has sent, as spans of offsets because there may be millions."""
+
+    def __init__(self) -> None:
+        self._bounds: dict[int, list[int]] = {}  # each span's start and stop
+
+    def add(self, partition: int, offset: int) -> None:
+        """Add a letter. A partition's offsets must ascend."""
+        bounds = self._bounds.setdefault(partition, [])
+        if bounds and bounds[-1] == offset:
+            bounds[-1] = offset + 1
+        else:
+            bounds += offset, offset + 1
+
+    def __contains__(self, position: Any) -> bool:
+        partition, offset = position
+        return bisect_right(self._bounds.get(partition, []), offset) % 2 == 1
 
 
 @dataclass(slots=True)
@@ -173,17 +194,18 @@ class _Deletion:
     def offsets(self) -> int:
         return sum(map(len, self.spans.values()))
 
-    def plan(self, done: set[tuple[int, int]]) -> None:
+    def plan(self, done: _Done) -> None:
         self.spans, self.reasons = sent_spans(
             self.cluster, self.topic, self.selected, group=self.group, to=self.to, done=done
         )
 
-    def execute(self, topic_id: bytes, tally: Tally) -> None:
-        if tally.unrecorded:  # the next redrive needs the sent letters to recognise their copies
+    def execute(self, topic_id: bytes, redrive: Redrive, done: _Done) -> None:
+        if redrive.tally.unrecorded:  # the next redrive needs the sent letters to recognise their copies
             self.spans, self.reasons = {}, {}
             print_warnings(["Nothing is purged while too many letters are unsent to record the progress."])
             return
-        self.plan(set())
+        self.plan(done)
+        redrive.check_destinations()
         ends = {partition: span.stop for partition, span in self.spans.items() if span}
         purge.purge(self.cluster, self.topic, topic_id, self.topic, ends)
 
@@ -199,7 +221,7 @@ class _Deletion:
 
 
 def _preview(redrive: Redrive, deletion: _Deletion | None, output: str, *, names_letters: bool) -> Tally:
-    done: set[tuple[int, int]] = set()
+    done = _Done()
     tally = _run(redrive, is_preview=True, names_letters=names_letters, done=done if deletion else None)
     if deletion is not None:
         deletion.plan(done)
@@ -207,9 +229,7 @@ def _preview(redrive: Redrive, deletion: _Deletion | None, output: str, *, names
     return tally
 
 
-def _run(
-    redrive: Redrive, *, is_preview: bool, names_letters: bool, done: set[tuple[int, int]] | None = None
-) -> Tally:
+def _run(redrive: Redrive, *, is_preview: bool, names_letters: bool, done: _Done | None = None) -> Tally:
     tally, verb = redrive.tally, "checked" if is_preview else "sent"
     try:
         for items in redrive.run(is_preview=is_preview):
@@ -219,7 +239,7 @@ def _run(
                 if names_letters and item.report:
                     print_notice(f"{topic}-{partition} offset {offset}: {item.report}")
                 if done is not None and item.is_done:
-                    done.add((partition, offset))
+                    done.add(partition, offset)
             draw(f"{verb} {counted(tally.sent.total(), 'letter')}, {tally.offsets / redrive.offsets:.0%}")
     finally:
         draw("")

@@ -6,6 +6,7 @@ from typing import Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client import configs
+from barnabas.client._destination_ids import NOT_AVAILABLE
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter
@@ -14,11 +15,6 @@ from barnabas.client.newest_values import NewestValues, Version
 from barnabas.client.redrive_decision import AHEAD_MS_MAX, Evidence, digest, mismatch, reported_time_ms
 from barnabas.client.selection import Selection, read_offsets
 
-NOT_AVAILABLE: Final = (
-    ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
-    ErrorCode.TOPIC_AUTHORIZATION_FAILED,
-    ErrorCode.INVALID_TOPIC_EXCEPTION,
-)
 PAUSE_RECORDS: Final = 5000
 """A long scan yields this often, so that its caller can stop it."""
 

@@ -14,11 +14,12 @@ from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin
+from barnabas.client._destination_ids import NOT_AVAILABLE, short_id
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import BrokerError, ClientError, error_name
-from barnabas.client.origins import NOT_AVAILABLE, Origins, pauses
+from barnabas.client.origins import Origins, pauses
 from barnabas.client.redrive_decision import FACTS, LETTER_HEADER, Choices, Evidence, Item, decide
 from barnabas.client.redrive_progress import (
     PartitionProgress,
@@ -185,6 +186,11 @@ class Redrive:
             found += [(partition, one) for one in dict.fromkeys(parts) if one]
         return found
 
+    def check_destinations(self) -> None:
+        """Raise if a destination was deleted or recreated since this redrive first used it."""
+        used = [topic for topic, obstacle in self._obstacles.items() if not obstacle]
+        self._store.destinations.check_unchanged(used)
+
     def _forget_sent(self) -> None:
         """Mark the selected letters as not sent, so that a redrive without `again` can continue this one."""
         for partition, span in self._spans.items():
@@ -244,6 +250,9 @@ class Redrive:
             evidence.is_unsure = destination in progress.unsure.destinations(letter, record.offset)
             if sent_to - {destination}:
                 evidence.facts.append("sent_elsewhere")
+            evidence.is_origin_recreated = record.offset < progress.recreated_before.get(letter.topic, 0)
+            if record.offset < progress.recreated_before.get(destination, 0):
+                evidence.facts.append("recreated")
             chunk.append(evidence)
         return chunk
 
@@ -260,6 +269,7 @@ class Redrive:
     def _find_obstacle(self, topic: str) -> str:
         if topic == self._topic:
             return f"{topic} is the dead letter topic itself"
+        self._store.destinations.look_up(topic)  # before any copy is read or written
         try:
             if is_internal(self._cluster.topic(topic)):
                 return f"{topic} is an internal topic"
@@ -339,6 +349,8 @@ class Redrive:
         partition, span = items[0].record.partition, _span(items)
         if ready := [one for one in items if one.is_done]:
             routes = {one.route for one in ready}
+            destinations = {item.destination for item in ready}
+            self._store.destinations.check_unchanged(destinations)
             self._store.check_alone()
             if progress.unsure_since_ms is None or not progress.unsure.routes:
                 progress.unsure_since_ms = _now_ms()
@@ -347,6 +359,7 @@ class Redrive:
             self._store.save(partition, span.start, progress)
             self.in_flight = partition, _span(ready)
             self._deliver(chunk, items)
+            self._store.destinations.check_unchanged(destinations)  # or else the chunk stays unsure
             for route in routes:
                 progress.unsure.clear(route, span)
                 own = [one for one in items if one.route == route]
@@ -458,7 +471,11 @@ def mark_resent(cluster: Cluster, record: ConsumedRecord, copy: Copy, to: str, g
     is_bare = copy.value is None and LETTER_HEADER not in dict(copy.headers)  # a report without its record
     if not is_bare and record.topic != to == parse_letter(record).topic:
         try:
-            ProgressStore(cluster, record.topic, group or default_group(record.topic)).mark_sent(record, to)
+            written_id = short_id(cluster.topic(to))  # cached since the copy was written
+            store = ProgressStore(cluster, record.topic, group or default_group(record.topic))
+            if store.destinations.look_up(to) != written_id:
+                raise ClientError(f"{to} was deleted or recreated")
+            store.mark_sent(record, to)
         except ClientError as error:
             return f"The letter is not marked as sent, so a redrive sends it again: {error}"
     return ""

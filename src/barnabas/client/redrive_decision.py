@@ -43,6 +43,7 @@ FACTS: Final = {
     "uncompared": "Not compared with the record, because the origin is unavailable",
     "newer_origin": "Read from a newer record; its producer's clock was ahead, or its topic was recreated",
     "sent_elsewhere": "Already sent to another topic",
+    "recreated": "Bound for a topic that was recreated after an earlier redrive",
     "untracked": "Possibly a repeated record, because there are too many letters to compare",
 }
 """What may surprise the user about a letter, by its key in JSON output."""
@@ -72,6 +73,7 @@ class Evidence:
         is_unsure: the progress does not say whether it was sent.
         has_arrived: it is unsure, and its copy was found in the destination.
         facts: keys of FACTS about the evidence itself.
+        is_origin_recreated: the progress shows that its origin was recreated after it was written.
     """
 
     record: ConsumedRecord
@@ -84,6 +86,7 @@ class Evidence:
     is_unsure: bool = False
     has_arrived: bool = False
     facts: list[str] = field(default_factory=list)
+    is_origin_recreated: bool = False
 
 
 @dataclass(slots=True)
@@ -252,6 +255,8 @@ def _time_mismatch(evidence: Evidence, found: ConsumedRecord) -> str:
         return ""
     if (reported_ms := reported_time_ms(evidence)) is not None:
         return "" if reported_ms == found.timestamp_ms else "the record at its origin has another time"
+    if evidence.is_origin_recreated:
+        return "its origin was recreated"
     allowed_ms = CLOCK_SKEW_MS
     if letter.lacks_headers and letter.value is None and not found.log_append_time:
         allowed_ms += evidence.ahead_ms_max  # the letter has the broker's time, and the record a producer's

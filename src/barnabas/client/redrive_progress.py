@@ -6,6 +6,10 @@ therefore stay few when the letters of a missing topic or of another exception a
 
 Releases 0.6.0 and 0.7.0 recognised fewer writers, so their routes select other letters. They get the prefixes
 `~` and `^` when they are loaded, and keep their meaning.
+
+Sent ranges count only for the topic id that their destination had. Ranges without an id prevent repeats, but
+prove nothing to a purge. The ids are an optional field of version 3: release 0.8.0 ignores that field and
+drops it when it saves, so whatever it has written is unproven.
 """
 
 import base64
@@ -16,11 +20,12 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import accumulate, chain, pairwise
-from typing import Final
+from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.client import groups
+from barnabas.client._destination_ids import DestinationIds
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import Letter
@@ -111,6 +116,15 @@ class Ranges:
         return cls({route: list(zip(one[::2], one[1::2], strict=True)) for route, one in bounds.items()})
 
 
+def _ends(ranges: Ranges) -> dict[str, int]:
+    """Return the offset after each destination's last range."""
+    ends: dict[str, int] = {}
+    for route, pairs in ranges.routes.items():
+        destination = route_parts(route)[1]
+        ends[destination] = max([ends.get(destination, 0), *(stop for _, stop in pairs)])
+    return ends
+
+
 @dataclass(slots=True)
 class PartitionProgress:
     """The progress in one partition of a dead letter topic.
@@ -118,23 +132,34 @@ class PartitionProgress:
     Attributes:
         unsure: letters whose sending began, but was not recorded as finished.
         unsure_since_ms: a copy of an unsure letter with this timestamp or a later one shows that it was sent.
+        destination_ids: destination -> the id that was stored with its sent ranges.
+        unproven_before: destination -> the offset below which its ranges were recorded without an id.
+        recreated_before: destination -> the offset below which letters are older than its recreation.
     """
 
     sent: Ranges = field(default_factory=Ranges)
     unsure: Ranges = field(default_factory=Ranges)
     unsure_since_ms: int | None = None
+    destination_ids: dict[str, str] = field(default_factory=dict)
+    unproven_before: dict[str, int] = field(default_factory=dict)
+    recreated_before: dict[str, int] = field(default_factory=dict)
 
     @property
     def unproven(self) -> Ranges:
-        """The sent ranges of release 0.7.0, which also marked letters whose bytes it had not sent."""
-        prefix = _PREFIX_OF_VERSION[2]
-        return Ranges({route: pairs for route, pairs in self.sent.routes.items() if route.startswith(prefix)})
+        """The sent ranges that may have gone to an earlier topic of the same name."""
+        found = Ranges()
+        for route, pairs in self.sent.routes.items():
+            limit = self.unproven_before.get(route_parts(route)[1], 0)
+            if below := [(start, min(stop, limit)) for start, stop in pairs if start < limit]:
+                found.routes[route] = below
+        return found
 
     def forget_before(self, offset: int) -> None:
         """Drop the ranges of deleted letters, whose gaps would otherwise count for ever."""
         for ranges in (self.sent, self.unsure):
             for route in list(ranges.routes):
                 ranges.remove(route, 0, offset)
+        self.recreated_before = {name: end for name, end in self.recreated_before.items() if end > offset}
 
     def mark_sent(self, route: str, span: range, failed: Iterable[int]) -> bool:
         """Record that a route's letters in `span` were sent, except the `failed` offsets.
@@ -166,6 +191,7 @@ class ProgressStore:
         self._topic_id = uuid_text(cluster.topic(topic).topic_id)
         self._writer = secrets.token_hex(4)
         self._stored = self._fetch()
+        self.destinations = DestinationIds(cluster)
 
     @property
     def is_empty(self) -> bool:
@@ -182,6 +208,26 @@ class ProgressStore:
         return {number: text for (topic, number), (_, text) in found.items() if topic == self._topic}
 
     def load(self, partition: int) -> PartitionProgress:
+        """Return a partition's progress, without what was sent to topics that have since been recreated.
+
+        Unsure ranges stay, because their letters are looked for in the current topic.
+        """
+        progress = self._parse(partition)
+        for name, end in _ends(progress.sent).items():
+            stored_id, current_id = progress.destination_ids.get(name), self.destinations.look_up(name)
+            if current_id is None:  # another user or broker may still see the topic
+                continue
+            if not stored_id or not current_id:
+                progress.unproven_before[name] = end
+            elif stored_id != current_id:
+                progress.unproven_before.pop(name, None)
+                progress.recreated_before[name] = max(end, progress.recreated_before.get(name, 0))
+                for route in list(progress.sent.routes):
+                    if route_parts(route)[1] == name:
+                        del progress.sent.routes[route]
+        return progress
+
+    def _parse(self, partition: int) -> PartitionProgress:
         if partition not in self._stored:
             return PartitionProgress()
         try:
@@ -191,7 +237,18 @@ class ProgressStore:
                 return PartitionProgress()
             prefix, since_ms = _PREFIX_OF_VERSION[document.get("version", 1)], document.get("since_ms")
             sent, unsure = (Ranges.from_steps(document[name], prefix) for name in ("sent", "unsure"))
-            return PartitionProgress(sent, unsure, None if since_ms is None else int(since_ms))
+            progress = PartitionProgress(sent, unsure, None if since_ms is None else int(since_ms))
+            progress.recreated_before = {
+                name: int(end) for name, end in document.get("recreated", {}).items()
+            }
+            if "destinations" in document:
+                for name, (topic_id, offset) in zip(
+                    sorted(_ends(sent)), document["destinations"], strict=True
+                ):
+                    if topic_id:
+                        progress.destination_ids[name] = topic_id
+                        progress.unproven_before[name] = int(offset)
+            return progress
         except (
             ValueError,
             LookupError,
@@ -227,6 +284,25 @@ class ProgressStore:
             "unsure": progress.unsure.steps(),
             "since_ms": progress.unsure_since_ms,
         }
+        optional = {"destinations": self._destination_rows(progress), "recreated": progress.recreated_before}
+        try:
+            self._commit(partition, position, document | optional)
+        except BrokerError as error:
+            if error.code != ErrorCode.OFFSET_METADATA_TOO_LARGE:
+                raise
+            self._commit(partition, position, document)  # which still prevents repeats
+
+    def _destination_rows(self, progress: PartitionProgress) -> list[tuple[str, int]]:
+        """Return each destination's id and the end of its unproven ranges, in the order of their names."""
+        rows, unproven_ends = [], _ends(progress.unproven)
+        for name in sorted(_ends(progress.sent)):
+            topic_id = self.destinations.look_up(name)
+            if topic_id is None:
+                topic_id = progress.destination_ids.get(name, "")
+            rows.append((topic_id, unproven_ends.get(name, 0)))
+        return rows
+
+    def _commit(self, partition: int, position: int, document: Mapping[str, Any]) -> None:
         text = json.dumps(document, separators=(",", ":"))
         if len(text) > _PLAIN_CHARS_MAX:
             text = base64.b85encode(zlib.compress(text.encode())).decode()

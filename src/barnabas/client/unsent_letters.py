@@ -13,19 +13,40 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import BrokerError, ClientError
-from barnabas.client.redrive_progress import ProgressStore, Ranges, default_group
+from barnabas.client.redrive_progress import PartitionProgress, ProgressStore, Ranges, default_group
 from barnabas.client.selection import Selection, read_offsets
 
 _SAMPLED_PARTITIONS = 8
-_UNPROVEN = "release 0.7.0 may have marked that one without sending it; use --again or `topics purge`"
 
 
-def _covers(ranges: Ranges, record: ConsumedRecord, to: str = "") -> bool:
-    """Whether a letter went to its origin or to `to`. A copy in another topic may have been a trial."""
+def _destinations(ranges: Ranges, record: ConsumedRecord, to: str = "") -> set[str]:
+    """Return which of its origin and `to` a letter went to. A copy in another topic may have been a trial."""
     if not ranges.routes:
-        return False
+        return set()
     letter = parse_letter(record)
-    return bool(ranges.destinations(letter, record.offset) & {letter.topic, to})
+    return ranges.destinations(letter, record.offset) & {letter.topic, to}
+
+
+def _proven(store: ProgressStore, progress: PartitionProgress, sent_to: set[str], offset: int) -> set[str]:
+    """Return the destinations that still have the topic id to which the letter at `offset` was sent."""
+    return {
+        name
+        for name in sent_to
+        if store.destinations.look_up(name) and offset >= progress.unproven_before[name]
+    }
+
+
+def _why_kept(store: ProgressStore, progress: PartitionProgress, sent_to: set[str], partition: int) -> str:
+    if not sent_to:
+        return "that one is unsent"
+    name = min(sent_to)
+    if store.destinations.look_up(name) is None:
+        return f"that one was sent to {name}, which is missing or not authorized"
+    return (
+        f"the progress has no topic id to prove that {name} got that one; send such letters with --again "
+        f"--purge, or check {name} and use `topics purge`, "
+        f"either with -p {partition} --before-offset {progress.unproven_before[name]}"
+    )
 
 
 def sent_spans(
@@ -40,24 +61,25 @@ def sent_spans(
     """Return each partition's offsets before its first letter that must stay, and why that one must.
 
     Args:
-        done: the partition and offset of further letters that count as sent, for a preview.
+        done: the partition and offset of the letters that this run has sent, or in a preview would send.
     """
     store = ProgressStore(cluster, topic, group or default_group(topic))
     found, reasons = {}, {}
+    relied_on: set[str] = set()
     for partition, held in Selection(partitions=list(spans)).spans(cluster, topic).items():
         progress, span = store.load(partition), range(held.start, spans[partition].stop)
-        unproven = progress.unproven
         for record in read_offsets(cluster, topic, partition, span, read_committed=True):
             if record[1:3] in done:
                 continue
-            if _covers(unproven, record, to):
-                reasons[partition] = _UNPROVEN
-            elif not _covers(progress.sent, record, to):
-                reasons[partition] = "that one is unsent"
-            if partition in reasons:
+            sent_to = _destinations(progress.sent, record, to)
+            proven = _proven(store, progress, sent_to, record.offset)
+            if not proven:
+                reasons[partition] = _why_kept(store, progress, sent_to, partition)
                 span = range(span.start, record.offset)
                 break
+            relied_on |= proven
         found[partition] = span
+    store.destinations.check_unchanged(relied_on)  # the scan may have taken long
     return found, reasons
 
 
@@ -66,7 +88,7 @@ class Unsent:
     """The dead letters that a purge would delete.
 
     Attributes:
-        unsure: further letters, of which the progress does not say whether they were sent.
+        unsure: further letters, of which the progress does not prove that their origin got them.
         obstacle: why not all letters were counted.
     """
 
@@ -102,13 +124,13 @@ def count_unsent(
         unsent = Unsent()
         for partition, span in spans.items():
             progress = store.load(partition)
-            unproven = progress.unproven
             for record in _unaborted(cluster, topic, partition, span):
                 if time.monotonic() > deadline_s:
                     raise ClientError("that takes too long; use the command line")
-                if _covers(progress.sent, record):
-                    unsent.unsure += _covers(unproven, record)
-                elif _covers(progress.unsure, record):
+                sent_to = _destinations(progress.sent, record)
+                if _proven(store, progress, sent_to, record.offset):
+                    continue
+                if sent_to or _destinations(progress.unsure, record):
                     unsent.unsure += 1
                 else:
                     unsent.letters += 1
