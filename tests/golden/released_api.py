@@ -41,8 +41,9 @@ def _names_of(module, path):
         yield name, parameters(value)
         if isinstance(value, type) and value.__module__ == module.__name__:
             for member in dir(value):
-                if member == "__init__" or not member.startswith("_"):
-                    yield f"{name}.{member}", parameters(getattr(value, member, None))
+                is_offered = member == "__init__" or not member.startswith("_")
+                if is_offered and hasattr(value, member):  # a descriptor may work only in another class
+                    yield f"{name}.{member}", parameters(getattr(value, member))
 
 
 def main():
