@@ -12,6 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 
+import psutil
+
 from barnabas.net import local_client
 from harness.confinement import Confinement
 
@@ -172,8 +174,7 @@ class BarnabasBroker:
         return int(waiting["fetch_purgatory"]["num_delayed_operations"])
 
     def rss_bytes(self) -> int:
-        pages = int(Path(f"/proc/{self.pid}/statm").read_text().split()[1])
-        return pages * os.sysconf("SC_PAGE_SIZE")
+        return psutil.Process(self.pid).memory_info().rss
 
     def __enter__(self) -> "BarnabasBroker":
         self.start()

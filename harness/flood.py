@@ -28,11 +28,16 @@ _REFERENCE_S = 0.03
 
 
 class Flood(NamedTuple):
-    """The other client's longest wait, the broker's processor time, and the growth of its peak memory."""
+    """The other client's longest wait, the broker's processor time, and the growth of its peak memory.
+
+    Attributes:
+        turns: the other client's requests that were served before the flood's last response.
+    """
 
     wait_s: float
     cpu_s: float
     growth_bytes: int
+    turns: int
 
 
 def cpu_s(pid: int) -> float:
@@ -71,7 +76,7 @@ def flood(pid: int, other: Wire, sends: Sequence[tuple[Wire, bytes]], timeout_s:
     for wire, frame in sends:  # so that all are complete in the same event loop iteration or two
         with suppress(ConnectionError):
             wire.sock.sendall(frame[-1:])
-    wait_s, idle_rounds, left = 0.0, 0, len(sends)
+    wait_s, idle_rounds, turns, left = 0.0, 0, 0, len(sends)
     while idle_rounds < _IDLE_ROUNDS:
         assert time.monotonic() < deadline_s, f"{left} requests have no response, or the broker is not idle"
         before_s = cpu_s(pid)
@@ -81,7 +86,9 @@ def flood(pid: int, other: Wire, sends: Sequence[tuple[Wire, bytes]], timeout_s:
         for fd, _ in unanswered.poll(0):
             unanswered.unregister(fd)
             left -= 1
+        if left:
+            turns += 1
         time.sleep(_PAUSE_S)
         is_busy = left or cpu_s(pid) - before_s > _PAUSE_S * slowness()
         idle_rounds = 0 if is_busy else idle_rounds + 1
-    return Flood(wait_s, cpu_s(pid) - began_s, _peak_bytes(pid) - peak_bytes)
+    return Flood(wait_s, cpu_s(pid) - began_s, _peak_bytes(pid) - peak_bytes, turns)

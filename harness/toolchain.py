@@ -18,6 +18,7 @@ import sys
 import tarfile
 import tempfile
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from pathlib import Path
 from typing import NoReturn
 
@@ -40,6 +41,9 @@ JVM_FLAGS = (
 By default the JVM logs its own warnings to standard output, which tests parse.
 """
 
+PYTHON_ONLY = ContextVar("python_only", default=False)
+"""Set in the quick tier, so that a test which needs a toolchain fails also where that is installed."""
+
 
 class ToolchainMissingError(Exception):
     """A toolchain is missing. The message says how to install it."""
@@ -57,8 +61,14 @@ def unavailable(reason: str) -> NoReturn:
     pytest.skip(reason)
 
 
+def _require_allowed() -> None:
+    if PYTHON_ONLY.get():
+        pytest.fail("a plain ./dev test has only Python: mark this test `extended`")
+
+
 def cache_dir() -> Path:
     """Return BARNABAS_CACHE, or else a folder in the user's cache directory."""
+    _require_allowed()
     chosen = os.environ.get("BARNABAS_CACHE")
     if chosen:
         path = Path(chosen)
@@ -82,6 +92,7 @@ def _locked(name: str) -> Iterator[None]:
 @functools.cache
 def java_command() -> str:
     """Return the path of a `java` of at least JAVA_MAJOR_MIN, or raise ToolchainMissingError."""
+    _require_allowed()
     home = os.environ.get("JAVA_HOME")
     java = shutil.which("java", path=f"{home}/bin") if home else None
     java = java or shutil.which("java")

@@ -1,7 +1,9 @@
 """Shared fixtures (Apache Kafka and Barnabas brokers), the handling of marks, and test scheduling."""
 
+import fcntl
 import gc
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -11,7 +13,9 @@ from harness import confinement, toolchain
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.kafka import ApacheKafka, running
 from tests.areas import AREAS, area_of
+from tests.cpu_times import CpuTimes
 from tests.interop import matrix
+from tests.tiers import quick_tier
 
 # No deadlines: timing on a busy machine says nothing about the code.
 settings.register_profile("patient", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -70,6 +74,8 @@ def worker_group(path: Path) -> str:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--tier", choices=["quick", "extended"], help="only this tier; see tests/tiers.py")
+    parser.addoption("--cpu-times", type=int, metavar="N", help="show the N tests that use most CPU time")
     parser.addoption("--slow", action="store_true", help="full-size runs too")
     parser.addoption("--area", action="append", choices=list(AREAS), help="only the slow tests of this area")
     parser.addoption("--exhaustive", action="store_true", help="--slow with all seeds and repetitions")
@@ -80,6 +86,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--area") or config.getoption("--exhaustive"):
         config.option.slow = True
+    toolchain.PYTHON_ONLY.set(config.getoption("--tier") == "quick")
+    if shown := config.getoption("--cpu-times"):
+        config.pluginmanager.register(CpuTimes(shown))
     if config.getoption("--windows-disk"):
         from barnabas.sim import disk
         from tests.support.windows_disk import SimulatedWindowsDisk
@@ -112,6 +121,17 @@ def pytest_collection() -> Iterator[None]:
         gc.enable()
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
+    """Let one worker at a time import a test file, so that the others find its bytecode and its imports'."""
+    if not (isinstance(collector, pytest.Module) and has_workers(collector.config)):
+        return (yield)
+    with collector.path.open("rb") as file:
+        with suppress(OSError):  # some network file systems have no such locks
+            fcntl.flock(file, fcntl.LOCK_EX)
+        return (yield)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if not config.getoption("--exhaustive"):
@@ -120,6 +140,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         deselect(config, items, lambda item: area_of(item.path) not in areas or not is_slow(item))
     if not config.getoption("--slow"):
         leave_out_slow(config, items)
+    if tier := config.getoption("--tier"):
+        quick = quick_tier(items)
+        deselect(config, items, lambda item: (item in quick) != (tier == "quick"))
     if config.getoption("--windows-disk"):
         for item in items:
             if marked := item.get_closest_marker("posix_disk"):
@@ -171,7 +194,7 @@ def sort_key(item: pytest.Item, group: str) -> tuple[int, bool, str]:
 
 def leave_out_slow(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Skip full-size runs. Workers deselect them instead, because there are thousands to report."""
-    if has_workers(config):
+    if has_workers(config) or config.getoption("--tier"):
         deselect(config, items, lambda item: item.get_closest_marker("slow"))
     for item in items:
         if item.get_closest_marker("slow"):
@@ -192,9 +215,6 @@ def deselect(config: pytest.Config, items: list[pytest.Item], is_left_out: Calla
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     matrix.write(terminalreporter)
-    config = terminalreporter.config
-    if config.getoption("numprocesses", None) and not config.getoption("--slow"):
-        terminalreporter.write_line("full-size runs were left out: --slow runs them as well")
 
 
 @pytest.hookimpl(trylast=True)

@@ -1,12 +1,12 @@
 """What `./dev test` runs: set up the toolchains of the chosen tests, then run one pytest.
 
-    python -m tests.run [--slow | --area NAME] [--exhaustive] [--portable] [pytest arguments]
+    python -m tests.run [--all | --extended | --slow | --area NAME] [--changed] [--exhaustive] [--portable]
+        [pytest arguments]
 
 One pytest with several workers keeps both cores busy and prints one summary; a run per kind of test takes
 longer. conftest.py groups and orders the tests.
 """
 
-import compileall
 import os
 import shutil
 import subprocess
@@ -14,10 +14,15 @@ import sys
 import sysconfig
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+
 from harness import console, toolchain
+from tests.areas import AREAS, area_of
+from tests.changes import Checkout
 
 WORKERS = 4
 """For CI's two cores: tests spend almost half of their time waiting for clients, JVMs and timeouts."""
@@ -25,7 +30,14 @@ WORKERS = 4
 SLOW_WORKERS = 3
 """A full-size run can keep both cores busy by itself."""
 
+OWN_FLAGS = frozenset(("--all", "--extended", "--changed", "--portable"))
 RETIRED_FLAGS = ("--compiled", "--trained")
+
+LEFT_OUT_EXTENDED = (
+    "Left out: Apache Kafka, the Java, Go and Node.js clients, the browser, S3, and the longer cases.\n"
+    "  To run them too: ./dev test --all"
+)
+LEFT_OUT_SLOW = "Left out: the full-size runs.\n  To run them too: ./dev test --slow, or one --area NAME"
 
 DEBIAN_PACKAGES = {
     "javac": "default-jdk-headless",
@@ -69,7 +81,15 @@ class Toolchain:
         return any(one.is_relative_to(user) or user.is_relative_to(one) for one in chosen for user in users)
 
 
+def compile_packages() -> None:
+    """As root, brokers run as another user, who cannot write bytecode."""
+    if os.geteuid() == 0:
+        packages = sysconfig.get_path("purelib")
+        subprocess.run([sys.executable, "-m", "compileall", "-qq", packages], check=False)
+
+
 TOOLCHAINS = (
+    Toolchain("the packages' bytecode", ("cluster", "server"), prepare=compile_packages),
     Toolchain(
         "Apache Kafka's jars and the Java helper",
         (
@@ -113,6 +133,18 @@ TOOLCHAINS = (
         ("npm", "g++", "make", "pkg-config", "zlib.h", "zstd.h", "openssl/ssl.h"),
         lambda: toolchain.installed_node(INTEROP / "node", "confluent"),
     ),
+    Toolchain(
+        "the schema registry's Go clients",
+        ("interop/test_schema_registry.py",),
+        ("go",),
+        lambda: [toolchain.built_go(INTEROP / name) for name in ("registry_go", "registry_confluent_go")],
+    ),
+    Toolchain(
+        "the schema registry's Node.js clients",
+        ("interop/test_schema_registry.py",),
+        ("npm",),
+        lambda: toolchain.installed_node(INTEROP / "registry_node", "clients"),
+    ),
     Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
     Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
@@ -126,20 +158,66 @@ def main(arguments: list[str]) -> int:
     for flag in set(arguments).intersection(RETIRED_FLAGS):
         print(f"tests: {flag} has no effect: there is only one build", flush=True)
     arguments = [argument for argument in arguments if argument not in RETIRED_FLAGS]
+    flags = OWN_FLAGS.intersection(arguments)
+    arguments = [argument for argument in arguments if argument not in flags]
     chosen = chosen_paths(arguments)
-    prepare(toolchains_for(chosen))
-    if "--portable" in arguments:  # without Linux-only calls, in every Python process that the tests start
-        arguments.remove("--portable")
+    is_slow = any(argument.startswith(("--slow", "--area", "--exhaustive")) for argument in arguments)
+    if problem := usage_problem(flags, arguments, is_slow=is_slow):
+        print(f"tests: {problem}", file=sys.stderr)
+        return pytest.ExitCode.USAGE_ERROR
+    is_quick = not (chosen or is_slow or flags & {"--all", "--extended"})
+    workers = 0 if chosen else SLOW_WORKERS if is_slow else WORKERS
+    left_out = [] if chosen or is_slow else [LEFT_OUT_SLOW]
+    if "--changed" in flags:
+        chosen, areas = affected(Checkout(toolchain.TESTS.parent))
+        print(f"tests: the uncommitted change affects {len(chosen)} test files", flush=True)
+        if not chosen:
+            return 0
+        arguments += map(str, chosen)
+        workers = min(workers, len(chosen))
+        options = " ".join(f"--area {area}" for area in areas)
+        left_out = [f"Slow areas to run: ./dev test {options}" if areas else "No slow area is affected."]
+    if is_quick:
+        arguments.append("--tier=quick")
+        left_out.insert(0, LEFT_OUT_EXTENDED + (" --changed" if "--changed" in flags else ""))
+    else:
+        prepare(toolchains_for(chosen))
+    if "--extended" in flags:
+        arguments.append("--tier=extended")
+    status = run_pytest(arguments, workers, is_portable="--portable" in flags)
+    for line in left_out:
+        print(line)
+    return 0 if "--changed" in flags and status == pytest.ExitCode.NO_TESTS_COLLECTED else status
+
+
+def usage_problem(flags: frozenset[str], arguments: list[str], *, is_slow: bool) -> str | None:
+    if "--extended" in flags and (is_slow or "--all" in flags):
+        return "--all and --slow include the extended tests; leave out --extended"
+    if "--changed" in flags and chosen_paths(arguments):
+        return "--changed chooses the paths itself"
+    for argument in arguments:
+        if argument.startswith("tests/") and not chosen_paths([argument]):
+            return f"there is no {argument}"  # pytest would say so only after all toolchains are built
+    return None
+
+
+def affected(checkout: Checkout) -> tuple[list[Path], list[str]]:
+    """Return the test files and the slow areas for the uncommitted change."""
+    files, areas = set(), set()
+    for changed in checkout.uncommitted():
+        files |= checkout.tests_for(changed)
+        areas.update(map(area_of, checkout.slow_tests_for(changed)))
+    return sorted(files), [area for area in AREAS if area in areas]
+
+
+def run_pytest(arguments: list[str], workers: int, *, is_portable: bool) -> int:
+    if is_portable:  # without Linux-only calls, in every Python process that the tests start
         paths = [str(Path(__file__).parent / "support" / "portable"), os.environ.get("PYTHONPATH")]
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, paths))
     command = [sys.executable, "-m", "pytest", "-rfEs"]
-    if not chosen:
-        # Brokers that run as an unprivileged user cannot write bytecode.
-        compileall.compile_dir(sysconfig.get_path("purelib"), quiet=2, workers=0)
-        is_slow = any(argument.startswith(("--slow", "--area", "--exhaustive")) for argument in arguments)
-        workers = SLOW_WORKERS if is_slow else WORKERS
+    if workers > 1:
         # Groups begin in the order of conftest.py, not by how many tests they have.
-        command += ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder", "--durations", "8"]
+        command += ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder"]
     return subprocess.run([*command, *arguments], check=False).returncode
 
 
@@ -154,11 +232,11 @@ def toolchains_for(chosen: list[Path]) -> list[Toolchain]:
 
 
 def prepare(toolchains: list[Toolchain]) -> None:
-    """Install and build the toolchains, and say what is missing."""
+    """Install and build the toolchains side by side, and say what is missing."""
     needs = {name for one in toolchains for name in one.needs}
     install(sorted(DEBIAN_PACKAGES[name] for name in needs if not _is_present(name)))
-    for one in toolchains:
-        _get_ready(one.name, one.prepare)
+    with ThreadPoolExecutor(len(TOOLCHAINS)) as pool:
+        list(pool.map(lambda one: _get_ready(one.name, one.prepare), toolchains))
 
 
 def _is_present(name: str) -> bool:
@@ -189,7 +267,8 @@ def install(packages: list[str]) -> None:
         return
     print(f"tests: installing {' '.join(packages)}", flush=True)
     environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    for step in (["update", "-q"], ["install", "-q", "-y", "--no-install-recommends", *packages]):
+    options = ["-q", "-y", "--no-install-recommends", "-oDPkg::Lock::Timeout=600"]  # CI has two runs at once
+    for step in (["update", "-q"], ["install", *options, *packages]):
         done = subprocess.run(
             ["apt-get", *step], env=environment, capture_output=True, text=True, check=False
         )

@@ -108,6 +108,7 @@ def test_the_guide_lists_what_the_collection_finds_and_misses():
     assert claim in " ".join((ROOT / "README.md").read_text().split())
 
 
+@pytest.mark.extended
 def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
     found = explore(tmp_path, "python", "plain ignores_delivery once", "refuse_output", 1)
     shown = re.search(r"(?s)```text\n(test_billing .*?)```", (ROOT / "README.md").read_text())[1]
@@ -118,6 +119,7 @@ def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
     assert (replayed.code, "records of invoices. [lost]" in replayed.output) == (1, True), replayed.output
 
 
+@pytest.mark.extended
 def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
     found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
     assert (found.code, "safe: nothing is lost (the input of the missing output" in found.output) == (

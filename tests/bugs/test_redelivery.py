@@ -56,6 +56,7 @@ REDELIVER = "redeliver:3,topic=orders"
 SLOW = pytest.mark.slow
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_automatic", [False, pytest.param(True, marks=SLOW)])
 @pytest.mark.parametrize("start", [KafkaBroker, pytest.param(KafkaCluster, marks=SLOW)])
 @pytest.mark.parametrize("client", CLIENTS)

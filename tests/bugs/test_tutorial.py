@@ -32,6 +32,7 @@ def test_the_bug_is_found(tmp_path):
     assert done.returncode == 1
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("budget", [1, pytest.param(50, marks=pytest.mark.slow)])
 def test_the_fix_is_safe(tmp_path, budget):
     done = explore(tmp_path, FIXED, f"--kafka-explore-budget={budget}")

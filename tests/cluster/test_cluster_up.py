@@ -67,6 +67,7 @@ def test_a_missing_or_altered_jar_is_refused(tmp_path, monkeypatch):
     assert not jar.path.exists()
 
 
+@pytest.mark.extended
 def test_a_missing_or_old_java_gets_an_error_that_says_so(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.delenv("JAVA_HOME", raising=False)
@@ -106,6 +107,7 @@ def cluster_up(environment, *arguments):
     confinement.check()
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("controller", ["embedded", pytest.param("kafka", marks=pytest.mark.interop)])
 def test_cluster_up_creates_three_replicas_and_keeps_records_across_a_restart(home, controller):

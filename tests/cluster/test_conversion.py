@@ -49,6 +49,7 @@ def run(stage, target="/controller", node_id=CONTROLLER):
     )
 
 
+@pytest.mark.extended
 def test_a_power_loss_at_any_step_never_leaves_two_controllers_and_a_rerun_completes():
     for step in count():
         with Stage(step) as stage:

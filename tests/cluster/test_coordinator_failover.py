@@ -56,6 +56,7 @@ def test_an_offset_commit_that_timed_out_is_not_readable_before_it_is_replicated
     assert stage.result(2, requests.offsets_of("g")).topics[0].partitions[0].committed_offset == 20
 
 
+@pytest.mark.extended
 def test_a_join_gets_one_response_when_a_commit_times_out(stage):
     join = m.JoinGroupRequest(
         group_id="g", group_instance_id="one", session_timeout_ms=30_000, rebalance_timeout_ms=8000,

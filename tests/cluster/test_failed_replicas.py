@@ -247,6 +247,7 @@ def test_a_late_sync_does_not_write_the_old_topic_id_into_a_recreated_topics_log
         assert read_topic_id(stage.disks[1], f"/data/{TOPIC}-0") == stage.topic_id
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize(
     "controller", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.java])]

@@ -49,6 +49,7 @@ def test_r28_a_key_stays_deleted_and_removal_resumes_without_a_write(table, capl
     assert table.services(1).logs.cleaner.statistics().cleaned == runs
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("commit", [False, True])
 @pytest.mark.parametrize("has_successor", [False, True])
 def test_r28_a_transaction_keeps_its_outcome(table, commit, has_successor):
@@ -81,6 +82,7 @@ def test_r28_a_deleted_group_stays_deleted(table):
     assert table.call(OFFSETS_TOPIC, requests.offsets_of("deleted")).topics == []
 
 
+@pytest.mark.extended
 def test_r28_a_follower_does_not_trust_a_full_isr_in_stale_metadata(table):
     observer = table.services(2).controller.observer
     with mock.patch.object(observer, "_apply_fetched"):  # its fetches succeed, and bring nothing
@@ -147,6 +149,7 @@ def test_r28_a_healthy_cluster_removes_tombstones_and_logs_no_warning(table, cap
     assert "keeps tombstones" not in caplog.text
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(2, 40, 300))
 def test_all_replicas_have_the_same_latest_values_after_long_absences(seed):
     def write(count, *, ends_all):

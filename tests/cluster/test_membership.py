@@ -113,6 +113,7 @@ def test_producer_ids_are_unique_across_brokers_and_blocks(stage):
     assert len(set(ids)) == len(ids)
 
 
+@pytest.mark.extended
 def test_every_api_is_served_or_forwarded(stage):
     """The simulator fails on an internal error, such as a call that only a local controller has."""
     for key, route in ROUTES.items():

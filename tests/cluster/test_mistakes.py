@@ -94,6 +94,7 @@ LOSSES = {
 }
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("mistake", LOSSES)
 def test_r22_the_last_leader_does_not_join_without_its_data(stage, mistake):
     crash_all(stage)
@@ -109,6 +110,7 @@ def test_r22_the_last_leader_does_not_join_without_its_data(stage, mistake):
     assert_nothing_is_lost(stage)
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("mistake", LOSSES)
 def test_r22_a_broker_that_lost_its_data_rejoins_without_loss_if_another_replica_leads(stage, mistake):
     stage.kill(1)
@@ -312,6 +314,7 @@ def test_r21_a_topic_that_allows_unclean_elections_discards_records_that_the_lea
     assert stage.values(2) == [b"a"]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("mistake", ["reset", "restored", "restored and overtaken", "reset and snapshot"])
 def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
     old = stage.backup(CONTROLLER) if "restored" in mistake else MemoryDisk(stage.clock)

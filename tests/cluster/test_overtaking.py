@@ -93,6 +93,7 @@ def test_r29_the_retries_store_all_batches_in_order(stage, trouble):
     assert stage.values(1) == [b"used", b"0", b"1", b"2", b"3"]
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize(("refused", "later"), [([0, 1, 0], 1), ([0, 1, 0], 2), ([LAST_SEQUENCE], 0)])
 def test_r29_holds_after_a_refused_retry_and_when_the_sequence_wraps(stage, refused, later):
     producer = Producer(stage)

@@ -80,6 +80,7 @@ def test_transaction_requests_get_kafkas_error_codes_while_a_marker_is_pending(t
                 assert [wire.ask(end, version).error_code for version in (4, 5)] == [strict, retry]
 
 
+@pytest.mark.extended
 def test_back_to_back_transactions_succeed_although_their_batches_overtake_markers(tmp_path, kind):
     with (
         Cluster(tmp_path, [kind, kind]) as cluster,
@@ -105,6 +106,7 @@ def test_back_to_back_transactions_succeed_although_their_batches_overtake_marke
             assert given.error_code == E.NONE
 
 
+@pytest.mark.extended
 def test_only_its_own_marker_stops_a_batch_that_awaits_the_coordinator(tmp_path, kind):
     with (
         Cluster(tmp_path, [kind, kind], overrides={"broker.session.timeout.ms": "60000"}) as cluster,

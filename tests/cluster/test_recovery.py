@@ -92,6 +92,7 @@ def elect_uncleanly(stage):
 # Consent
 
 
+@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("restarts", [0, 1, 3])
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_r21_loss_consent_from_an_unclean_election_outlasts_crashes_and_snapshots(
@@ -228,6 +229,7 @@ def test_r21_a_reassignment_that_replaces_the_leader_is_no_consent(stage):
     assert (stage.state.isr, stage.values(2), stage.values(3)) == ((4,), [b"a"], [b"a"])
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_stored", [True, False])
 def test_r21_used_consent_does_not_return_when_the_metadata_is_replayed(stage, is_stored, monkeypatch):
     if not is_stored:
@@ -262,6 +264,7 @@ def test_r21_a_follower_whose_records_have_expired_needs_no_consent(stage):
     assert stage.produce(b"next") == E.NONE
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("value", ["", "yes", "epoch=-1 offset=0 replicas=2,3", f"epoch={'9' * 5000}"])
 def test_r21_a_malformed_consent_allows_nothing(stage, value):
     lose_power(stage)
@@ -327,6 +330,7 @@ def test_r24_the_most_complete_log_is_kept_without_a_restart(stage):
     assert stage.result(1, m.MetadataRequest(topics=None)).offline_replicas == []
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("keep", "values"), [(1, [b"a"]), (2, [b"a", b"b"])])
 def test_r24_recovery_keeps_the_log_of_the_broker_that_the_operator_chooses(stage, keep, values):
     lose_power(stage)
@@ -334,6 +338,7 @@ def test_r24_recovery_keeps_the_log_of_the_broker_that_the_operator_chooses(stag
     assert_continues_with(stage, *values)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("since", "values"), [([b"x"], [b"a", b"b", b"c"]), ([b"x", b"y", b"z"], [b"a", b"x", b"y", b"z"])]
 )
@@ -357,6 +362,7 @@ def test_r24_recovery_chooses_again_if_the_old_leader_commits_more_records_meanw
     assert_continues_with(stage, b"a", b"x", b"y", b"z")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("steps", [1, 2, 3])
 @pytest.mark.parametrize("victim", [None, 1, 3, CONTROLLER])
 def test_r24_an_interrupted_recovery_can_be_run_again(stage, steps, victim):
@@ -395,6 +401,7 @@ def test_r24_recovery_gives_a_leaderless_partition_a_leader_when_the_lost_broker
     assert_continues_with(stage, b"a", b"b")
 
 
+@pytest.mark.extended
 def test_r24_recovery_asks_the_operator_to_restart_a_leader_that_does_not_resign(stage):
     lose_power(stage)
     recovery, step = stage.recovery()
@@ -466,6 +473,7 @@ def test_a_command_that_gives_up_leaves_the_partition_writable(stage):
     assert (stage.values(3), list(stored_decisions(stage.image))) == ([b"a", b"b", b"c"], [])
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("arguments", "reason"),
     [((), "start broker 3"), (("--without", "3", "--keep", "9"), "broker 9 has no log")],
@@ -479,6 +487,7 @@ def test_the_command_fails_if_a_partition_stays_stuck(stage, arguments, reason):
     assert stage.values(2) == [b"a", b"b"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(6, 60, 300))
 def test_r24_after_power_failures_and_elections_one_command_ends_with_full_isrs(seed):
     """Without an unclean election, whatever any replica still knows to be committed is kept."""

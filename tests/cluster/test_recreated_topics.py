@@ -68,6 +68,7 @@ def check_offsets(stage, expected):
         stage.stop(1), stage.start(1)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("old", "new"),
     [

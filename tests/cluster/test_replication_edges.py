@@ -254,6 +254,7 @@ def test_r16_an_exhausted_throttle_holds_back_only_listed_replicas_outside_the_i
     assert [throttle.holds_back(outsider.replica(1), node_id) for node_id in (2, 3)] == held
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("side", "node_id"), [("leader", 1), ("follower", 2)])
 @pytest.mark.parametrize("rate", [10_000, 50_000])
 def test_r16_a_throttle_saves_nothing_up_while_it_is_idle(side, node_id, rate):

@@ -19,7 +19,7 @@ from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History
 from tests.cluster.librdkafka_logs import RefusalLog
 from tests.cluster.workload import IMPATIENT_PRODUCER
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(600)]
 
 VERSION = 9
 PRODUCER = {"producer_id": 7, "producer_epoch": 0, "timestamp": time.time_ns() // 1_000_000}  # or it expires

@@ -102,6 +102,7 @@ def pair(tmp_path_factory):
         yield cluster
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("side", "node_id"), [("leader", 1), ("follower", 2)])
 def test_r16_only_listed_replicas_outside_the_isr_are_throttled(pair, side, node_id):
     leader, follower = pair.brokers.values()

@@ -17,6 +17,7 @@ from tests.fast_path.paths import taking_the_fast_path
 from tests.support.efforts import seeds
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(10, 150, 1000))
 def test_nothing_acknowledged_is_lost(seed):
     with taking_the_fast_path() as apis:
@@ -26,6 +27,7 @@ def test_nothing_acknowledged_is_lost(seed):
     assert history.acknowledged
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", seeds(5, 60, 300))
 def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
     assert simulate(seed, mistakes=True).acknowledged
@@ -54,6 +56,7 @@ BROKEN = {
 }
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("rule", BROKEN)
 def test_the_checker_reports_a_violation_when_a_replication_rule_is_patched_out(rule, monkeypatch):
     *patch, violation = BROKEN[rule]

@@ -52,6 +52,7 @@ def logged_in(address, user, password=security.PASSWORD, **form):
     return visitor
 
 
+@pytest.mark.quick(cases=6)
 @pytest.mark.parametrize("path", sorted(PAGES.keys() - {"/login", "/logout"}))
 def test_every_page_needs_a_login(broker, path):
     visitor = Visitor(broker.url)
@@ -60,6 +61,7 @@ def test_every_page_needs_a_login(broker, path):
         assert visitor.headers["Location"].startswith("/login")
 
 
+@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize(
     ("user", "path", "form", "status"),
     [
@@ -139,6 +141,7 @@ def test_host_and_origin_are_checked(broker, form, headers, status):
     assert visitor.headers["Content-Security-Policy"].startswith("default-src 'none'; script-src 'self';")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("settings", "why"),
     [
@@ -153,6 +156,7 @@ def test_the_console_refuses_to_start_where_it_would_weaken_security(tmp_path, s
         pass
 
 
+@pytest.mark.extended
 def test_a_tls_test_brokers_console_still_works_after_a_kill_and_restart():
     with KafkaBroker(console=True, security="SASL_SSL", topics=["t"]) as kafka:
         kafka.kill()

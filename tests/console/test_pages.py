@@ -65,6 +65,7 @@ def pages(get, path):
         path = html.unescape("".join(re.findall(r'rel="next" href="(.*?)"', text)))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("query", "numbers"),
     [
@@ -188,6 +189,7 @@ def test_bad_input_gets_an_error_status_and_message(get, path, form, status, mes
     assert message in re.search('id="error".*', text)[0]
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(600)
 def test_random_parameters_cause_no_server_error_and_inject_no_markup(broker, get, slow):
     values = ["", "0", "-1", "2", "²", "9" * 19, "9" * 5000, "\0", '"><b injected>', "0:1,:", "t:9:0", "a=b"]
@@ -234,6 +236,7 @@ def test_payloads_escape_unprintable_bytes_keep_json_values_verbatim_and_show_in
 _TEXT = st.text('a "\\{}[],:')
 
 
+@pytest.mark.extended
 @settings(derandomize=True, max_examples=50)
 @given(
     st.recursive(

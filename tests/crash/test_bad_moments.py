@@ -24,6 +24,7 @@ from harness.wire import ClosedError, Wire, frame_of
 from tests.net.calm_client import read_numbers
 
 pytestmark = [
+    pytest.mark.extended,
     pytest.mark.timeout(600),
     pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning"),
 ]

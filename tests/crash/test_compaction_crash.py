@@ -308,11 +308,13 @@ def run(seed: int) -> int:
     return machine.cleaned
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_each_key_has_its_newest_value(seed: int) -> None:
     run(seed)
 
 
+@pytest.mark.extended
 def test_the_seeded_crash_runs_include_compactions() -> None:
     assert sum(run(seed) for seed in range(10)) > 10
 

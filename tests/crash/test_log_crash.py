@@ -183,6 +183,7 @@ def run(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     assert log is None or again.logs[TopicPartition(TOPIC, 0)].log_end_offset == log.log_end_offset
 
 
+@pytest.mark.quick(cases=10)
 @pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_the_log_is_a_prefix_of_the_appends_and_has_every_flushed_one(
     seed: int, monkeypatch: pytest.MonkeyPatch
@@ -190,6 +191,7 @@ def test_after_power_loss_the_log_is_a_prefix_of_the_appends_and_has_every_flush
     run(seed, monkeypatch)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("new_start", [50, 200])
 def test_power_loss_while_a_log_restarts_at_a_new_offset_never_mixes_old_and_new_batches(
     new_start: int,

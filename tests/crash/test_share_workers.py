@@ -150,6 +150,7 @@ def run(brokers, topic_id, rounds, leader, recover):
     workers.check(rounds * 1000, kills)
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("rounds", amounts(2, 6, 20))
 def test_share_delivery_guarantees_hold_while_workers_and_a_single_broker_are_killed(tmp_path, rounds):

@@ -150,6 +150,7 @@ def is_given_up(stage, node_id, topic, offset):
     return bool(records) and replaces_lost_records(parse_header(records))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("fault", "log", "replicas", "lost", "hidden_in"),
     [(*case, topic) for case in CASES for topic in (OTHER, TOPIC) if topic == OTHER or len(case[2]) > 1],

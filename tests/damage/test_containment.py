@@ -55,6 +55,7 @@ def test_r26_an_unclean_election_prefers_a_replica_that_has_handed_over_to_one_o
         assert stage.values(3).count(b"later") == 40
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("set_on", ["all", "the controller", "none"])
 def test_r26_no_handover_leaves_one_replica_between_the_partition_and_an_unclean_election(set_on):
     with compacted(**UNCLEAN if set_on == "all" else {"min_insync_replicas": 1}) as stage:
@@ -98,6 +99,7 @@ def test_r26_a_replica_that_is_elected_again_hands_over_before_a_consumer_skips_
 # Removed files
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("suffix", [".log", ""], ids=["log file", "all files"])
 def test_r26_a_segment_that_is_removed_on_every_machine_fails_no_disk(suffix):
     with filled() as stage:
@@ -142,6 +144,7 @@ def test_a_segment_whose_stat_fails_is_not_taken_for_removed_and_is_still_synced
         assert ("sync", path) in synced
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("holds", ["nothing", "records", "deleted records"])
 def test_r26_a_leader_whose_active_segment_is_removed_does_not_block_writes(holds):
     with filled((1, 2)) as stage:
@@ -169,6 +172,7 @@ def test_compaction_reports_a_removed_segment_and_fails_no_disk():
         assert (list(damaged(stage, 1)), stage.replica(1).log.directory.online) == ([(TOPIC, 0)], True)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("leftover_of", ["compact", "compact,delete", "retention", "a repair"])
 def test_r26_a_leftover_does_not_pass_deleted_segments_off_as_expired(leftover_of):
     with (compacted if "compact" in leftover_of else filled)(min_insync_replicas=1) as stage:

@@ -23,6 +23,8 @@ from harness.wire import Wire
 from tests.cluster import requests
 from tests.cluster.stage import values_of
 
+pytestmark = pytest.mark.extended
+
 PAGE = Path(__file__).parents[2] / "docs/guides/repair.md"
 CHECK, LOSSLESS, DROP, COPY_FROM, RESTORE, DUMP = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
 VALUES = [b"value %02d" % number for number in range(30)]

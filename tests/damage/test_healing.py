@@ -110,6 +110,7 @@ def test_r26_a_corrupt_offset_commit_does_not_rewind_its_group():
         assert stage.log_bytes(second, "__consumer_offsets") == stage.log_bytes(third, "__consumer_offsets")
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("at", [65, 10], ids=["records", "length"])
 @pytest.mark.parametrize("offsets", [(4, 25), (25, 4), (4, 5), (5, 4)], ids=str)
 @pytest.mark.parametrize("found_by", [(1,), (2,), (1, 2)], ids=str)
@@ -145,6 +146,7 @@ def test_r27_a_shifted_batch_of_the_leader_replaces_no_good_one(offset, bit):
         wait_until_healed(stage)
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 64), (9, 16), (9, 64), (19, 4), (29, 2)])
 @pytest.mark.parametrize("fetch_bytes", [1, 150, 1 << 20])  # 150 ends within the second batch
 def test_r27_a_new_follower_does_not_copy_a_shifted_batch(offset, bit, fetch_bytes):
@@ -290,6 +292,7 @@ def test_r21_a_damaged_replica_is_not_given_up_if_the_leader_lacks_its_committed
 # Missing first segments
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_room", [False, True])
 def test_r26_deleted_first_segments_make_no_other_replica_drop_records(has_room, monkeypatch):
     with filled(min_insync_replicas=3) as stage:
@@ -354,6 +357,7 @@ def test_r26_a_less_compacted_source_brings_back_no_deleted_key():
         assert (list(damaged(stage, 2)), stage.state.isr) == ([(TOPIC, 0)], (1, 2))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
 def test_r26_an_unprovable_range_stays_until_the_operator_follows_the_advice(victim, caplog):
     with compacted() as stage:
@@ -419,6 +423,7 @@ def test_r26_a_leader_that_blocks_a_follower_hands_over_although_writes_need_it(
 # The advice
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("policy", "end"), [("delete", 5), ("compact", 5), ("delete", 9)])
 def test_r26_a_follower_that_ends_within_the_leaders_hole_gets_in_sync(policy, end):
     with Stage(min_insync_replicas=1) as stage:
@@ -505,6 +510,7 @@ def test_r26_a_replica_is_not_closed_for_a_removed_segment_if_it_could_not_open_
         assert set(stage.state.isr) == {1, 2}
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("victim", [1, 2], ids=["leader", "follower"])
 @pytest.mark.parametrize(("bases", "suffix"), [([10], ".log"), ([10], ""), ([0], ""), ([0, 10], ".log")])
 def test_r26_segments_that_are_removed_under_a_running_replica_are_fetched_once(
@@ -660,6 +666,7 @@ def test_r26_a_stray_segment_costs_no_intact_batch(caplog):
         wait_until_healed(stage)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("policy", ["delete", "compact"])
 def test_r26_segments_that_every_replica_lacks_cause_no_handover_and_stop_no_new_follower(policy, caplog):
     with Stage(min_insync_replicas=1) as stage:

@@ -54,6 +54,7 @@ def assert_no_alarm(world, caplog):
     assert "not fit" not in caplog.text
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [Standalone, World])
 @pytest.mark.parametrize("seed", seeds(1, 20, 200))
 def test_retention_compaction_policy_changes_and_kills_raise_no_alarm(kind, seed, caplog):

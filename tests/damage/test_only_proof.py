@@ -260,11 +260,11 @@ def test_a_standalone_broker_loses_nothing_to_a_job_that_removes_its_log_files(t
         assert b"afterwards" in bytes(wire.fetch("t", 20).records)
 
 
-def follow(node):
+def follow(node, exit_status):
     """Run the command of a broker's last message about t-0, as it stands."""
     command = eventually(lambda: advice(node.log_path.read_text(), "t-0"), "a command", 60)
     node.process.terminate()
-    node.process.wait(60)  # with an offline log, the shutdown is unclean and its status is 1
+    assert node.process.wait(60) == exit_status
     node.kill()
     subprocess.run([sys.executable, "-m", *command], capture_output=True, check=True)
     node.start()
@@ -286,7 +286,7 @@ def test_the_only_eligible_replica_gives_up_its_last_sector_and_no_more(tmp_path
         command = [sys.executable, "-m", "barnabas", "cluster", "recover", "-b", cluster.bootstrap]
         listing = subprocess.run([*command, "--without", "1"], capture_output=True, text=True, check=True)
         assert re.search("10 +unknown +unknown +kept", listing.stdout), listing.stdout
-        follow(node)
+        follow(node, exit_status=1)  # with an offline log, the shutdown is unclean
         eventually(lambda: len(served(behind, topic_id, 1)) == 95, "the intact records", 60)
         cluster.wait_in_sync("t")
 
@@ -327,7 +327,7 @@ def test_a_segment_that_is_removed_on_every_machine_stops_no_broker(tmp_path):
             logged(node, "drop-batches")
         write(cluster, topic_id, b"later")
         for node in nodes:
-            follow(node)
+            follow(node, exit_status=0)
             cluster.wait_in_sync("t")
         rest = {*range(first), *range(end, 101)}
         eventually(lambda: all(set(served(one, topic_id, 101)) == rest for one in nodes), "the rest", 60)

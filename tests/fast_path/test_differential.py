@@ -9,6 +9,7 @@ from tests.fast_path.traffic import compare
 from tests.support.efforts import seeds
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(6, 32, 200))
 def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requests(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 4 < 2 else None)
@@ -16,6 +17,7 @@ def test_the_fast_path_and_the_python_path_give_the_same_results_for_random_requ
     assert paths["Fetch"][""] > 50
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(2, 20, 60))
 def test_both_paths_agree_with_flush_messages_and_postponed_decompression(seed, tmp_path):
     paths = compare(seed, 1500, tmp_path if seed % 2 else None, is_durable=True, quotas_from=1001)
@@ -29,6 +31,7 @@ def test_both_paths_agree_with_flush_messages_and_early_quotas(seed, tmp_path):
     assert paths["Produce"][""] > 10
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(1, 8, 24))
 def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monkeypatch):
     """The C extension cannot read simulated files, so only the Python path misses the page cache here."""

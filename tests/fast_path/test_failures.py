@@ -87,6 +87,7 @@ def short_write(directory):
         assert sizes(broker) == before
 
 
+@pytest.mark.extended
 def test_a_short_write_is_not_acknowledged_and_leaves_no_part_of_a_batch(tmp_path):
     in_process_of_its_own(short_write, str(tmp_path / "data"))
 
@@ -233,6 +234,7 @@ def failing_fetch(number, steady):
     assert not steady.partition.log.segments.active.may_be_leased
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "run",
     [
@@ -302,11 +304,13 @@ def leaks(directory, rounds, is_durable=False):
         assert max(after - before for before, after in zip(*counts, strict=True)) < 300, counts
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("requests", amounts(18_000, 180_000, 1_000_000, pytest.mark.timeout(1800)))
 def test_requests_leak_no_memory_or_references(tmp_path, requests):
     in_process_of_its_own(leaks, str(tmp_path), requests // 18)
 
 
+@pytest.mark.extended
 def test_synced_and_postponed_requests_leak_no_memory_or_references(tmp_path):
     in_process_of_its_own(leaks, str(tmp_path), 500, True)
 

@@ -5,6 +5,7 @@ import pytest
 from tests.scenarios.suites import CORE_APIS, FETCH, SUITES
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "suite",
     [

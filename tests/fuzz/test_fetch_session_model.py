@@ -326,6 +326,7 @@ class SessionComparison:
         )  # fmt: skip
 
 
+@pytest.mark.quick(cases=5)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_f34_f35_f36_f37_f38_fetch_sessions_match_a_naive_model_under_random_requests(seed: int) -> None:
     chance = random.Random(seed)

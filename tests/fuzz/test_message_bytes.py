@@ -118,6 +118,7 @@ def test_a_huge_count_or_length_raises_decode_error_without_allocating_for_it(
     assert _peak(name, version, data) < 16_000 + BYTES_PER_INPUT_BYTE_MAX * len(data)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("name", "version", "head", "element"),
     [

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from barnabas.protocol import messages, schema
 from barnabas.protocol.messages import Message
 from tests.support import message_values
@@ -39,6 +41,7 @@ def _messages(rounds: int) -> list[tuple[str, int, bytes]]:
     return cases
 
 
+@pytest.mark.extended
 def test_other_libraries_read_what_we_write_and_write_the_same(slow: bool) -> None:
     cases = [
         (library, name, version, data)

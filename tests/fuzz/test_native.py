@@ -32,6 +32,7 @@ def leaked_blocks():
     return blocks[1] - blocks[0]
 
 
+@pytest.mark.extended
 def test_the_c_extension_leaks_no_python_objects(extension):
     # The count covers the whole process, and a test worker has other threads.
     program = "from tests.fuzz.test_native import leaked_blocks; print(leaked_blocks())"

@@ -31,11 +31,13 @@ def wheel(tmp_path_factory):
     return next(folder.glob("*.whl"))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("state", released_data.STATES)
 def test_data_of_the_first_release_opens_with_nothing_missing(state, tmp_path):
     released_data.check(tmp_path, state)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("state", released_data.STATES)
 def test_data_and_remote_tier_of_the_first_tiered_release_open_with_nothing_missing(state, tmp_path):
     released_tiered_data.check(tmp_path, state)

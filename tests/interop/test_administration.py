@@ -22,6 +22,7 @@ def expected(name: str) -> dict[str, object]:
     return {key: value for key, value in administration.EXPECTED.items() if key not in missing}
 
 
+@pytest.mark.quick(matching="librdkafka|kafka-python|aiokafka")
 @pytest.mark.parametrize("name", CLIENTS)
 def test_each_admin_client_creates_describes_alters_grows_and_deletes_a_topic(
     name: str, bootstrap: str, client_named: Callable[[str], Client]

@@ -125,6 +125,7 @@ def test_a_group_config_is_set_and_configs_list_shows_the_topic_broker_and_group
     run("configs", "alter", "groups", group, "--delete", "consumer.session.timeout.ms")
 
 
+@pytest.mark.quick(matching="zstd")
 @pytest.mark.parametrize("codec", ["none", "gzip", "snappy", "lz4", "zstd"])
 def test_produced_lines_are_consumed_in_order_for_each_key(run: Run, topic: str, codec: str) -> None:
     lines = [b"key%d:line %d \xff" % (number % 7, number) for number in range(5000)]
@@ -217,6 +218,7 @@ def test_produce_and_consume_continue_across_a_broker_restart(tmp_path: Path) ->
         assert (producer.returncode, consumer.returncode) == (0, 0)
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("options", "stdin", "stored", "code", "message"),
     [

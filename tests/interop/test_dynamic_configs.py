@@ -113,6 +113,7 @@ def test_a_batch_is_stored_with_the_topics_new_compression_type(admin: Admin) ->
     assert parse_header(content, 0).codec is Codec.GZIP
 
 
+@pytest.mark.quick
 def test_new_segment_bytes_and_retention_bytes_roll_and_delete_segments(admin: Admin) -> None:
     admin.create("kept")
     admin.set(TOPIC, "kept", segment_bytes=str(1 << 20), max_message_bytes=str(1 << 20))

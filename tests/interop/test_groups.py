@@ -147,6 +147,7 @@ def test_a_group_loses_no_record_or_commit_when_members_and_the_broker_fail(
         assert after == {1} or not all_stay, "who stays in the group reads on where it was"
 
 
+@pytest.mark.quick(matching="librdkafka(-848)?")
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_closed_members_partitions_are_reassigned_without_waiting_for_its_session(
     kind: str, patient: Broker, tmp_path: Path

@@ -76,6 +76,7 @@ def partitions(run: Run, group: str) -> dict[int, dict[str, object]]:
     return {one["partition"]: one for one in described["partitions"]}
 
 
+@pytest.mark.quick(matching="consumer")
 def test_a_group_with_a_member_is_described(run: Run, group: str, topic: str, member: Consumer) -> None:
     described = json.loads(run("groups", "describe", group, "-o", "json").stdout)[0]
     assert described["state"] == "Stable"

@@ -69,6 +69,7 @@ def test_every_record_field_survives_from_each_producer_and_codec_to_two_consume
         compare(expected, reader.consume(bootstrap, topic, len(records), start))
 
 
+@pytest.mark.quick(matching="(librdkafka|kafka-python|aiokafka)-.*")
 @pytest.mark.parametrize("acks", ACKS)
 @pytest.mark.parametrize("producer", CLIENTS)
 def test_each_client_reads_back_its_records_with_each_acks_setting(
@@ -86,6 +87,7 @@ def test_each_client_reads_back_its_records_with_each_acks_setting(
     compare(expected, client.consume(bootstrap, topic, len(records), dict.fromkeys(range(PARTITIONS), 0)))
 
 
+@pytest.mark.quick(matching="librdkafka|kafka-python|aiokafka")
 @pytest.mark.parametrize("name", CLIENTS)
 def test_each_client_lists_offsets_looks_up_timestamps_and_reads_from_an_offset(
     name: str, bootstrap: str, client_named: ClientNamed, make_topic: MakeTopic

@@ -31,6 +31,7 @@ def client(request, client_named):
         yield client_named(request.param)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("code", ["NOT_ENOUGH_REPLICAS", "UNKNOWN_TOPIC_OR_PARTITION"])
 @pytest.mark.parametrize("path", ["fast path", "Python path"])
 def test_a_refused_first_batch_is_not_overtaken(client, code, path, tmp_path, monkeypatch):

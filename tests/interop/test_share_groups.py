@@ -58,6 +58,7 @@ def admin(broker, call, *arguments):
         return call(cluster, *arguments)
 
 
+@pytest.mark.quick
 def test_librdkafka_accepts_releases_and_rejects_records(broker):
     fill(broker, "python", VALUES)
     settings = {"bootstrap.servers": broker.bootstrap, "group.id": "python", "fetch.wait.max.ms": 50}

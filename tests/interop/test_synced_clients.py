@@ -65,6 +65,7 @@ def values(consumer: Consumer, count: int) -> list[bytes]:
     return sorted(found)
 
 
+@pytest.mark.quick
 def test_acknowledged_records_and_offsets_survive_a_kill(broker: BarnabasBroker) -> None:
     create(broker, "in", "out")
     producer = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "synced"})

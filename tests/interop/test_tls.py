@@ -64,6 +64,7 @@ def make_tls_topic(rdkafka: dict[str, object]) -> Callable[[str], str]:
     return make
 
 
+@pytest.mark.quick
 def test_librdkafka_reads_back_its_records_over_mutual_tls(
     rdkafka: dict[str, object], make_tls_topic: Callable[[str], str]
 ) -> None:

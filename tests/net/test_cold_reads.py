@@ -75,6 +75,7 @@ def read_all(port: int, max_bytes: int = 1 << 20) -> bytes:
     return bytes(content)
 
 
+@pytest.mark.extended
 def test_f44_cold_records_are_read_by_workers_and_are_unchanged(broker: BarnabasBroker) -> None:
     written = b"".join(path.read_bytes() for path in log_files(broker))
     assert len(log_files(broker)) > 3
@@ -88,6 +89,7 @@ def test_f44_cold_records_are_read_by_workers_and_are_unchanged(broker: Barnabas
     assert found["read_bytes"] > 0
 
 
+@pytest.mark.extended
 def test_f44_cold_indexes_and_headers_are_read_by_workers_after_a_restart(broker: BarnabasBroker) -> None:
     broker.stop()
     written = b"".join(path.read_bytes() for path in log_files(broker))
@@ -99,6 +101,7 @@ def test_f44_cold_indexes_and_headers_are_read_by_workers_after_a_restart(broker
     assert found["failures"] == 0
 
 
+@pytest.mark.quick(cases=1)
 def test_f44_disconnects_during_cold_reads_leave_no_pending_reads(broker: BarnabasBroker) -> None:
     written = b"".join(path.read_bytes() for path in log_files(broker))
     evict(broker)

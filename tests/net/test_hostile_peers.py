@@ -29,7 +29,7 @@ from harness.wire import Wire, fetch_request, frame_of
 from tests.golden.exchanges import load
 from tests.net.calm_client import CalmClient
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(300)]
 
 FRAME_BYTES_MAX = 104_857_600
 RSS_GROWTH_MAX = 48 << 20

@@ -107,7 +107,7 @@ def test_accepting_pauses_without_descriptors_and_then_resumes() -> None:
     with running, client_of(listener) as first:
         first.ask(b"x")
         second = socket.socket()
-        highest = max(int(name) for name in os.listdir("/proc/self/fd"))
+        highest = max(int(name) for name in os.listdir("/dev/fd"))
         resource.setrlimit(resource.RLIMIT_NOFILE, (highest + 1, hard))
         fillers = _fill_descriptors()  # free numbers below the limit, which accept would take
         try:

@@ -18,7 +18,10 @@ REQUESTS = 40
 STALL_S = 0.5
 REQUEST = b"\0\0\0\4ping"
 
-pytestmark = pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler")
+pytestmark = [
+    pytest.mark.extended,
+    pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler"),
+]
 
 
 def serve(listener, stall_after, responses_max):

@@ -285,7 +285,7 @@ def test_calls_from_many_threads_all_run_in_each_threads_order() -> None:
         assert [number for owner, number in seen if owner == thread] == list(range(2000))
 
 
-def test_shutdown_completes_requests_in_flight_and_is_quick() -> None:
+def test_shutdown_completes_requests_in_flight_and_does_not_wait_for_its_deadline() -> None:
     running = Running()
     parked: list[Connection] = []
     handler = Handler(lambda connection, frame: parked.append(connection))
@@ -295,9 +295,7 @@ def test_shutdown_completes_requests_in_flight_and_is_quick() -> None:
     running.__enter__()
     waiting.send(b"park")
     handler.wait(lambda seen: len(seen.received) == 1 and len(seen.opened) == 2)
-    started = time.monotonic()
-    running.stop()
-    assert time.monotonic() - started < 0.5
+    running.stop(deadline_ms=600_000)  # fails if the loop waits for that
     assert waiting.receive() == b"what there is"
     assert waiting.is_closed()
     assert idle.is_closed()
@@ -423,6 +421,7 @@ for number in range(10_000):
 """
 
 
+@pytest.mark.extended
 def test_ten_thousand_short_connections_are_all_cleaned_up() -> None:
     running = Running()
     handler = Handler(echo)
@@ -472,11 +471,11 @@ def test_two_reactors_in_one_process_each_serve_their_own_listener() -> None:
 
 
 def test_a_reactor_that_is_stopped_before_it_runs_closes_all_its_descriptors() -> None:
-    before = len(os.listdir("/proc/self/fd"))
+    before = len(os.listdir("/dev/fd"))
     reactor = Reactor(timers=TimerWheel(0))
     listener = reactor.listen(ListenerConfig(host="127.0.0.1", port=0), Handler())
     reactor.stop()
     reactor.run()
-    assert len(os.listdir("/proc/self/fd")) == before
+    assert len(os.listdir("/dev/fd")) == before
     with pytest.raises(OSError, match=os.strerror(errno.ECONNREFUSED)):
         Client(listener)

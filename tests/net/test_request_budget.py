@@ -12,6 +12,7 @@ from harness.waiting import wait_until
 from tests.net.running import Handler, Running, client_of, echo
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("tls", [False, True])
 @pytest.mark.parametrize("budget", [1, 3_000_000])
 def test_concurrent_requests_exceed_the_memory_budget_by_at_most_one_request(

@@ -38,7 +38,7 @@ from tests.net.slow_peers import (
     waiting_fetch,
 )
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.extended, pytest.mark.timeout(600)]
 
 LISTENERS = ("AUTO", "ZERO", "HEAP", "TLS")
 PARTITIONS = 2

@@ -73,6 +73,7 @@ def tls_client(listener: Listener, context: ssl.SSLContext, **options: int) -> I
         client.close()
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 def test_small_large_and_pipelined_requests_are_echoed(
     certificates: Certificates, version: ssl.TLSVersion
@@ -103,6 +104,7 @@ def test_bytes_buffered_in_openssl_are_processed(certificates: Certificates) -> 
             assert [client.receive() for _ in range(4)] == [large, *small]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("mode", FetchMode)
 @pytest.mark.parametrize("receive_buffer_bytes", [4_096, MIB])
 def test_f41_over_tls_file_slices_arrive_intact_without_sendfile_in_every_fetch_mode(
@@ -148,6 +150,7 @@ def test_f41_over_tls_file_slices_arrive_intact_without_sendfile_in_every_fetch_
     assert leased.holders == 1
 
 
+@pytest.mark.extended
 def test_a_partly_sent_tls_record_is_finished_with_the_same_bytes(certificates: Certificates) -> None:
     """After a full socket, the retry may pass data that is split differently, and shorter."""
     ours, theirs = socket.socketpair()
@@ -228,6 +231,7 @@ def gone_at_once(listener: Listener, certificates: Certificates) -> None:
     Client(listener).reset()
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
     ("misbehave", "reason"),
     [

@@ -25,11 +25,13 @@ QUICKLY_NOTICED = (
 """Mutations that one of the first seeds detects; the others take up to a minute."""
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
     run_seed(seed)
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize(
     "rule",
     [
@@ -44,6 +46,7 @@ def test_a_durability_mutation_is_detected(rule: str) -> None:
         run_until_noticed()
 
 
+@pytest.mark.extended
 def test_the_simulation_exercises_the_fast_path() -> None:
     with taking_the_fast_path():
         for seed in range(5):

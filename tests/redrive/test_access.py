@@ -11,6 +11,7 @@ from harness.wire import Wire
 from tests.redrive.letters import form_of, text_headers, write
 
 
+@pytest.mark.extended
 def test_each_action_needs_its_acl(tmp_path):
     settings = security.AUTHORIZER | security.sasl_listener("SASL_PLAINTEXT", "ann")
     settings["listeners"] = "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"

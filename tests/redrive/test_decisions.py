@@ -31,6 +31,7 @@ from tests.redrive.letters import (
 QUARKUS, OWN = "dead-letter-", [("trace", b"1")]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_quarkus", [False, True])
 @pytest.mark.parametrize(
     ("runs", "sent"),
@@ -55,6 +56,7 @@ def test_duplicates_are_judged_by_what_is_sent(kafka, topic, is_quarkus, runs, s
     assert values(kafka, origin)[1:] == ([b"a", b"b"] if is_quarkus else sent)  # it has no timestamp
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("writer", ["spring", QUARKUS, "__connect.errors.", "__dlq.errors."])
 def test_the_consoles_defaults_send_a_correction(kafka, topic, writer):
     origin, dlq, get = topic(), topic(), Visitor(kafka.console_url)
@@ -95,6 +97,7 @@ def test_a_shifted_offset_does_not_send_another_record(kafka, topic, timestamp_m
     assert values(kafka, origin)[1:] == [b'{"payment":4}']
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize(
     "where", ["in a transaction", "after a transaction", "added partition", "lower offset"]
 )
@@ -119,6 +122,7 @@ def test_a_newer_value_is_found_wherever_it_is(kafka, topic, where):
     assert "offset 0: left out" in run(kafka, f"redrive {dlq} --yes").stderr
 
 
+@pytest.mark.extended
 def test_more_superseded_letters_than_gaps_cause_no_repeats(kafka, topic):
     origin, dlq, keys = topic(cleanup_policy="compact"), topic(), [b"%d" % n for n in range(6000)]
     write(kafka, origin, [(key, b"old", []) for key in keys])

@@ -136,6 +136,7 @@ def test_a_resent_letter_is_not_marked_for_the_successor_of_its_destination(kafk
     assert redrive(kafka, dlq)["sent"] == {origin: 1}
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("version", [1, 2, 3])
 @pytest.mark.parametrize("way_out", ["again", "topics purge", "another topic", "recreation"])
 def test_progress_without_ids_prevents_repeats_but_allows_no_purge(kafka, topic, version, way_out):

@@ -4,6 +4,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from importlib.resources import files
 
+import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
@@ -18,6 +19,7 @@ def test_every_form_that_changes_the_cluster_has_a_submission_id():
             assert "once()" in form, template.name
 
 
+@pytest.mark.extended
 def test_a_repeated_form_acts_once_and_a_fresh_or_changed_one_acts_again(kafka, topic):
     name, get = topic(), Visitor(kafka.console_url)
     for path in (f"/produce?topic={name}", f"/resend?topic={name}"):

@@ -134,6 +134,7 @@ FOLDERS = {
 }
 
 
+@pytest.mark.quick(cases=5)
 @pytest.mark.parametrize("name", FOLDERS)
 def test_folders_as_teams_have_them(tmp_path, name):
     messages = LocalMessages([folder_of(tmp_path, FOLDERS[name])])
@@ -162,6 +163,7 @@ def test_conflicts_and_errors_name_the_users_files(tmp_path):
     assert "line 1" not in str(caught.value)
 
 
+@pytest.mark.extended
 def test_produce_encodes_and_an_edit_shows_zero_values(kafka, topic, protos, tmp_path, monkeypatch):
     name, options = topic(), f"--proto {protos} --value-message Money"
     assert run(kafka, f"produce {name} {options}", text='{}\n{"cents": 5}\n').exit_code == 0
@@ -182,6 +184,7 @@ def test_produce_encodes_and_an_edit_shows_zero_values(kafka, topic, protos, tmp
     assert [one.value for one in kafka.records(name)] == [b"", b"\x08\5", b"\x08\5", b"\x08\6", b"\x08\7"]
 
 
+@pytest.mark.extended
 def test_the_commands_and_the_console_decode_and_edit(protos):
     config = {
         "console.protobuf.paths": str(protos),

@@ -83,6 +83,7 @@ def test_each_writers_origin_and_root_cause_are_read(headers, left):
     assert (letter[:3], letter.error, list(letter.headers)) == (("a", 1, 2), "a.Root: why", left)
 
 
+@pytest.mark.extended
 def test_either_version_of_a_record_can_be_sent(kafka, topic, monkeypatch):
     origin, dlq = topic(), topic()
     kafka.produce(origin, "whole", key="k", headers=OWN, timestamp_ms=5)
@@ -160,6 +161,7 @@ def test_choosing_a_topic_does_not_repeat_what_was_sent_there(kafka, topic):
     assert values(kafka, origin) == [origin.encode(), b"lost"]
 
 
+@pytest.mark.extended
 def test_an_old_letter_does_not_overwrite_a_compacted_origin_unasked(kafka, topic, monkeypatch):
     origin, dlq = topic(cleanup_policy="compact"), topic()
     failed = [(key, b"old", []) for key in (b"changed", b"deleted", b"current")]
@@ -193,6 +195,7 @@ def test_a_key_stays_deleted_after_compaction_has_removed_its_tombstone(kafka, t
     assert redrive(kafka, dlq)["superseded"] == 1
 
 
+@pytest.mark.extended
 def test_selecting_by_exception_leaves_the_others_however_they_alternate(kafka, topic):
     origin, dlq, name = topic(), topic(), "__connect.errors.exception.class.name"
     letters = [

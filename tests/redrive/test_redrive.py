@@ -139,6 +139,7 @@ def test_a_range_leaves_the_other_letters_for_later(kafka, topic):
     assert redrive(kafka, f"{dlq} --origin {other} --again")["sent"] == redrive(kafka, dlq)["sent"] == {}
 
 
+@pytest.mark.extended
 def test_the_letters_of_a_missing_topic_are_reported_and_sent_once_it_exists(kafka, topic):
     origin, dlq = topic(), topic()
     write(kafka, dlq, [numbered([origin, "later"][n % 2], [n])[0] for n in range(2200)])
@@ -214,6 +215,7 @@ def test_a_refused_letter_does_not_hold_up_the_others_and_is_tried_again(kafka, 
     assert [int(one.key) for one in kafka.records(origin)] == [0, 1, 3, 5, 6, 7, 4]
 
 
+@pytest.mark.extended
 def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, monkeypatch):
     monkeypatch.setattr("barnabas.client.redrive_decision.CLOCK_SKEW_MS", 10**9)  # the origin is written last
     origin, source, dlq = topic(), topic(), topic()
@@ -228,6 +230,7 @@ def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, mo
     assert redrive(kafka, f"{dlq} --to {origin}")["sent_before"] == 3000
 
 
+@pytest.mark.extended
 def test_the_most_gaps_fit_the_default_metadata_size(kafka, topic):
     dlq, progress = topic(), PartitionProgress()
     assert progress.mark_sent("a", range(10**6), random.Random(1).sample(range(10**6), 1000))
@@ -265,6 +268,7 @@ def test_a_topic_that_is_recreated_during_the_question_is_not_sent(kafka, topic,
     assert values(kafka, origin) == []
 
 
+@pytest.mark.extended
 def test_the_progress_of_many_origins_fits_or_is_refused_before_sending(kafka, topic):
     other, dlq = topic(), topic()
     names = [f"shop.{random.Random(number).randbytes(4).hex()}.events.v1" for number in range(1000)]

@@ -29,6 +29,7 @@ def get(kafka):
     return Visitor(kafka.console_url)
 
 
+@pytest.mark.extended
 def test_an_unchanged_record_keeps_every_byte_and_its_partition(kafka, topic, get):
     name = topic(4)
     write(kafka, name, ODD, 3)
@@ -65,6 +66,7 @@ def test_the_command_edits_the_key_value_and_headers(kafka, topic, tmp_path, mon
     assert contents(kafka.records(other)) == expected
 
 
+@pytest.mark.extended
 def test_a_record_with_a_schema_id_is_edited_as_json_and_keeps_its_schema(kafka, topic, get):
     name, registry = topic(), f"--schema-registry {kafka.schema_registry_url}"
     first = kafka.schemas.register(f"{name}-value", record(id="int"))

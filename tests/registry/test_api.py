@@ -222,6 +222,7 @@ def test_schemas_above_the_limits_on_size_nesting_items_and_references_are_refus
     assert api.add("wide", V1, references=[reference(f"n{at}", "r0") for at in range(201)]) == 42201
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", range(3))
 def test_random_operations_never_reuse_an_id_and_survive_compaction(seed):
     generator, api, meanings = random.Random(seed), Memory(), {}

@@ -97,6 +97,7 @@ INT, STRING = {"type": "integer"}, {"type": "string"}
 PART = {"properties": {"a": INT}, "required": ["a"]}
 
 
+@pytest.mark.quick(cases=33)
 @pytest.mark.parametrize(
     ("kind", "writer", "reader", "words"),
     [
@@ -258,6 +259,7 @@ def test_an_incompatible_change_inside_a_referenced_schema_is_reported(kind, sch
     assert ".y" in problem
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("rounds", ROUNDS)
 def test_avro_data_written_under_an_accepted_change_is_read_by_another_library(rounds):
     generator, accepted = random.Random(1), 0
@@ -475,6 +477,7 @@ def test_a_schema_opens_no_url_and_no_file(tmp_path):
         )
 
 
+@pytest.mark.extended
 def test_schemas_and_records_that_need_excessive_steps_or_recursion_are_refused(monkeypatch):
     monkeypatch.setattr(Budget.__init__, "__defaults__", (20_000,))
     doubled = record("D0")
@@ -588,6 +591,7 @@ def test_mutated_schemas_and_records_raise_only_the_declared_error_types(rounds)
     assert len(outcomes) == 4
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("rounds", ROUNDS)
 def test_protobuf_comment_and_regex_preprocessors_do_not_raise_on_random_text(rounds):
     generator, verdicts = random.Random(4), set()
@@ -618,6 +622,7 @@ def test_protobuf_comment_and_regex_preprocessors_do_not_raise_on_random_text(ro
     assert verdicts >= {(True, True), (False, False)}
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     "name", ["./common.proto", "../a//b.proto", "/abs/my types.proto", "dir\\é:x=y.proto"]
 )

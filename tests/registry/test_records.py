@@ -45,6 +45,7 @@ def run(kafka, line, text="", url=None):
     return CliRunner().invoke(root, arguments, input=text, catch_exceptions=False)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("name", FILES)
 def test_produce_encodes_json_and_consume_decodes_it(kafka, tmp_path, name):
     (tmp_path / name).write_text(FILES[name], encoding="utf-16", newline="\r\n")
@@ -75,6 +76,7 @@ def test_json_lines_copy_a_topic_with_encoded_keys_and_tombstones(kafka):
     assert "--value-schema FILE" in run(kafka, "produce unknown", "{}").stderr
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("form", ["", "json"])
 @pytest.mark.parametrize(
     ("name", "schema", "payloads"),
@@ -163,6 +165,7 @@ def test_reset_clears_the_registry_and_reuses_no_id(kafka):
         kafka.schemas.register("old", record("Old", x="int"))
 
 
+@pytest.mark.extended
 def test_the_commands_and_python_example_of_the_schema_registry_guide_run_as_documented(tmp_path):
     blocks = re.findall(r"```console\n(.*?)```", GUIDE.read_text(), re.DOTALL)
     lines = "".join(blocks).replace("localhost:8081", "$SCHEMA_REGISTRY_URL").splitlines()

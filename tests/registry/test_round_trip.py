@@ -113,6 +113,7 @@ def test_avro_names_a_union_branch_only_if_it_is_ambiguous(schema, data, printed
     assert (parsed.decode(data), parsed.encode(printed)) == (printed, data)
 
 
+@pytest.mark.extended
 def test_a_deeply_nested_recursive_avro_union_is_decoded_completely():
     branches = ["null", "Add", "Not"]
     tree = record("Add", left=["null", "Add", record("Not", left=branches, tag="string")], tag="int")

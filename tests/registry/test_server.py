@@ -233,6 +233,7 @@ def test_a_secured_broker_needs_a_login_and_applies_acls():
         wait_until(lambda: status("reader", "/schemas/ids/1") == 401, "the password is revoked")
 
 
+@pytest.mark.extended
 def test_the_registry_accepts_a_bearer_token_or_basic_auth_and_rejects_malformed_ones(tmp_path):
     provider = IdentityProvider(tmp_path)
     settings = sasl_listener("SASL_PLAINTEXT", "reader", provider=provider)
@@ -254,6 +255,7 @@ def test_the_registry_accepts_a_bearer_token_or_basic_auth_and_rejects_malformed
             assert [http("/subjects", Authorization=one)[0] for one in headers] == [200, 200, 401, 401, 401]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("address", "setting", "words"),
     [
@@ -280,6 +282,7 @@ def test_the_broker_and_cli_modules_do_not_import_the_registry():
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"
 
 
+@pytest.mark.extended
 def test_without_enough_replicas_known_ids_are_served_and_none_is_assigned():
     with KafkaCluster(3, schema_registry=True) as cluster:
         assert cluster.schemas.register("s", text(record())) == 1
@@ -295,6 +298,7 @@ def test_without_enough_replicas_known_ids_are_served_and_none_is_assigned():
             store.Store().write(client, registering(2))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kills", amounts(1, 8, 30))
 def test_three_registries_never_assign_an_id_twice_while_the_leader_is_killed(kills):
     given, stop = {}, threading.Event()

@@ -108,6 +108,7 @@ def kafkajs(*login):
     return subprocess.check_output(["node", "-e", KAFKAJS, *login], cwd=folder, text=True).split()
 
 
+@pytest.mark.quick(matching="(librdkafka|kafka_python|aio_kafka)-.*")
 @pytest.mark.parametrize("mechanism", MODULES)
 @pytest.mark.parametrize("client", [librdkafka, kafka_python, aio_kafka, franz_go, kafkajs])
 def test_a_real_client_logs_in_with_each_sasl_mechanism(logins, client, mechanism):

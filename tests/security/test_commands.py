@@ -93,6 +93,7 @@ def test_consume_shares_a_group_with_librdkafka(secured):
     assert (ours.stdout.readline(), theirs.poll(60).value()) == (b"0\n", b"1")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("option", ["--group", "--share-group"])
 @pytest.mark.parametrize("is_reachable", [True, False])
 def test_on_sigterm_consume_exits_and_leaves_its_group_if_the_broker_is_up(secured, option, is_reachable):

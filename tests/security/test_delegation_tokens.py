@@ -350,6 +350,7 @@ def test_tokens_survive_snapshots_and_moving_the_directory_to_apache_kafka_and_b
         broker.connect(credentials(new))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("other", [BARNABAS, pytest.param(KAFKA, marks=WITH_KAFKA)])
 def test_a_token_from_one_broker_works_on_another_until_it_is_expired(tmp_path, other):
     protocols = "PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"

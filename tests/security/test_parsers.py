@@ -119,6 +119,7 @@ def accepted(slow):
     return fuzz
 
 
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::FutureWarning")
 def test_fuzzed_jaas_mapping_rules_and_key_sets_parse_or_raise_their_declared_error(accepted, tmp_path):
     module = "a.B required /* c */ k=\"v\\7\" l='w' m=x;"

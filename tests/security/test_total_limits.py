@@ -433,6 +433,7 @@ def test_evicting_a_connection_while_its_fetch_response_is_encoded_releases_the_
         wait_until(lambda: slices[0].leased.holders == 1, "the lease")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "PLAIN", "SCRAM-SHA-256"])
 def test_a_login_holds_no_memory_after_its_connection_closes(tmp_path, mechanism):
     """The login is waiting for a key set, for the failure delay, or for the client's second message."""

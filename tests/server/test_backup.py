@@ -52,6 +52,7 @@ def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_p
         assert list(wire.scan("t")) == [batch[16:] for batch in BATCHES]
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "controller", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.java])]

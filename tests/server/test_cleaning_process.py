@@ -17,6 +17,7 @@ from barnabas.system.child_process import ChildProcess
 from barnabas.system.disk import OsDisk
 from harness.waiting import wait_until
 from tests.support.compaction_setup import PATH, CompactedLog, LogMaker
+from tests.support.processes import is_running
 
 DEADLINE_S = 30
 
@@ -170,15 +171,8 @@ def test_an_orphaned_cleaner_process_exits_and_leaves_other_cleaned_files_alone(
             os._exit(9)  # without notifying the child
     os.waitpid(broker, 0)
     pid = int(pid_file.read_text())
-    wait_until(lambda: not _runs(pid), "its process is gone")
+    wait_until(lambda: not is_running(pid), "its process is gone")
     assert others.exists()
-
-
-def _runs(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
-    except OSError:
-        return False
 
 
 def test_small_cleanings_reuse_one_child_process_that_has_normal_priority(tmp_path: Path) -> None:
@@ -193,7 +187,7 @@ def test_small_cleanings_reuse_one_child_process_that_has_normal_priority(tmp_pa
         assert os.getpriority(os.PRIO_PROCESS, pid) == os.getpriority(os.PRIO_PROCESS, 0)
     finally:
         idle.pop().close()
-    assert not _runs(pid)
+    assert not is_running(pid)
 
 
 def test_no_child_process_is_kept_for_reuse_after_a_large_or_failed_cleaning(

@@ -22,6 +22,7 @@ from harness.broker import BarnabasBroker
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.server import running
+from tests.support.processes import child_pids, is_running
 
 pytestmark = pytest.mark.xdist_group("compaction")
 
@@ -148,15 +149,7 @@ def cleaned_to(directory: Path, topic: str) -> int:
     return 0
 
 
-def children(broker: BarnabasBroker) -> list[int]:
-    """Return the ids of the broker's child processes."""
-    found = []
-    for task in Path(f"/proc/{broker.pid}/task").iterdir():
-        with contextlib.suppress(OSError):
-            found += [int(pid) for pid in (task / "children").read_text().split()]
-    return found
-
-
+@pytest.mark.extended
 def test_a_topic_is_compacted_while_it_is_produced_to_and_read(tmp_path: Path) -> None:
     count, keys = 12_000, 100
     with quick_broker(tmp_path) as broker:
@@ -186,6 +179,7 @@ def test_a_topic_is_compacted_while_it_is_produced_to_and_read(tmp_path: Path) -
         assert "ERROR" not in broker.log_tail()
 
 
+@pytest.mark.extended
 def test_a_lagging_consumer_gets_the_last_value_of_every_key_while_retention_and_compaction_run(
     tmp_path: Path,
 ) -> None:
@@ -218,6 +212,7 @@ def test_a_lagging_consumer_gets_the_last_value_of_every_key_while_retention_and
         wait_until(lambda: cleaned_to(broker.data_dir, "history") > 7_000, "compacted, too")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("stop", ["clean", "kill"])
 def test_committed_offsets_survive_compaction_of_the_offsets_topic_and_a_restart(
     tmp_path: Path, stop: str
@@ -279,6 +274,7 @@ def committed(asking: Wire, group: str) -> int | None:
     return None if told.error_code else int(told.topics[0].partitions[0].committed_offset)
 
 
+@pytest.mark.extended
 def test_transactional_ids_work_after_compaction_of_the_transaction_log_and_a_crash(tmp_path: Path) -> None:
     topic, rounds, ids = "__transaction_state", 40, 3
     with quick_broker(tmp_path, transaction_state_log_num_partitions="1") as broker:
@@ -333,15 +329,16 @@ def cleaning_slowly(directory: Path, **overrides: str) -> Iterator[BarnabasBroke
         create(broker, "slow")
         produce(broker, "slow", range(5_000))
         wait_until(lambda: cleaner(broker).get("running"), "a cleaning")
-        wait_until(lambda: children(broker), "its process")
+        wait_until(lambda: child_pids(broker.pid), "its process")
         yield broker
 
 
+@pytest.mark.extended
 def test_deleting_a_topic_stops_its_cleaning_and_removes_its_files(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})
         admin.delete_topics(["slow"])["slow"].result()
-        wait_until(lambda: not children(broker), "its process is gone")
+        wait_until(lambda: not child_pids(broker.pid), "its process is gone")
         wait_until(lambda: not cleaner(broker)["running"], "nothing is cleaned")
         wait_until(lambda: not list(broker.data_dir.glob("slow-0*")), "its files are gone")
         create(broker, "slow")
@@ -349,21 +346,23 @@ def test_deleting_a_topic_stops_its_cleaning_and_removes_its_files(tmp_path: Pat
         assert read(broker, "slow").offsets == list(range(10))
 
 
+@pytest.mark.extended
 def test_a_cleaning_process_killed_twice_is_replaced_each_time_but_logged_only_once(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
         for _ in range(2):
-            (pid,) = children(broker)
+            (pid,) = child_pids(broker.pid)
             os.kill(pid, signal.SIGKILL)
-            wait_until(lambda gone=pid: set(children(broker)) - {gone}, "another process")
+            wait_until(lambda gone=pid: set(child_pids(broker.pid)) - {gone}, "another process")
         assert broker.log_tail().count("could not be cleaned and will be retried") == 1
         alter(broker, ConfigResource.Type.BROKER, "1", log_cleaner_io_max_bytes_per_second="100000000.0")
         wait_until(lambda: cleaned_to(broker.data_dir, "slow") > 4_000, "cleaned")
         assert read(broker, "slow").last == {b"k%d" % key: 4_900 + key for key in range(100)}
 
 
+@pytest.mark.extended
 def test_shutdown_does_not_wait_for_a_cleaning(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
-        (pid,) = children(broker)
+        (pid,) = child_pids(broker.pid)
         broker.stop()
         assert not Path(f"/proc/{pid}").exists()
         assert not files(broker, "slow-0", ".cleaned")
@@ -372,9 +371,10 @@ def test_shutdown_does_not_wait_for_a_cleaning(tmp_path: Path) -> None:
         assert read(broker, "slow").offsets[-1] == 4_999
 
 
+@pytest.mark.extended
 def test_cleaning_processes_exit_when_the_broker_is_killed(tmp_path: Path) -> None:
     with cleaning_slowly(tmp_path) as broker:
-        (pid,) = children(broker)
+        (pid,) = child_pids(broker.pid)
         broker.kill()
         wait_until(lambda: not is_running(pid), "the process ends by itself")
         # The kill may precede the cleaning's first file, and the next cleaning reuses the names of its files.
@@ -387,13 +387,7 @@ def test_cleaning_processes_exit_when_the_broker_is_killed(tmp_path: Path) -> No
         wait_until(lambda: cleaner(broker).get("running"), "the cleaning starts again")
 
 
-def is_running(pid: int) -> bool:
-    try:
-        return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return False
-
-
+@pytest.mark.extended
 def test_a_log_moved_during_its_cleaning_is_cleaned_in_its_new_directory(tmp_path: Path) -> None:
     homes = [tmp_path / "data", tmp_path / "other"]
     with cleaning_slowly(tmp_path, log_dirs=",".join(map(str, homes))) as broker:

@@ -129,6 +129,7 @@ def test_a_broker_reads_exactly_the_config_keys_that_are_marked_as_applied(tmp_p
     assert per_listener == applied(BROKER, "listener")
 
 
+@pytest.mark.extended
 def test_topic_and_group_configs_are_marked_as_applied_exactly_if_the_source_reads_their_field():
     used = {
         node.attr

@@ -207,6 +207,7 @@ def test_a_missing_queue_is_created(either):
     }
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("queue", "configs"), [("dlq.plain", {}), ("no-prefix", ENABLED), ("dlq. ", None)])
 def test_a_queue_that_fails_the_checks_gets_nothing_and_the_records_are_archived(
     either, strict, queue, configs
@@ -254,6 +255,7 @@ def test_records_wait_a_minute_for_a_queue_that_fails_the_checks(tmp_path, caplo
     assert "archived without a dead letter" in caplog.text
 
 
+@pytest.mark.extended
 def test_copying_a_record_decodes_no_headers_and_keeps_no_neighbours():
     builder = BatchBuilder(codec=Codec.GZIP)
     builder.append(timestamp=0, key=b"k", value=b"v", headers=[("", None)] * 50_000)
@@ -408,6 +410,7 @@ def test_letters_wait_a_minute_for_an_operator_or_a_readable_record_and_for_ever
         assert [one.value for one in letters(wire, "dlq.slow", 2)] == [None, b"v"]
 
 
+@pytest.mark.extended
 def test_an_unavailable_queue_blocks_nothing_and_gets_its_records_after_a_kill_without_members(tmp_path):
     with BarnabasBroker(tmp_path, overrides=SMALL) as broker:
         with connect(broker) as wire:

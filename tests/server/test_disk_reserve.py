@@ -31,6 +31,8 @@ from harness.waiting import poll, wait_until
 from harness.wire import ClosedError, Wire
 from tests.support.mounts import small_ext4, small_file_system
 
+pytestmark = pytest.mark.extended
+
 FULL = ErrorCode.KAFKA_STORAGE_ERROR
 SOON_S = 20
 """Well below file.delete.delay.ms and the first retention check."""

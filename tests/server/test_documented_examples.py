@@ -27,6 +27,7 @@ def examples(text):
                 yield ["sh", "-c", line], shown
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("page", "count"),
     [

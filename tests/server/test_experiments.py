@@ -13,7 +13,7 @@ from tools.demo import experiments
 from tools.demo.broker_side import BrokerSide
 from tools.demo.experiments import OWN_READS_BYTES_MAX, Pace, Step
 
-pytestmark = pytest.mark.xdist_group("experiments")
+pytestmark = [pytest.mark.extended, pytest.mark.xdist_group("experiments")]
 
 LATE_MS = 20_000.0
 """How late a response may be on a loaded machine; the waits that the tests distinguish are longer."""

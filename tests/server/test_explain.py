@@ -165,6 +165,7 @@ def run(*line: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
+@pytest.mark.extended
 def test_explain_on_the_files_of_a_crashed_broker_matches_the_responses_after_its_restart(
     tmp_path: Path,
 ) -> None:
@@ -195,6 +196,7 @@ def test_explain_on_the_files_of_a_crashed_broker_matches_the_responses_after_it
             check(told, fetch(client, topic_id, question), question)
 
 
+@pytest.mark.extended
 def test_f5_explain_on_a_stopped_brokers_files_names_the_transaction_that_blocks_read_committed(
     tmp_path: Path,
 ) -> None:
@@ -291,6 +293,7 @@ def documented() -> list[tuple[list[str], str]]:
     return [(line.split(), printed) for line, printed in blocks]
 
 
+@pytest.mark.extended
 def test_the_documented_explain_commands_print_the_documented_output(tmp_path: Path) -> None:
     with BarnabasBroker(tmp_path) as broker:
         with Wire(broker.port, client_id="setup") as client:

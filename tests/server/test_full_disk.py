@@ -15,6 +15,8 @@ from harness.threaded_broker import ThreadedBroker
 from harness.wire import ClosedError, Wire
 from tests.support.mounts import small_file_system
 
+pytestmark = pytest.mark.extended
+
 FOR_EVER = "log.retention.ms=-1"
 NO_RESERVE = "log.dir.reserved.bytes=0"
 

@@ -33,6 +33,7 @@ def records(wire, topic):
     return values_of(wire.fetch(topic, 0).records)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("first", "second"), [("orders", "Orders"), ("Orders", "orders")])
 def test_the_second_name_is_refused_and_the_first_topic_keeps_its_records(tmp_path, volume, first, second):
     with BarnabasBroker(tmp_path, data_dir=volume / "data") as broker:
@@ -58,6 +59,7 @@ def test_the_second_name_is_refused_and_the_first_topic_keeps_its_records(tmp_pa
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_one_request_the_metadata_log_and_a_deleted_topic_follow_the_same_rule(tmp_path, volume):
     with BarnabasBroker(tmp_path, data_dir=volume / "data") as broker, Wire(broker.port) as wire:
         results = create(wire, "orders", "ORDERS", "__Cluster_Metadata")
@@ -74,6 +76,7 @@ def test_one_request_the_metadata_log_and_a_deleted_topic_follow_the_same_rule(t
         assert records(wire, "ORDERS") == [b"new"]
 
 
+@pytest.mark.extended
 def test_both_topics_stay_intact_if_they_are_in_different_log_directories(tmp_path, volume):
     """As release 0.4.0 could place them. This volume lists both as `orders-0`."""
     usual = [tmp_path / name for name in ("a", "b")]

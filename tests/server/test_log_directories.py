@@ -135,6 +135,7 @@ def produce_with_retries(peer: Wire, number: int) -> None:
 # Disks that fail ---------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_f43_a_full_disk_goes_offline_and_works_again_after_a_restart_with_more_space(
     start: Callable[..., ThreadedBroker], small_disk: Path
 ) -> None:
@@ -177,6 +178,7 @@ def test_f43_a_full_disk_goes_offline_and_works_again_after_a_restart_with_more_
     peer.close()
 
 
+@pytest.mark.extended
 def test_f43_a_disk_that_became_read_only_goes_offline(
     start: Callable[..., ThreadedBroker], tmp_path: Path
 ) -> None:
@@ -433,6 +435,7 @@ def test_the_log_dirs_command_moves_a_partition_describes_directories_and_report
     peer.close()
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)
 def test_a_broker_killed_while_partitions_move_loses_nothing(tmp_path: Path, slow: bool) -> None:
     seed = int.from_bytes(os.urandom(4), "big")

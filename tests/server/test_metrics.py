@@ -23,6 +23,7 @@ from harness.broker import BarnabasBroker
 from harness.kafka import free_ports
 from harness.waiting import wait_until
 from harness.wire import Wire
+from tests.support.processes import child_pids, is_running
 
 pytestmark = pytest.mark.xdist_group("metrics")
 
@@ -39,8 +40,7 @@ class Served:
     @property
     def child(self) -> int:
         """The process id of the metrics process; 0 while there is none."""
-        text = Path(f"/proc/{self.broker.pid}/task/{self.broker.pid}/children").read_text()
-        return int((text.split() or ["0"])[0])
+        return next(iter(child_pids(self.broker.pid)), 0)
 
     def get(self, path: str, accept: str = "") -> tuple[int, str]:
         request = urllib.request.Request(f"{self.url}{path}", headers={"Accept": accept} if accept else {})
@@ -59,14 +59,6 @@ class Served:
             for family in text_string_to_metric_families(text)
             for sample in family.samples
         }
-
-
-def exists(pid: int) -> bool:
-    try:
-        state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (FileNotFoundError, ProcessLookupError):
-        return False
-    return state != "Z"
 
 
 @contextlib.contextmanager
@@ -107,6 +99,7 @@ def fetch(topic: str, max_wait_ms: int) -> messages.FetchRequest:
     )
 
 
+@pytest.mark.extended
 def test_f32_the_parked_fetch_gauge_is_exact(served, asking):
     asking.make_topic("parked")
     purgatory = "kafka_server_delayedoperationpurgatory"
@@ -247,6 +240,7 @@ def test_malformed_bytes_on_the_local_socket_do_not_affect_the_broker(served, se
     assert ask(path, "health")["ready"]
 
 
+@pytest.mark.extended
 def test_the_local_socket_is_owner_only_and_removed_at_shutdown(tmp_path):
     with BarnabasBroker(tmp_path) as broker:
         path = socket_path(str(broker.data_dir))
@@ -287,6 +281,7 @@ def test_the_local_socket_works_in_a_data_directory_with_a_long_path(tmp_path):
         assert ask(socket_path(str(broker.data_dir)), "health")["ready"]
 
 
+@pytest.mark.extended
 def test_the_metrics_process_is_restarted_and_exits_with_the_broker(tmp_path):
     with serving(tmp_path) as served:
         assert served.get("/health")[0] == 200
@@ -296,12 +291,12 @@ def test_the_metrics_process_is_restarted_and_exits_with_the_broker(tmp_path):
         second = served.child
         assert served.get("/health")[0] == 200
         served.broker.kill()
-        wait_until(lambda: not exists(second), "its process is gone")
+        wait_until(lambda: not is_running(second), "its process is gone")
         served.broker.start()
         assert served.get("/health")[0] == 200
         third = served.child
         served.broker.stop()
-        assert not exists(third)
+        assert not is_running(third)
 
 
 def test_the_metrics_process_has_its_own_process_group_so_ctrl_c_reaches_only_the_broker(served):

@@ -21,7 +21,7 @@ from harness.wire import decode_response, frame_of
 from tests.support.flooded_broker import LARGEST, SIZES, TIMEOUT_S, load_route, running
 from tests.support.route_loads import CROWDED_CASES, GROUP_TOPICS, NUMBER, PARTITIONS, Case, World
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+pytestmark = [pytest.mark.extended, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
 ADDRESS_SPACE_BYTES = 3 * 10**9
 """The partitions alone take 1.4 GB, and the cases leave their offsets, groups and share state behind."""

@@ -17,6 +17,8 @@ from harness.large_requests import array_paths, batch_of, filled
 from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request, frame_of, produce_request
 
+pytestmark = pytest.mark.extended
+
 EMPTY = encode_record(0, 0, None, None)
 ONE = batch_of(EMPTY, 1)
 WIDE = limits.INLINE_FETCH_PARTITIONS_MAX + 100

@@ -20,6 +20,8 @@ from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support import restricted
 
+pytestmark = pytest.mark.extended
+
 BUSY = {
     "log.cleanup.policy": "compact",
     "log.roll.ms": "20000",

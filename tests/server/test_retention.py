@@ -100,6 +100,7 @@ def fits_without_its_first_segment(broker: BarnabasBroker, size_bytes: int) -> b
         return False
 
 
+@pytest.mark.extended
 def test_a_consumer_that_is_fifty_segments_behind_reads_all_while_retention_runs(tmp_path: Path) -> None:
     with broker_in(tmp_path, QUICK) as broker:
         create(broker, retention_bytes=str(52 * SEGMENT_BYTES))
@@ -156,6 +157,7 @@ def read_answer(peer: socket.socket) -> bytes:
     return bytes(part.records)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("manner", ["retention", "records", "topic"])
 def test_f22_a_response_in_flight_is_complete_although_its_segments_are_unlinked(
     tmp_path: Path, manner: str
@@ -190,6 +192,7 @@ def test_f22_a_response_in_flight_is_complete_although_its_segments_are_unlinked
         assert len(list(iter_batches(records))) > 500
 
 
+@pytest.mark.extended
 def test_deleted_records_stay_deleted_when_the_broker_is_killed_at_once(tmp_path: Path) -> None:
     with broker_in(tmp_path, QUICK) as broker:
         create(broker)
@@ -209,6 +212,7 @@ def test_deleted_records_stay_deleted_when_the_broker_is_killed_at_once(tmp_path
             assert answer.responses[0].partitions[0].error_code == 1, "OFFSET_OUT_OF_RANGE"
 
 
+@pytest.mark.extended
 def test_many_segments_that_expire_together_are_all_deleted(tmp_path: Path) -> None:
     with broker_in(tmp_path, QUICK) as broker:
         create(broker)

@@ -19,7 +19,7 @@ from harness.wire import decode_response, frame_of
 from tests.support.flooded_broker import FULL, LARGEST, MIB, QUICK, SIZES, TIMEOUT_S, load_route, running
 from tests.support.route_loads import CASES, STREAMS_TASKS, World
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+pytestmark = [pytest.mark.extended, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 
 STATE_BYTES_MAX = 700 * MIB
 
@@ -98,9 +98,10 @@ def test_the_heartbeats_of_streams_applications_that_start_together_do_not_add_u
                 assert response.error_code == 0, response.error_message
                 member.adopt(response)
     assert all(member.standby for member in members) == bool(changelogs)
-    longest = max(floods)
-    assert longest.wait_s < longest.cpu_s / 2
-    assert tasks > STREAMS_TASKS or longest.wait_s < FULL.wait_s * slowness()
+    # The event loop serves a short round in order of arrival, so only a long one must let others in.
+    for one in floods[0], max(floods, key=lambda one: one.cpu_s):
+        assert one.turns >= 2 or one.cpu_s < 2 * FULL.wait_s, one
+    assert tasks > STREAMS_TASKS or max(floods).wait_s < FULL.wait_s * slowness()
 
 
 def with_offsets(member):

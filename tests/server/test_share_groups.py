@@ -98,6 +98,7 @@ def cli(broker, line, code=0):
     return result.stderr if code else result.stdout
 
 
+@pytest.mark.extended
 def test_share_state_and_members_survive_pruning_of_the_state_topic_and_a_kill(tmp_path):
     quick = dict.fromkeys(
         (
@@ -214,6 +215,7 @@ def test_an_acknowledgement_that_cannot_be_stored_changes_nothing(broker):
         assert take(wire, member) == [(0, 9, 2)]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("overrides", [{}, {"fetch.verify.crc": "true", "log.flush.interval.messages": "1"}])
 def test_a_share_consumer_receives_all_records_of_segments_outside_the_page_cache(tmp_path, overrides):
     with BarnabasBroker(tmp_path, overrides=SMALL | overrides) as broker, connect(broker) as wire:
@@ -234,6 +236,7 @@ def test_a_share_session_keeps_at_most_1000_unknown_partitions_and_a_huge_offset
         assert refused.groups[0].error_code == ErrorCode.INVALID_REQUEST
 
 
+@pytest.mark.extended
 def test_a_share_consumer_receives_records_from_remote_storage(tmp_path):
     with tiered_broker(tmp_path, overrides=SMALL) as broker, connect(broker) as wire:
         member = queue(wire, "tiered", 10, **TIERED)
@@ -241,6 +244,7 @@ def test_a_share_consumer_receives_records_from_remote_storage(tmp_path):
         drain(wire, member, 100)
 
 
+@pytest.mark.extended
 def test_quotas_throttle_share_fetches_and_new_acls_apply_to_an_open_share_session(tmp_path):
     overrides = (
         SMALL | security.AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
@@ -371,6 +375,7 @@ def test_a_member_loses_a_deleted_topic_with_its_next_heartbeat(either):
         assert beat() is None
 
 
+@pytest.mark.extended
 def test_share_state_that_exceeds_the_state_topics_batch_size_is_stored_and_survives_a_restart(tmp_path):
     overrides = SMALL | {"share.coordinator.snapshot.update.records.per.snapshot": "2"}
     with BarnabasBroker(tmp_path, overrides=overrides) as broker:

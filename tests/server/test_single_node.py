@@ -22,6 +22,8 @@ from harness.console import Visitor, reserved_port
 from harness.toolchain import ToolchainMissingError, promtool
 from harness.waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 ROOT = Path(__file__).parents[2]
 RULES = ROOT / "deploy/prometheus-alerts.yml"
 COMMAND = str(Path(sys.executable).with_name("barnabas"))

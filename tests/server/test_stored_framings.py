@@ -3,6 +3,7 @@
 import struct
 import zlib
 
+import pytest
 from click.testing import CliRunner
 
 from barnabas.base.errors import ErrorCode
@@ -77,6 +78,7 @@ def test_every_readable_compression_framing_is_compacted(tmp_path):
         wait_until(lambda: offsets()[:3] == [end - 2, end - 1, end], "the log is compacted")
 
 
+@pytest.mark.extended
 def test_a_batch_above_the_decompression_limit_passes_doctor_but_fails_a_timestamp_lookup(tmp_path):
     value = bytes(DECOMPRESSED_BATCH_BYTES_MAX // len(VALUES) + 1)
     deflater = zlib.compressobj(1, wbits=31)

@@ -175,6 +175,7 @@ def test_streams_groups_can_be_disabled(tmp_path):
         )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [KafkaBroker, pytest.param(KafkaCluster, marks=pytest.mark.slow)])
 def test_the_test_kit_waits_for_reports_and_resets_a_streams_group(kind):
     with kind() as kafka, Cluster(parse_bootstrap(kafka.bootstrap_servers)) as client:
@@ -219,6 +220,7 @@ def test_internal_topics_are_created_although_one_of_them_never_can_be(broker):
     assert "app-small" in broker.running.topic_ids()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("subtopologies", "partitions"), [(1, 1), (60, 100)])
 def test_streams_groups_take_at_most_a_quarter_more_memory_than_the_coordinators_limit(
     tmp_path, subtopologies, partitions

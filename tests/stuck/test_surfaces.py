@@ -78,6 +78,7 @@ def test_a_paused_consumer_is_not_credited_with_the_fetches_of_another_with_its_
         assert not causes(explain(broker.bootstrap_servers, "audit", "--min-duration", "2"))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("api", "error"), [("Fetch", "KAFKA_STORAGE_ERROR"), ("OffsetCommit", "GROUP_AUTHORIZATION_FAILED")]
 )

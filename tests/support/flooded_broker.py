@@ -85,7 +85,7 @@ class Target:
         log = self.broker.log_path.read_bytes()[logged:].decode()
         collection_s = max(map(float, re.findall(r"full collection: (\S+)", log)), default=0)
         print(
-            f"{len(sends)} connections: {found.cpu_s:.2f} s, wait {found.wait_s:.3f} s, "
+            f"{len(sends)} connections: {found.cpu_s:.2f} s, wait {found.wait_s:.3f} s, {found.turns} turns, "
             f"{found.growth_bytes >> 20} MiB, collection {collection_s} s, slowness {slowness():.1f}"
         )
         assert "Traceback" not in log, log

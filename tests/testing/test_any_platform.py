@@ -84,6 +84,7 @@ def test_the_brokers_of_cluster_up_die_with_it(tmp_path):
         kill_and_wait_for_its_brokers(launcher)
 
 
+@pytest.mark.extended
 def test_the_pytest_fixture_injects_a_fault_and_reports_the_test_that_it_breaks(tmp_path):
     (tmp_path / "test_user.py").write_text(USERS_TESTS)
     command = [sys.executable, "-m", "pytest", "--kafka-fault=drop_response:Produce"]
@@ -92,6 +93,7 @@ def test_the_pytest_fixture_injects_a_fault_and_reports_the_test_that_it_breaks(
     assert "1 failed, 1 passed" in done.stdout
 
 
+@pytest.mark.extended
 def test_a_cluster_keeps_its_records_through_a_pause_a_kill_and_a_restart():
     with KafkaCluster(brokers=3, topics=["t"]) as cluster:
         send(cluster, b"1")
@@ -113,6 +115,7 @@ def test_no_other_socket_can_take_a_listening_port():
             thief.bind(("127.0.0.1", kafka.brokers[0].port))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("topic", ["con.x", "NUL", "x" * 249], ids=lambda name: name[:8])
 def test_a_topic_of_any_name_is_stored_and_deleted(topic):
     with KafkaBroker(topics=[topic], config={"log.segment.delete.delay.ms": 0}) as kafka:
@@ -126,6 +129,7 @@ def test_a_topic_of_any_name_is_stored_and_deleted(topic):
         )
 
 
+@pytest.mark.extended
 def test_doctor_repairs_a_topic_of_any_name_and_refuses_a_backup_that_a_broker_would_delete(tmp_path):
     def doctor(*arguments):
         command = [sys.executable, "-m", "barnabas", "doctor", str(node.data_dir), "--repair=truncate"]

@@ -185,6 +185,7 @@ def test_a_group_is_rebalanced_in_the_middle_of_one_batch(broker, protocol):
     assert (before, events[-4:], rule.hits) == ([0, 1][: len(before)], ["assigned", 0, 1, 2], 1)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("writer", ["helper", "client"])
 @pytest.mark.parametrize(
     ("method", "committed", "everything"),
@@ -263,6 +264,7 @@ def test_an_invalid_rule_fails_at_once(broker):
             call(broker.faults)
 
 
+@pytest.mark.extended
 def test_the_command_line_adds_the_rules(broker):
     directory = ["--data-dir", str(broker.brokers[0].data_dir)]
     for command in "hold-output --topic a", "rebalance-mid-batch a --records 3", "add-gaps b --times 1":
@@ -275,6 +277,7 @@ def test_the_command_line_adds_the_rules(broker):
         assert text in broker.report()
 
 
+@pytest.mark.extended
 def test_the_command_line_adds_partitions_now_and_later(broker):
     command = [sys.executable, "-m", "barnabas", "faults", "add-partitions", "-b", broker.bootstrap_servers]
     done = [run(*command, *given.split()) for given in ("a", "later --count 1", "b --count 0")]
@@ -284,6 +287,7 @@ def test_the_command_line_adds_partitions_now_and_later(broker):
         assert len({one.partition for one in broker.records(topic)}) == count
 
 
+@pytest.mark.extended
 def test_the_history_and_a_filtered_fault_continue_through_a_kill(broker, tmp_path):
     trial, codes = Trial("", broker, Fault.parse("refuse_output,topic=a,after=1"), tmp_path / "history"), []
     for topic in "baaa":

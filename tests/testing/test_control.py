@@ -240,6 +240,7 @@ def test_a_pending_wait_for_records_blocks_no_other_call_and_survives_a_broker_r
     assert "not started" in server.receive(waits[1])["error"]["message"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("end", ["input closes", "server is killed"])
 def test_brokers_and_their_files_are_gone_after_standard_input_closes_or_the_server_is_killed(tmp_path, end):
     server = Server(env=os.environ | {"TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE)

@@ -94,6 +94,7 @@ def test_fails_in_a_with_block():
 """
 
 
+@pytest.mark.extended
 def test_pytest_applies_or_refuses_each_option_and_reports_on_each_broker(tmp_path):
     (tmp_path / "test_a.py").write_text("def test_first(kafka_session_broker): pass")
     (tmp_path / "test_b.py").write_text(OPTIONS_TESTS)
@@ -139,18 +140,21 @@ def test_clean(kafka_session_broker, application, number):
 """
 
 
+@pytest.mark.extended
 def test_the_session_scoped_broker_is_reset_after_each_test(tmp_path):
     (tmp_path / "test_user.py").write_text(RESET_TESTS)
     done = run_pytest(tmp_path)
     assert (done.returncode, "2 passed" in done.stdout) == (0, True), done.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(400)
 def test_the_python_tests_in_the_examples_folder_pass():
     done = run_pytest(ROOT, "-p", "pytest_timeout", "examples")
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.extended
 def test_the_examples_of_the_manual_run(tmp_path):
     for page in (ROOT / "README.md", *ROOT.glob("docs/guides/testing*.md")):
         if page.stem in ("testing-exploration", "testing-databases"):
@@ -161,6 +165,7 @@ def test_the_examples_of_the_manual_run(tmp_path):
     assert (done.returncode, "5 passed" in done.stdout) == (0, True), done.stdout
 
 
+@pytest.mark.extended
 def test_the_documented_script_that_replaces_a_compose_file_serves_the_seeded_records(tmp_path):
     page = (ROOT / "docs/guides/testing-containers.md").read_text()
     seeds = (ROOT / "docs/reference/test-brokers.md").read_text()
@@ -184,6 +189,7 @@ def test_the_kafkajs_example_passes_under_barnabas_run():
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("arguments", "code", "text"),
     [
@@ -201,6 +207,7 @@ def test_run_and_serve_exit_with_the_expected_code_and_message(arguments, code, 
     assert (done.returncode, text in done.stdout) == (code, True), done.stdout
 
 
+@pytest.mark.extended
 def test_run_hides_an_inherited_barnabas_command_config_from_its_command(tmp_path, monkeypatch):
     (file := tmp_path / "client.properties").write_text("security.protocol=SSL")
     monkeypatch.setenv("BARNABAS_COMMAND_CONFIG", str(file))
@@ -208,6 +215,7 @@ def test_run_hides_an_inherited_barnabas_command_config_from_its_command(tmp_pat
     assert b"orders" in subprocess.check_output(command)
 
 
+@pytest.mark.extended
 def test_run_exports_the_client_settings():
     (port,) = free_ports(1)
     options = [
@@ -233,6 +241,7 @@ def test_run_exports_the_client_settings():
         assert text in done.stdout
 
 
+@pytest.mark.extended
 def test_restarting_serve_with_the_same_seed_file_does_not_apply_it_again(tmp_path, monkeypatch):
     def barnabas(*arguments):
         return CliRunner().invoke(root, [*arguments, "-b", served.bootstrap])
@@ -259,6 +268,7 @@ def test_restarting_serve_with_the_same_seed_file_does_not_apply_it_again(tmp_pa
     assert "users cannot log in" in served.log_path.read_text()
 
 
+@pytest.mark.extended
 def test_a_seed_that_failed_on_an_invalid_record_is_applied_in_full_once_corrected(tmp_path):
     text = "[topics.t]\nconfig.cleanup.policy = 'compact'\nrecords = [{key = 'a', value = '1'}, %s]"
     (seed := tmp_path / "seed.toml").write_text(text % "'no key'")
@@ -273,6 +283,7 @@ def test_a_seed_that_failed_on_an_invalid_record_is_applied_in_full_once_correct
         assert CliRunner().invoke(root, consume).stdout.splitlines() == ["1", "2"]
 
 
+@pytest.mark.extended
 def test_run_forwards_sigterm_to_its_command():
     with subprocess.Popen(
         [*BARNABAS, "run", "sh", "-c", "echo; exec sleep 100"], stdout=subprocess.PIPE
@@ -282,6 +293,7 @@ def test_run_forwards_sigterm_to_its_command():
     assert process.returncode == 128 + signal.SIGTERM
 
 
+@pytest.mark.extended
 def test_the_faults_command_adds_lists_and_clears_rules_only_on_a_broker_started_with_testing(tmp_path):
     def faults(*arguments):
         return CliRunner().invoke(root, ["faults", *arguments, "-b", served.bootstrap]).output

@@ -133,6 +133,7 @@ def test_the_excerpt_of_a_long_failure_message_keeps_its_first_and_last_lines():
     assert (lines[0], lines[9:13], lines[-1]) == ("0", ["9", "...", "60", "line(s)"], "99")
 
 
+@pytest.mark.extended
 def test_a_restart_fault_keeps_the_records_the_other_fault_rules_and_the_advanced_clock():
     with KafkaBroker(topics="a") as kafka, Wire(kafka.brokers[0].port) as idle:
         kafka.faults.advance_clock(300)
@@ -150,6 +151,7 @@ def test_a_restart_fault_keeps_the_records_the_other_fault_rules_and_the_advance
         kafka.restart()
 
 
+@pytest.mark.extended
 def test_a_restart_fault_on_the_leader_moves_leadership_and_stores_the_record_once():
     with KafkaCluster(2, topics="a") as cluster:
         leader = cluster.leader("a")
@@ -162,6 +164,7 @@ def test_a_restart_fault_on_the_leader_moves_leadership_and_stores_the_record_on
         assert len(cluster.records("a")) == 1
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(400)
 def test_exploration_under_xdist_blames_a_hang_and_skips_exempt_failing_and_unrepeatable_tests(tmp_path):
     (tmp_path / "test_user.py").write_text(AWKWARD_TESTS)
@@ -198,6 +201,7 @@ def test_indirect(application):
 """
 
 
+@pytest.mark.extended
 def test_the_printed_replay_command_reproduces_a_failure_when_the_broker_fixture_is_indirect(tmp_path):
     (tmp_path / "test_user.py").write_text(SENDING + INDIRECT_TEST)
     done, _ = explore(tmp_path, "--kafka-explore-budget=1")
@@ -221,6 +225,7 @@ class TestGrouped:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("name", ["plain", pytest.param("a@g", marks=pytest.mark.slow)])
 def test_the_replay_command_names_the_test_under_dist_loadgroup(tmp_path, name):
     (tmp_path / "test_user.py").write_text(SENDING + GROUPED_TEST % name)
@@ -241,6 +246,7 @@ def test_restarts(kafka_broker):
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("marker", "option", "code", "text"),
     [
@@ -272,6 +278,7 @@ def test_an_acceptance_covers_one_position_or_with_a_star_all(accepted, is_cover
     assert Fault.parse("restart:Produce,after=1,broker=2,fixture=k").is_covered_by(accepted) == is_covered
 
 
+@pytest.mark.extended
 def test_a_fault_that_meets_no_request_is_a_warning(tmp_path):
     (tmp_path / "test_user.py").write_text("def test_idle(kafka_broker): pass")
     assert "no request met the fault rebalance" in run_pytest(tmp_path, "--kafka-fault=rebalance").stdout
@@ -294,6 +301,7 @@ def test_blocks(kafka_broker):
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("library", "hang", "options", "text"),
     [
@@ -336,6 +344,7 @@ def test_a_time_limit_ends_a_rerun_in_the_poll_of_an_older_confluent_kafka(tmp_p
     assert "did not finish within" in done.stdout, done.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("selection", "budget"),

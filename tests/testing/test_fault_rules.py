@@ -26,6 +26,7 @@ def wire(broker):
         yield connected
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("match", "failures"),
     [
@@ -65,6 +66,7 @@ def test_invalid_rules_fail_at_once(broker):
             getattr(broker.faults, action)(*arguments, **match)
 
 
+@pytest.mark.extended
 def test_random_fault_commands_are_accepted_or_refused_and_the_broker_keeps_working(broker, wire):
     rng, path = random.Random(0), socket_path(broker.brokers[0].data_dir)
     values = [None, -1, 0, 1, 0.5, 1e300, float("inf"), "", "Produce", "delay", [], {}, True]

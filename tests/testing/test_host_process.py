@@ -15,6 +15,8 @@ from barnabas.testing import KafkaBroker, StartupError, shutdown
 from barnabas.testing.processes import wait_while
 from harness import toolchain
 
+pytestmark = pytest.mark.extended
+
 USES_A_BROKER = """
 from barnabas.testing import KafkaBroker
 with KafkaBroker(topics="a") as kafka:

@@ -20,6 +20,7 @@ def values(kafka, topic="a", **options):
     return [record.value for record in kafka.records(topic, **options)]
 
 
+@pytest.mark.extended
 def test_records_survive_kill_and_restart(broker):
     broker.produce("new", "é", None, key="k", headers={"h": "v"}, timestamp_ms=5)
     for end in (broker.kill, broker.stop, broker.pause):
@@ -64,6 +65,7 @@ def test_invalid_broker_options_raise_or_warn_with_an_explanation(options, error
         KafkaBroker(**options).start()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("kind", "options"),
     [
@@ -91,6 +93,7 @@ def test_the_generated_tls_and_sasl_settings_work_with_three_python_clients(kind
             assert anonymous.hung_up()
 
 
+@pytest.mark.extended
 def test_acls_apply_to_clients_but_not_to_the_fixtures_own_produce_and_records():
     config = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
     with KafkaCluster(2, config=config, security="SASL_PLAINTEXT") as kafka:
@@ -136,6 +139,7 @@ def test_the_wait_methods_and_the_report_account_for_open_and_aborted_transactio
         assert line in report
 
 
+@pytest.mark.extended
 def test_a_cluster_keeps_records_through_failovers():
     with KafkaCluster(topics="a", config={"min.insync.replicas": 2}) as cluster:
         for end in ("kill", "stop"):
@@ -152,6 +156,7 @@ def test_a_cluster_keeps_records_through_failovers():
         assert values(cluster) == [b"kill", b"stop"]
 
 
+@pytest.mark.extended
 def test_a_consumer_reads_from_the_follower_in_its_rack():
     selector = {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
     racks = {number: {"broker.rack": f"rack-{number}"} for number in (1, 2)}
@@ -205,6 +210,7 @@ assert state() == before
 """
 
 
+@pytest.mark.extended
 def test_a_test_broker_leaves_the_hosts_signals_logging_threads_and_descriptors_unchanged(tmp_path):
     env = os.environ | {"TMPDIR": str(tmp_path), "KAFKA_NUM_PARTITIONS": "invalid"}
     done = subprocess.run(
@@ -224,6 +230,7 @@ while True:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_the_broker_and_its_files_are_removed_when_the_host_process_is_killed(tmp_path, number):
     env = os.environ | {"TMPDIR": str(tmp_path)}

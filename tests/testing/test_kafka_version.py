@@ -40,6 +40,7 @@ def test_the_newest_release_limits_nothing():
     assert newest.supported_features == SUPPORTED_FEATURES
 
 
+@pytest.mark.extended
 def test_api_versions_has_only_the_apis_and_features_of_the_release(old):
     versions, supported, finalized = offered(old.brokers[0].port)
     assert (versions[ApiKey.PRODUCE], versions[ApiKey.FETCH]) == (range(10), range(4, 16))
@@ -47,6 +48,7 @@ def test_api_versions_has_only_the_apis_and_features_of_the_release(old):
     assert (supported, finalized) == ({"metadata.version": (1, 14)}, {"metadata.version": 14})
 
 
+@pytest.mark.extended
 def test_a_newer_request_closes_the_connection_even_after_the_helpers_sent_it(old):
     port = old.brokers[0].port
     assert len(old.records("a")) == 1
@@ -60,6 +62,7 @@ def test_a_newer_request_closes_the_connection_even_after_the_helpers_sent_it(ol
     assert old.metric("kafka_network_requestmetrics_requests_total", {"request": "Fetch", "version": 18}) > 0
 
 
+@pytest.mark.extended
 def test_a_consumer_with_the_new_protocol_gets_nothing_and_a_classic_one_works(old):
     settings = old.confluent_config | {"group.id": "g", "auto.offset.reset": "earliest"}
     new = Consumer(settings | {"group.protocol": "consumer"})
@@ -76,6 +79,7 @@ def test_a_consumer_with_the_new_protocol_gets_nothing_and_a_classic_one_works(o
     assert old.committed_offsets("g") == {}
 
 
+@pytest.mark.extended
 def test_a_feature_that_is_off_by_default_fails_its_requests_until_an_upgrade():
     heartbeats = ((m.ConsumerGroupHeartbeatRequest(), 0), (m.ShareGroupHeartbeatRequest(), 1))
     with KafkaBroker(kafka_version="3.9", topics={"a": {"records": ["x"]}}) as kafka:
@@ -87,6 +91,7 @@ def test_a_feature_that_is_off_by_default_fails_its_requests_until_an_upgrade():
             kafka.reset()
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("release", "letters"), [("4.3", 0), ("4.4", 1)])
 def test_rejected_records_reach_a_dead_letter_queue_only_from_4_4_on(release, letters):
     queue = {"config": {"errors.deadletterqueue.group.enable": True}}
@@ -105,6 +110,7 @@ def test_rejected_records_reach_a_dead_letter_queue_only_from_4_4_on(release, le
         assert len(kafka.records("dlq.a")) == letters
 
 
+@pytest.mark.extended
 def test_a_cluster_of_the_oldest_release_replicates_transactions_through_a_failover():
     with KafkaCluster(kafka_version="3.0", topics={"a": 3}) as cluster:
         producer = Producer(cluster.confluent_config | {"transactional.id": "t"})

@@ -10,6 +10,8 @@ import pytest
 
 from barnabas.system import features, sockets
 
+pytestmark = pytest.mark.extended
+
 PORTABLE = Path(__file__).parents[1] / "support" / "portable"
 
 

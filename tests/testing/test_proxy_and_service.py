@@ -97,6 +97,7 @@ def test_any_text_is_refused_or_split_without_losing_a_part():
     assert accepted
 
 
+@pytest.mark.extended
 def test_a_proxy_forwards_every_byte_and_the_end_of_a_request(broker, echo):
     data = random.Random(1).randbytes(5_000_000)
     with connect(broker.proxy(echo.address)) as connection, ThreadPoolExecutor() as pool:
@@ -106,6 +107,7 @@ def test_a_proxy_forwards_every_byte_and_the_end_of_a_request(broker, echo):
         assert response.result() == data
 
 
+@pytest.mark.extended
 def test_a_failed_call_never_arrives_and_one_without_a_response_does(broker, echo):
     address, other = broker.proxy(echo.address, "db"), broker.proxy(echo.address)
     failure = broker.faults.fail_call(target="db", after=1)
@@ -176,6 +178,7 @@ while True:
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("protocol", "security"), [("classic", "SASL_SSL"), ("consumer", "PLAINTEXT")])
 def test_a_killed_service_is_evicted_at_once_and_can_be_restarted(protocol, security):
     with KafkaBroker(topics={"orders": {"records": ["a"]}}, security=security) as kafka:
@@ -225,6 +228,7 @@ def test_mistakes_are_refused(broker):
         broker.brokers[0].faults.fail_call()
 
 
+@pytest.mark.extended
 def test_run_gives_the_proxy_to_the_service_alone_and_shows_its_output_after_a_failure(echo, tmp_path):
     options = ["--proxy", "DB", "--service", "sh -c 'echo service $DB; touch up; sleep 100'"]
     test = ["sh", "-c", "until [ -e up ]; do sleep 0.1; done; echo test $DB; exit 3"]
@@ -254,6 +258,7 @@ def test_second(app):
 """
 
 
+@pytest.mark.extended
 def test_a_service_ends_with_the_test_or_fixture_that_started_it(tmp_path):
     (tmp_path / "test_it.py").write_text(SCOPES)
     done = run_pytest(tmp_path)

@@ -47,6 +47,7 @@ def explore(control, test, **params):
     return step["failure"], "\n".join(lines + step["lines"])
 
 
+@pytest.mark.extended
 def test_a_finding_fails_the_test_with_its_replay_and_a_page_on_which_text_stays_text(control, tmp_path):
     report = tmp_path / "new/report.html"
     failure, _ = explore(control, sends_once, **LOST_RESPONSE, replay=["mvn", "-Df="], report=str(report))

@@ -62,6 +62,7 @@ def test_fails(kafka_session_broker, topic):
 """
 
 
+@pytest.mark.extended
 def test_the_report_lists_the_topics_and_groups_of_the_failing_test_first(tmp_path):
     (tmp_path / "test_user.py").write_text(SHARED_TESTS)
     report = run_pytest(tmp_path).stdout.partition("- kafka_session_broker -")[2]
@@ -72,6 +73,7 @@ def test_the_report_lists_the_topics_and_groups_of_the_failing_test_first(tmp_pa
     assert "TOPIC_AUTHORIZATION_FAILED" not in report
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("size", [1, 300_000])
 @pytest.mark.parametrize(
     ("offsets", "text"),

@@ -55,6 +55,7 @@ def wait_until_gone(pids):
         wait_while(lambda pid=pid: run("ps", "-o", "stat=", "-p", pid).stdout.strip("ZNs \n"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("program", "override"),
     [
@@ -83,6 +84,7 @@ def test_an_exploration_failure_is_shown_with_a_command_that_replays_it(tmp_path
         assert (replayed.returncode, "no request met" in replayed.stdout) == (code, False), replayed.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "rest",
     [
@@ -116,6 +118,7 @@ with KafkaBroker(topics=["first", "second"]) as kafka:
 """
 
 
+@pytest.mark.extended
 def test_requests_are_counted_and_the_fault_stays_across_restarts():
     def send():
         with Wire(kafka.brokers[0].port) as wire:
@@ -162,6 +165,7 @@ def test_a_fault_is_blamed_for_a_hang_in_a_python_test_with_a_broker_of_its_own(
 IN_PYTHON = "from barnabas.testing import KafkaBroker\n"
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("program", "shown"),
     [
@@ -183,6 +187,7 @@ def test_the_report_describes_the_brokers_that_the_command_used(tmp_path, progra
     assert "warning: the command started" in done.stdout
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("rest", "code"), [("", 2), ("&& barnabas topics list", 0)])
 def test_a_pass_that_met_none_of_the_brokers_settings_is_refused(tmp_path, rest, code):
     (tmp_path / "app.py").write_text(OWN_SERVER)
@@ -190,6 +195,7 @@ def test_a_pass_that_met_none_of_the_brokers_settings_is_refused(tmp_path, rest,
     assert (done.returncode, "of its own, without --security" in done.stdout) == (code, True), done.stdout
 
 
+@pytest.mark.extended
 def test_a_rerun_that_hangs_is_killed_with_its_children(tmp_path):
     (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
     script = "if test -e ran; then sleep 1000 & echo $! >>pids; wait; fi; touch ran; python app.py bug"
@@ -210,6 +216,7 @@ while len(glob.glob("run-*")) == 2:
 """
 
 
+@pytest.mark.extended
 def test_reruns_overlap_with_several_jobs_and_are_reported_in_order(tmp_path):
     (tmp_path / "app.py").write_text(MEETING + USES_THE_VARIABLE)
     done = shell(tmp_path, f"barnabas run {REQUESTS} --explore-jobs 2 --explore-budget 2 python app.py bug")
@@ -227,6 +234,7 @@ def test_a_stop_signal_ends_the_reruns_of_all_jobs(tmp_path):
     wait_until_gone(tmp_path / "pids")
 
 
+@pytest.mark.extended
 def test_a_rerun_ends_when_the_exploration_is_killed(tmp_path):
     (tmp_path / "app.py").write_text(USES_THE_VARIABLE)
     rerun = "sleep 100 & echo $! >pids; sleep 1; kill -9 $PPID; wait"
@@ -235,6 +243,7 @@ def test_a_rerun_ends_when_the_exploration_is_killed(tmp_path):
     wait_until_gone(tmp_path / "pids")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("arguments", "code", "text"),
     [

@@ -19,6 +19,8 @@ from harness.kafka import free_ports
 from harness.namespaces import Namespaces
 from harness.wire import Wire
 
+pytestmark = pytest.mark.extended
+
 AWKWARD = 'a"b\\c é;${x}'
 USERS = {
     "alice": {"password": AWKWARD, "acls": [{"topic": "or", "prefixed": True, "operations": ["write"]}]},

@@ -33,6 +33,7 @@ def wire(kafka):
         yield connected
 
 
+@pytest.mark.extended
 def test_strict_mode_uses_kafkas_config_defaults():
     with KafkaCluster(2, strict=True) as cluster, cluster._client() as client:
         cluster.produce("created", "x")
@@ -53,6 +54,7 @@ def test_serve_with_strict_sets_connections_parked_fetch_to_mute():
     assert ["connections.parked.fetch", "mute"] in [line.split()[:2] for line in printed.splitlines()]
 
 
+@pytest.mark.extended
 def test_in_strict_mode_a_pipelined_request_does_not_complete_a_parked_fetch(kafka, wire):
     request = fetch_request("a", 0)
     request.max_wait_ms = 600_000
@@ -157,6 +159,7 @@ def strict_port(request, tmp_path):
             yield started.brokers[0].port
 
 
+@pytest.mark.quick(cases=1)
 def test_topic_and_partition_changes_with_a_zero_timeout_time_out_and_are_not_applied(strict_port):
     def errors(timeout_ms):
         created, grown, elected, moved, deleted = (wire.ask(*one) for one in controller_writes(timeout_ms))

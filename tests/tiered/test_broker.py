@@ -88,6 +88,7 @@ def wire(broker):
         yield made
 
 
+@pytest.mark.extended
 def test_fetches_and_lookups_equal_those_of_a_local_topic(wire):
     shuffled = random.Random(1).sample(BATCHES, 10)
     fill(wire, "both", batches=shuffled)
@@ -212,6 +213,7 @@ def test_topics_describe_explain_and_metrics_report_the_local_and_remote_tiers(b
     assert values["barnabas_log_local_start_offset"] == 18
 
 
+@pytest.mark.extended
 def test_explain_topics_describe_and_consume_report_an_unavailable_remote_store(tmp_path):
     with tiered_broker(tmp_path) as broker:
         with connect(broker) as wire:
@@ -234,6 +236,7 @@ def test_explain_topics_describe_and_consume_report_an_unavailable_remote_store(
         assert (consumed.exit_code, "KAFKA_STORAGE_ERROR" in consumed.stderr) == (1, True)
 
 
+@pytest.mark.extended
 def test_corrupt_and_missing_objects_are_errors_until_they_are_restored(tmp_path):
     with tiered_broker(tmp_path) as broker, connect(broker) as wire:
         fill(wire, "t")
@@ -272,6 +275,7 @@ def test_corrupt_and_missing_objects_are_errors_until_they_are_restored(tmp_path
     assert cli(*doctor).exit_code == 0
 
 
+@pytest.mark.extended
 def test_remote_records_survive_startups_without_tiering_or_with_an_empty_store_and_a_doctor_repair(tmp_path):
     with tiered_broker(tmp_path) as broker, connect(broker) as wire:
         fill(wire, "t")
@@ -293,6 +297,7 @@ def test_remote_records_survive_startups_without_tiering_or_with_an_empty_store_
         assert wire.lookup("t", EARLIEST).leader_epoch == 0
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("wrong", "message"),
     [
@@ -307,6 +312,7 @@ def test_wrong_credentials_or_a_missing_bucket_are_reported_without_the_secret(t
     assert "secret" not in broker.log_tail()
 
 
+@pytest.mark.extended
 def test_during_a_store_outage_local_traffic_continues_and_local_segments_are_kept(tmp_path, s3, proxy):
     with tiered_broker(tmp_path, proxy.s3) as broker:
         with connect(broker) as wire:
@@ -338,6 +344,7 @@ def test_during_a_store_outage_local_traffic_continues_and_local_segments_are_ke
     assert b"checked 6 remote segments" in report
 
 
+@pytest.mark.extended
 def test_a_hanging_store_does_not_block_local_reads_and_a_slow_one_makes_progress(tmp_path, proxy):
     overrides = {"remote.fetch.max.wait.ms": "10", "remote.log.cache.bytes": "1"}
     with tiered_broker(tmp_path, proxy.s3, overrides) as broker, connect(broker) as wire:

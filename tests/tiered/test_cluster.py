@@ -12,6 +12,7 @@ from harness.tiered import PROMPT, TIERED, TieredWire, statistics
 from harness.wire import produce_request
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     ("controller", "value_bytes", "per_segment", "moves"),

@@ -14,6 +14,8 @@ from harness.tiered import EARLIEST, EARLIEST_LOCAL, TIERED, TieredWire, statist
 from harness.waiting import wait_until
 from harness.wire import ClosedError
 
+pytestmark = pytest.mark.extended
+
 UPLOAD_STEPS = (
     r"put .*\.log",
     r"put .*index\.json",

@@ -44,6 +44,7 @@ def delete_topic(wire, name):
     assert wire.ask(request, 6).responses[0].error_code == 0
 
 
+@pytest.mark.extended
 def test_a_deleted_topics_remote_objects_are_removed_but_an_unknown_topics_are_kept(tmp_path):
     metadata = tmp_path / "data/__cluster_metadata-0"
     with tiered_broker(tmp_path):
@@ -78,6 +79,7 @@ def test_a_deletion_during_an_outage_is_finished_after_a_metadata_snapshot(tmp_p
         wait_until(lambda: not files(tmp_path, "store/**/*.log"), "the deletion")
 
 
+@pytest.mark.extended
 def test_remote_objects_are_kept_when_restored_metadata_lacks_the_topics_tiering_config(tmp_path):
     metadata = tmp_path / "data/__cluster_metadata-0"
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
@@ -96,6 +98,7 @@ def test_remote_objects_are_kept_when_restored_metadata_lacks_the_topics_tiering
     assert objects <= files(tmp_path, "store/**/*.log")
 
 
+@pytest.mark.extended
 def test_an_outdated_copy_of_the_bucket_is_reported_and_loses_no_record(tmp_path):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.make_topic("t", 1, **TIERED)
@@ -112,6 +115,7 @@ def test_an_outdated_copy_of_the_bucket_is_reported_and_loses_no_record(tmp_path
         assert list(wire.scan("t")) == stored(0, 10, 20)
 
 
+@pytest.mark.extended
 def test_a_remote_log_start_newer_than_a_restored_backup_does_not_delete_new_records(tmp_path):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:
         wire.make_topic("t", 1, **TIERED)
@@ -133,6 +137,7 @@ def test_a_remote_log_start_newer_than_a_restored_backup_does_not_delete_new_rec
         assert list(wire.scan("t", 9)) == stored(100, 110, 120)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_store_down", [False, True])
 def test_a_restored_broker_does_not_mistake_lost_records_for_copies_of_its_new_ones(tmp_path, is_store_down):
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:

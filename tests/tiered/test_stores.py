@@ -12,7 +12,7 @@ from barnabas.tiered.objects import PartitionObjects, check_store
 from barnabas.tiered.store import CloudStore, MissingObjectError, ObjectExistsError, StoreError, open_store
 
 
-@pytest.fixture(params=["file", "s3"])
+@pytest.fixture(params=["file", pytest.param("s3", marks=pytest.mark.extended)])
 def store(request, tmp_path):
     if request.param == "s3":
         return request.getfixturevalue("s3").store(tmp_path.name)
@@ -61,6 +61,7 @@ def test_listing_and_deletion_cover_every_page(store):
     assert store.children("a/") == []
 
 
+@pytest.mark.extended
 def test_an_unusable_store_is_not_mistaken_for_an_empty_one(s3, tmp_path):
     for store, message in (
         (replace(s3, bucket="absent").store("p"), "bucket of s3://absent/p does not exist"),
@@ -73,6 +74,7 @@ def test_an_unusable_store_is_not_mistaken_for_an_empty_one(s3, tmp_path):
                 call("a/")
 
 
+@pytest.mark.extended
 def test_a_failed_connection_names_its_cause(s3):
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -84,6 +86,7 @@ def test_a_failed_connection_names_its_cause(s3):
                 CloudStore("s3://tiered", s3.options | {"endpoint": endpoint}).get("a")
 
 
+@pytest.mark.extended
 def test_without_obstore_the_error_names_the_tiered_extra(s3, monkeypatch):
     monkeypatch.setitem(sys.modules, "obstore", None)
     with pytest.raises(StoreError, match=r"the tiered extra: .*obstore"):

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from barnabas.handlers.services import Services
+from barnabas.replica._refused_batches import RefusedBatches
 from tests.support.handler_setup import Peer, services_with
 
 
@@ -15,6 +16,7 @@ class FakeReplicas:
         self.fetch_outcome: Any = None
         self.append_outcome: Any = None
         self.partitions = SimpleNamespace(by_name={}, waiting=lambda _: ())
+        self.appends = SimpleNamespace(refused_batches=RefusedBatches(self.partitions))
         self.list_offsets_results: list[Any] = []
         self.selects_replicas = False
 

@@ -56,6 +56,7 @@ def damage(data: bytes, chance: random.Random) -> bytes:
     return data[:at] + bytes(len(data) - at)
 
 
+@pytest.mark.quick(cases=13)
 @pytest.mark.parametrize("seed", range(40))
 def test_replay_of_a_corrupt_log_stops_at_the_offset_where_recovery_truncates_it(seed: int) -> None:
     chance = random.Random(seed)
@@ -171,6 +172,7 @@ def test_a_gap_between_the_snapshot_and_the_log_is_refused() -> None:
         node.start()
 
 
+@pytest.mark.extended
 def test_batches_larger_than_a_read_chunk_are_read_whole() -> None:
     node = Node()
     controller = node.start()

@@ -208,6 +208,7 @@ def test_an_allocation_is_measured_after_a_higher_peak() -> None:
     assert peak_memory_growth_mib("b'x' * (100 << 20)", "b'x' * (50 << 20)") >= 48
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("name", BOMBS)
 def test_decompression_bombs_are_refused_with_peak_memory_near_the_size_limit(name: str) -> None:
     """A megabyte that decompresses to 240 MiB or more."""

@@ -131,6 +131,7 @@ def _check_decoders(message: Message, version: int, data: st.DataObject) -> None
     assert _decoded(by_hand, bytes(changed), 1_000) == _decoded(generated, bytes(changed), 1_000)
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("version", [4, 11, 12, 13, 15, 16, 17, 18])
 def test_the_fast_fetch_request_decoder_matches_the_generated_one(version: int) -> None:
     @examples

@@ -58,6 +58,7 @@ def test_the_summary_of_runs_of_equal_shape_matches_the_parser(groups: list, ris
     check(b"".join(parts), len(parts))
 
 
+@pytest.mark.quick(cases=15)
 @pytest.mark.parametrize("count", LAST_INDEX_OF_WIDTH)
 @pytest.mark.parametrize("misplaced", [None, 0, 40, -1])
 def test_the_summary_matches_the_parser_for_offset_deltas_of_one_to_three_bytes(

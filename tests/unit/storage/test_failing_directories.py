@@ -200,6 +200,7 @@ def test_the_fault_injection_script_uses_the_expected_disk_operations_and_file_t
         assert any(part in path for _, path in OPERATIONS), part
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("name", [pytest.param(one, marks=[RETRIED] * (one == "EACCES")) for one in ERRORS])
 @pytest.mark.parametrize("lasting", [True, False], ids=["for-good", "once"])
 def test_f43_any_failed_operation_takes_only_its_directory_offline(

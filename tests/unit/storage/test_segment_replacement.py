@@ -355,6 +355,7 @@ def crash_at(operation: int, seed: int, *, keep_all: bool) -> tuple[list[int], l
     return found, compacted, ended
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("keep_all", [True, False], ids=["kill", "power"])
 def test_a_crash_at_any_step_of_a_swap_leaves_each_segment_original_or_compacted(keep_all: bool) -> None:
     outcomes = set()

@@ -143,6 +143,7 @@ def test_f44_slices_that_end_inside_a_batch_still_count_as_sequential() -> None:
     assert waits == 2
 
 
+@pytest.mark.extended
 def test_f44_read_ahead_leaves_workers_free_for_waiting_readers() -> None:
     setting = ColdFile()
     files = [setting.cold_file(f"/{number}") for number in range(5)]

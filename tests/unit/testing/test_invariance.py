@@ -42,6 +42,7 @@ def renamed(history, rename):
     return History(events)
 
 
+@pytest.mark.quick(cases=9)
 @pytest.mark.parametrize("service", CASES)
 def test_renaming_topics_groups_and_clients(service):
     for text in CASES[service]:
@@ -81,6 +82,7 @@ def swapped(history, chance, waits_for_sends):
     return History(events)
 
 
+@pytest.mark.quick(cases=7)
 @pytest.mark.parametrize("service", CASES)
 def test_swapping_concurrent_events(service):
     waits_for_sends, has_changed = "early_commit" not in CASES[service].values(), False

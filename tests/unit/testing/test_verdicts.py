@@ -145,6 +145,7 @@ def test_the_retry_of_an_idempotent_producer_counts_once_and_old_timestamps_are_
     assert causes("drop_response:Produce", twice, History([first]), has_failed=True) == ["duplicates"]
 
 
+@pytest.mark.extended
 def test_any_part_of_a_history_can_be_judged_planned_from_and_explained():
     chance = random.Random(1)
     for service, faults in CASES.items():

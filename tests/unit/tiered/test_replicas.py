@@ -177,6 +177,7 @@ def world(tmp_path, monkeypatch):
         node.context.chunks.close()
 
 
+@pytest.mark.quick(cases=8)
 @pytest.mark.parametrize("seed", seeds(25, 100, 500))
 def test_no_record_is_lost_with_deposed_leaders_uploading_and_store_requests_failing(world, seed):
     rng = world.random
@@ -579,6 +580,7 @@ def test_a_segment_that_is_too_corrupt_to_upload_is_reported_as_damage(world):
     assert "cannot be uploaded" in node.log.damage
 
 
+@pytest.mark.extended
 def test_a_deleted_topic_whose_objects_cannot_be_deleted_holds_back_no_other(world, monkeypatch):
     def delete(prefix):
         if prefix == topic_prefix("c", locked):

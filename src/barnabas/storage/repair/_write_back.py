@@ -20,7 +20,7 @@ from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.system.disk import DiskFile
 from barnabas.timing.steps import StepRunner, Steps, in_thread
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("barnabas.storage.repair.log_repair")
 
 
 def copy_path(segment: LogSegment) -> str:

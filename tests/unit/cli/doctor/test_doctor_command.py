@@ -413,6 +413,7 @@ def repair_until(data: Path, mode: str, step: int) -> bool:
     return next(steps) > step
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("mode", ["lossless", "drop-batches", "truncate"])
 def test_a_repair_interrupted_at_any_step_loses_no_more_than_a_whole_one(
     data: Path, mode: str, slow: bool
@@ -460,6 +461,7 @@ def test_lossless_repair_raises_a_low_recovery_point_when_it_removes_the_clean_m
     assert_startup_changes_no_segment(data)
 
 
+@pytest.mark.extended
 def test_a_log_without_a_recovery_point_is_rebuilt_wherever_the_repair_is_interrupted(data: Path) -> None:
     epochs = (data / "t-0/leader-epoch-checkpoint").read_text()
     for name in (CLEAN_SHUTDOWN_FILE, checkpoint_file.RECOVERY_POINT_FILE, "t-0/leader-epoch-checkpoint"):

@@ -181,6 +181,7 @@ def test_a_healthy_log_has_no_findings(sound: tuple[Files, Records, int]) -> Non
     assert read_all(LogHarness(disk_with(files), config=CONFIG).open(clean=True), verified=True) == records
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)
 def test_random_bit_flips_are_reported_and_verified_fetches_return_no_wrong_record(
     sound: tuple[Files, Records, int], slow: bool

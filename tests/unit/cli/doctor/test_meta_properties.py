@@ -48,6 +48,7 @@ def test_an_unmodified_file_has_no_findings(disk: MemoryDisk) -> None:
     assert findings_for(disk, content_of(disk)) == []
 
 
+@pytest.mark.extended
 def test_every_flipped_bit_that_changes_a_property_is_reported(disk: MemoryDisk) -> None:
     whole = content_of(disk)
     right = read_meta_properties(disk, ROOT)

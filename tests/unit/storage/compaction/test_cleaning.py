@@ -158,6 +158,7 @@ def test_offsets_that_overlap_the_next_segment_are_corrupt() -> None:
     assert_failed(log, before, log.cleaning().run(), FailureKind.CORRUPT)
 
 
+@pytest.mark.quick(cases=42)
 @pytest.mark.parametrize("seed", range(60))
 def test_cleaning_a_log_with_flipped_bits_fails_or_keeps_the_correct_keys_and_values(seed: int) -> None:
     """The cleaning fails or retains the same keys and values; the CRC omits offset and leader epoch."""

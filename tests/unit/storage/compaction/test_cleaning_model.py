@@ -118,6 +118,7 @@ def assert_records(found: Iterable[Record], expected: Iterable[Record]) -> None:
     ]
 
 
+@pytest.mark.quick(cases=11)
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_cleaned_log_matches_the_model(seed: int) -> None:
     random = Random(seed)

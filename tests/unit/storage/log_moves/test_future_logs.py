@@ -424,6 +424,7 @@ def test_a_crash_at_any_step_leaves_one_log_with_all_records(keep_all: bool, slo
             assert machine.assigned[KEY] == again.directory.path
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("number", [5, 28, 30], ids=["EIO", "ENOSPC", "EROFS"])
 def test_f43_a_disk_that_fails_at_any_step_of_a_move_loses_nothing(number: int, slow: bool) -> None:
     for fail_at in range(number % 4, operations_of_a_move(), 1 if slow else 4):

@@ -1,0 +1,117 @@
+"""Chooses the tests for `./dev test --changed`, from the mirrored layout and the imports.
+
+Nearly every test reaches nearly every module through the broker, so following all imports would choose all
+tests. A source file therefore gets its mirrored tests and its nearest importers among the tests. Shared test
+code gets every test that reaches it, and any other file the tests that name it.
+"""
+
+import re
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+from tests.checks.outlines import outline
+
+_HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
+_SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
+
+
+class Checkout:
+    def __init__(self, root: Path) -> None:
+        self._root, self._tests, self._package = root, root / "tests", root / "src" / "barnabas"
+        files = self._git("ls-files", "--cached", "--others", "--exclude-standard", "*.py")
+        self._texts = {path: path.read_text() for path in files if path.exists()}
+
+    def _git(self, command: str, *arguments: str) -> list[Path]:
+        names = subprocess.check_output(["git", command, "-z", *arguments], cwd=self._root, text=True)
+        return [self._root / name for name in names.split("\0") if name]
+
+    def uncommitted(self) -> list[Path]:
+        """Return the changed, new and deleted files, staged or not."""
+        new = self._git("ls-files", "--others", "--exclude-standard")
+        return self._git("diff", "--name-only", "--no-renames", "HEAD") + new
+
+    def tests_for(self, changed: Path) -> set[Path]:
+        if changed.name == "conftest.py":
+            return self._tests_below(changed.parent)
+        if changed.parent == self._root and changed.name in _SETTINGS:
+            return self._tests_below(self._tests)
+        if changed.is_relative_to(self._package):
+            return self._mirrored(changed) | self._nearest_tests(changed)
+        found = self._tests_reaching({changed} | self._naming(changed))
+        for folder in changed.parents:  # such as recordings, which a test finds by a pattern
+            if not found and self._tests in folder.parents and not changed.match("test_*.py"):
+                found = self._tests_below(folder)
+        return found
+
+    def slow_tests_for(self, changed: Path) -> set[Path]:
+        """Return the files with slow tests. For source, the users of its whole package count."""
+        found = self.tests_for(changed)
+        if changed.is_relative_to(self._package):
+            users = self._importers(changed.parent / "__init__.py")
+            found |= self._tests_reaching({one for one in users if one.is_relative_to(self._tests)})
+        return {path for path in found if _HAS_SLOW_TESTS.search(self._texts[path])}
+
+    def _only_tests(self, paths: Iterable[Path]) -> set[Path]:
+        return {
+            path
+            for path in paths
+            if path in self._texts
+            and path.name.startswith("test_")
+            and path.is_relative_to(self._tests)
+            and path.parent != self._tests / "checks"
+        }
+
+    def _tests_below(self, folder: Path) -> set[Path]:
+        return {path for path in self._only_tests(self._texts) if path.is_relative_to(folder)}
+
+    def _mirrored(self, source: Path) -> set[Path]:
+        """Return the tests in the nearest mirrored folder of tests/unit, and in its packages' suites."""
+        parts = source.parent.relative_to(self._package).parts
+        folders = [self._tests.joinpath("unit", *parts[:length]) for length in range(len(parts), 0, -1)]
+        chosen = [folder for folder in folders if folder.is_dir()][:1] + [self._tests / one for one in parts]
+        return {path for path in self._only_tests(self._texts) if path.parent in chosen}
+
+    def _nearest_tests(self, source: Path) -> set[Path]:
+        """Follow the importers of a source file until some of them are tests."""
+        level = {source}
+        if source.suffix != ".py":
+            modules = (folder / "__init__.py" for folder in source.parents)
+            level = {next(module for module in modules if module.exists())}
+        seen = set(level)
+        while level and not self._only_tests(level):
+            level = {importer for path in level for importer in self._importers(path)} - seen
+            seen |= level
+        return self._only_tests(level)
+
+    def _tests_reaching(self, paths: set[Path]) -> set[Path]:
+        seen, pending = set(paths), list(paths)
+        while pending:
+            path = pending.pop()
+            users = self._importers(path)
+            if path.name == "conftest.py":
+                users = self._tests_below(path.parent)
+            pending += users - seen
+            seen |= users
+        return self._only_tests(seen)
+
+    def _naming(self, changed: Path) -> set[Path]:
+        """Return the files outside the package that have a string that ends with a file's name."""
+        name = re.compile(rf'["/]{re.escape(changed.name)}"')
+        if self._only_tests([changed]):
+            return set()
+        naming = (path for path, text in self._texts.items() if name.search(text))
+        return {path for path in naming if not path.is_relative_to(self._package)}
+
+    def _importers(self, module: Path) -> set[Path]:
+        if module.suffix != ".py" or module.name.startswith("test_"):
+            return set()
+        dotted = ".".join(module.relative_to(self._root).with_suffix("").parts)
+        dotted = dotted.removeprefix("src.").removesuffix(".__init__")
+        package, _, name = dotted.rpartition(".")
+        found = set()
+        for path, text in self._texts.items():
+            may_import = dotted in text or (f"from {package} import" in text and name in text)
+            if may_import and any(f"{one}.".startswith(f"{dotted}.") for one in outline(path).imports):
+                found.add(path)
+        return found

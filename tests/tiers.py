@@ -1,0 +1,32 @@
+"""Divides the tests that are not slow into two tiers: `./dev test` runs one, and `--extended` the other.
+
+The quick tier needs only Python and little CPU time. The mark closest to a test decides:
+
+- `extended`, `java` and `interop` take it out of the quick tier.
+- `quick` keeps it there: all of its cases, `cases` of them, or those with an id `matching` a regex.
+"""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+
+import pytest
+
+_MARKS = ("quick", "extended", "java", "interop")
+
+
+def quick_tier(items: Iterable[pytest.Item]) -> set[pytest.Item]:
+    quick, sampled = set(), defaultdict(list)
+    for item in items:
+        names = {mark.name for mark in item.own_markers}
+        mark = next((one for one in item.iter_markers() if one.name in _MARKS), None)
+        if mark is None:
+            quick.add(item)
+        elif mark.name == "quick" and names.isdisjoint(("extended", "java", "interop")):  # as a case may be
+            function, _, case = item.nodeid.partition("[")
+            if re.fullmatch(mark.kwargs.get("matching", ".*"), case.removesuffix("]")):
+                sampled[function, mark.kwargs.get("cases")].append(item)
+    for (_, count), cases in sampled.items():
+        count = count or len(cases)
+        quick.update(cases[number * len(cases) // count] for number in range(count))
+    return quick

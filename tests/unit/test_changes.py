@@ -1,0 +1,71 @@
+"""What `./dev test --changed` chooses, in a small checkout."""
+
+import shutil
+import subprocess
+
+import pytest
+
+from tests.changes import Checkout
+
+pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
+
+FILES = {
+    "src/barnabas/storage/__init__.py": "",
+    "src/barnabas/storage/log.py": "from barnabas.base import ids",
+    "src/barnabas/storage/table.txt": "",
+    "src/barnabas/base/ids.py": "",
+    "harness/wire.py": "",
+    "docs/guide.md": "",
+    "docs/other.md": "",
+    "tests/support/setup.py": "from harness.wire import Wire",
+    "tests/unit/storage/test_mirrored.py": "",
+    "tests/crash/conftest.py": "",
+    "tests/crash/data/one.bin": "",
+    "tests/crash/test_importer.py": "from barnabas.storage.log import Log\nmark.slow",
+    "tests/server/test_indirect.py": 'from tests.support import setup\nPAGE = "docs/guide.md"',
+}
+
+
+@pytest.fixture
+def root(tmp_path):
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
+    for command in (["init", "-q"], ["add", "."], ["commit", "-qm", "Add all"]):
+        subprocess.run([*git, *command], cwd=tmp_path, check=True)
+    return tmp_path
+
+
+@pytest.mark.parametrize(
+    ("changed", "chosen"),
+    [
+        ("src/barnabas/storage/log.py", "importer mirrored"),
+        ("src/barnabas/storage/table.txt", "importer mirrored"),
+        ("src/barnabas/base/ids.py", "importer"),
+        ("harness/wire.py", "indirect"),
+        ("docs/guide.md", "indirect"),
+        ("docs/other.md", ""),
+        ("tests/crash/conftest.py", "importer"),
+        ("tests/crash/data/one.bin", "importer"),
+        ("tests/crash/test_importer.py", "importer"),
+        ("tests/crash/test_deleted.py", ""),
+        ("constraints.txt", "importer indirect mirrored"),
+    ],
+)
+def test_a_changed_file_chooses_its_tests(root, changed, chosen):
+    found = Checkout(root).tests_for(root / changed)
+    assert sorted(path.stem.removeprefix("test_") for path in found) == chosen.split()
+
+
+def test_only_files_with_slow_tests_name_an_area(root):
+    slow = Checkout(root).slow_tests_for(root / "src/barnabas/storage/log.py")
+    assert slow == {root / "tests/crash/test_importer.py"}
+
+
+def test_new_edited_and_renamed_files_are_changes(root):
+    (root / "new file.py").touch()
+    (root / "docs/guide.md").write_text("edited")
+    subprocess.run(["git", "mv", "harness/wire.py", "harness/cable.py"], cwd=root, check=True)
+    names = sorted(path.name for path in Checkout(root).uncommitted())
+    assert names == ["cable.py", "guide.md", "new file.py", "wire.py"]

@@ -1,0 +1,49 @@
+"""The quick and the extended tier divide the tests between them."""
+
+import re
+import subprocess
+import sys
+
+import pytest
+
+from harness import toolchain
+
+TESTS = """
+import pytest
+from harness import toolchain
+
+def test_plain(): pass
+
+def test_unmarked_toolchain(): toolchain.java_command()
+
+@pytest.mark.slow
+def test_slow(): pass
+
+@pytest.mark.quick(cases=2)
+@pytest.mark.parametrize("seed", [0, 1, 2, 3, pytest.param(4, marks=pytest.mark.slow)])
+def test_sampled(seed): pass
+
+@pytest.mark.interop
+class TestClients:
+    def test_tool(self): pass
+
+    @pytest.mark.quick(matching="py.*")
+    @pytest.mark.parametrize("client", ["python", "go", pytest.param("pyjvm", marks=pytest.mark.java)])
+    def test_client(self, client): pass
+"""
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("tier", "passed", "failed"),
+    [
+        ("quick", "plain sampled[0] sampled[2] client[python]", "unmarked_toolchain"),
+        ("extended", "sampled[1] sampled[3] tool client[go] client[pyjvm]", ""),
+    ],
+)
+def test_each_test_runs_in_one_tier_and_quick_ones_get_no_toolchain(tmp_path, tier, passed, failed):
+    (tmp_path / "test_all.py").write_text(TESTS)
+    command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "-rA", f"--tier={tier}", tmp_path]
+    done = subprocess.run(command, cwd=toolchain.TESTS.parent, capture_output=True, text=True, check=False)
+    assert re.findall(r"(?m)^PASSED \S*::test_(\S+)", done.stdout) == passed.split(), done
+    assert re.findall(r"(?m)^FAILED \S*::test_(\S+)", done.stdout) == failed.split()
