@@ -1,12 +1,15 @@
 """A removed active segment is written back from its descriptor, and takes no writes until then."""
 
 import errno
+from contextlib import suppress
 from random import Random
 
 import pytest
 
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
+from barnabas.storage.log import HOLE
+from barnabas.storage.repair.log_repair import LogRepair
 from barnabas.storage.segment_cache import SegmentCache
 from tests.cluster import requests
 from tests.cluster.simulator import CONTROLLER
@@ -214,3 +217,35 @@ def test_the_metadata_log_is_written_back_too(then):
             disk.on_operation = None
         assert not stage.result(1, change).error_code
         assert disk.open(path).read_at(0, len(whole)) == whole
+
+
+def test_a_copy_that_the_repair_of_missing_first_segments_begins_loses_no_append():
+    machine, manager, log, whole = standalone()
+    log.report_damage("its first segments were deleted", at=(0, HOLE))  # which refuses no append
+
+    def append(what, path):
+        if what == "sync" and path.endswith(".quarantine"):
+            machine.disk.on_operation = None
+            with suppress(ApiError):
+                log.append([batch()], leader_epoch=0)
+
+    machine.disk.on_operation = append
+    LogRepair(manager, machine.clock, lambda *_: None)._begin_due()
+    assert (content(machine) == whole, log.log_end_offset) == (True, 5)
+
+
+def test_a_copy_is_not_installed_if_the_file_was_back_for_an_append():
+    machine, manager, log, whole = standalone()
+    path = log.segments.active.path(".log")
+
+    def append(what, synced):
+        if what == "sync" and synced.endswith(".quarantine"):
+            machine.disk.on_operation = None
+            machine.disk.open(path, create=True).close()
+            log.append([batch()], leader_epoch=0)
+            machine.disk.unlink(path)
+
+    machine.disk.on_operation = append
+    repair(machine, manager)
+    assert not repair(machine, manager)
+    assert len(content(machine)) == log.size > len(whole)

@@ -44,6 +44,8 @@ def write_back(known: Log, require_current: Callable[[], None] = lambda: None) -
         copy.truncate(size)
         yield from in_thread(copy.sync)
     require_current()
+    if segment.size != size:  # appends go on whenever a file has the segment's name
+        raise OSError(errno.EAGAIN, "records were appended during the copy")
     yield from install(known, segment, staged)
     log.warning("%s was removed, and is written back", segment.path(LOG_SUFFIX))
 

@@ -162,7 +162,8 @@ class LogRepair:
 
     def _repair_open(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
         active = known.segments.active
-        if (active.has_descriptor or not active.size) and active.is_removed():
+        # Another finding may have begun this attempt, and only the report stops appends.
+        if (active.has_descriptor or not active.size) and known.report_if_removed(active):
             return (yield from self._write_back(key, known))
         findings, repairs, reached = sorted(known.findings), known.repairs, (-1, 0)
         places = [(one.base_offset, None) for one in known.segments] if WHOLE_LOG in findings else []
