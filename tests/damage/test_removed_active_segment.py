@@ -249,3 +249,17 @@ def test_a_copy_is_not_installed_if_the_file_was_back_for_an_append():
     repair(machine, manager)
     assert not repair(machine, manager)
     assert len(content(machine)) == log.size > len(whole)
+
+
+@pytest.mark.parametrize("is_open", [True, False])
+def test_r26_a_leader_that_can_store_no_write_hands_over_even_at_min_insync_replicas(is_open):
+    with filled((1, 2)) as stage:
+        if is_open:
+            fail_copies(stage.disks[1], "write")
+        else:  # no other replica serves the deleted batches, so the segment cannot be fetched
+            stage.ask(1, requests.delete_records(TOPIC, 25)), stage.run_for(1000)
+            stage.replica(1).log.segments.active.close_file()
+        remove_segment(stage, 1, 20), scrub(stage, 1), stage.run_for(5000)
+        assert stage.state.leader == 2
+        assert values_of(stage.fetch(2, 25).records) == VALUES[25:]
+        assert stage.produce(b"more", to=2, acks=1) == E.NONE

@@ -184,6 +184,8 @@ class ReplicaRepair:
             return False
         if condition.heir is not None:
             return True  # it has handed over before, and was elected only because it reported its directory
+        if self._logs.logs[key].lacks_active_file():
+            return True  # it refuses every write, so a smaller ISR costs nothing
         is_blocking = key.topic in _COORDINATOR_TOPICS or not set(self._others.peers(key)) <= set(
             partition.isr
         )
