@@ -15,7 +15,8 @@ def release_program(commit, folder):
     if done.returncode:
         toolchain.unavailable(f"this checkout lacks the commit {commit}")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as files:
-        files.extractall(folder / commit, filter="data")
+        files.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+        files.extractall(folder / commit)
     return [
         "env",
         f"PYTHONPATH={folder / commit / 'src'}",

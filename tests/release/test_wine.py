@@ -213,7 +213,8 @@ def go(_, dist, folder):
 def node(_, dist, folder):
     for name in ("barnabas-testing", f"barnabas-testing-{PLATFORM}"):
         with tarfile.open(dist / f"npm/{name}-{semver(release.VERSION)}.tgz") as archive:
-            archive.extractall(folder / "node_modules", filter="data")
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
+            archive.extractall(folder / "node_modules")
         installed = (folder / "node_modules/package").rename(folder / "node_modules" / name)
     package = json.loads((installed / "package.json").read_text())
     assert (package["os"], package["cpu"]) == (["win32"], ["x64"])
