@@ -31,8 +31,8 @@ from tests.damage.replicas import (
     wait_until_healed,
 )
 from tests.support.log_manager_setup import LogManagerHarness
+from tests.support.repair_setup import content, repair
 from tests.support.storage_setup import LogHarness, batch
-from tests.unit.storage.test_repair import content, repair
 
 
 def fail_copies(disk, operation):

@@ -11,16 +11,14 @@ from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.lost_offsets import empty_batch
 from barnabas.protocol.record_batch import HEADER_BYTES, iter_batches
-from barnabas.storage.repair.log_repair import LogRepair
-from barnabas.storage.repair.replacement import FileSource, fetch_sound, segments_in
+from barnabas.storage.repair.replacement import fetch_sound, segments_in
 from barnabas.storage.repair.survey import Survey
 from barnabas.storage.verifier import Verifier, reader_of
 from barnabas.timing.steps import StepRunner, in_thread
 from harness.batches import build_batch
 from tests.support.log_manager_setup import LogManagerHarness
+from tests.support.repair_setup import PATH, content, repair
 from tests.support.storage_setup import FIRST_TIMESTAMP, batch
-
-PATH = "/a/t-0"
 
 
 def filled(chance=None, batches=30, first_epoch=0, **config):
@@ -34,28 +32,6 @@ def filled(chance=None, batches=30, first_epoch=0, **config):
         log.append([records], leader_epoch=first_epoch + number // 12)
     log.flush()
     return machine, manager, log
-
-
-def content(machine):
-    files = map(machine.disk.open_readonly, segments_in(machine.disk, PATH))
-    return b"".join(file.read_at(0, file.size()) for file in files)
-
-
-def repair(machine, manager, *copies):
-    """Scrub, and give the repair one attempt with these machines as the other replicas."""
-    calls = []
-    repairs = LogRepair(manager, machine.clock, lambda delay_ms, call: delay_ms or calls.append(call))
-    sources = {
-        n: one if callable(one) else FileSource(one.disk, segments_in(one.disk, PATH))
-        for n, one in enumerate(copies)
-    }
-    repairs.replicas.peers = lambda _: sources
-    manager.scrub.begin()
-    manager.scrub.step(1 << 30)
-    repairs.start()
-    while calls:
-        calls.pop(0)()
-    return manager.registry.damaged()
 
 
 def flip(machine, chance):
