@@ -17,7 +17,7 @@ from barnabas.testing.recording import Recorder
 from barnabas.testing.rules import FaultRule
 from harness.batches import build_batch
 from harness.waiting import wait_until
-from harness.wire import Wire, produce_request
+from harness.wire import ClosedError, Wire, produce_request
 from tests.support.user_commands import run
 
 BATCH = build_batch([b"x"])
@@ -133,9 +133,12 @@ def test_a_history_has_keys_and_hashes_unless_its_reader_is_older(broker, tmp_pa
 
 def test_the_records_of_a_lost_fetch_response_are_not_recorded_as_delivered(broker, tmp_path):
     broker.produce("a", "order")
-    trial, events = Trial("", broker, Fault.parse("drop_response:Fetch"), path := tmp_path / "history"), []
-    with consumer_of(broker, "classic", events) as consumer:
-        poll_until(consumer, events, lambda: 0 in events)
+    trial = Trial("", broker, Fault.parse("drop_response:Fetch"), path := tmp_path / "history")
+    # librdkafka may fetch the record a third time, when it validates its position after the disconnect.
+    with Wire(broker.brokers[0].port) as lost, pytest.raises(ClosedError):
+        lost.fetch("a", 0)
+    with Wire(broker.brokers[0].port) as retry:
+        assert retry.fetch("a", 0).records
     assert (trial.finish(), len(History.parse(path.read_text()).of("delivered"))) == (True, 1)
 
 
