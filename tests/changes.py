@@ -1,15 +1,17 @@
 """Chooses the tests for `./dev test --changed`, from the mirrored layout and the imports.
 
 Nearly every test reaches nearly every module through the broker, so following all imports would choose all
-tests. A source file therefore gets its mirrored tests and its nearest importers among the tests. Shared test
-code gets every test that reaches it, and any other file the tests that name it.
+tests. A source file therefore gets its mirrored tests, its nearest importers among the tests, and the tests
+that notice its mutations. Shared test code gets every test that reaches it, and any other file the tests that
+name it.
 """
 
 import re
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from harness.rules import Rule
 from tests.checks.outlines import outline
 
 _HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
@@ -17,7 +19,8 @@ _SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
 
 
 class Checkout:
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, rules: Sequence[Rule] = ()) -> None:
+        self._rules = rules
         self._root, self._tests, self._package = root, root / "tests", root / "src" / "barnabas"
         files = self._git("ls-files", "--cached", "--others", "--exclude-standard", "*.py")
         self._texts = {path: path.read_text() for path in files if path.exists()}
@@ -37,7 +40,7 @@ class Checkout:
         if changed.parent == self._root and changed.name in _SETTINGS:
             return self._tests_below(self._tests)
         if changed.is_relative_to(self._package):
-            return self._mirrored(changed) | self._nearest_tests(changed)
+            return self._mirrored(changed) | self._nearest_tests(changed) | self._tests_of_rules(changed)
         found = self._tests_reaching({changed} | self._naming(changed))
         for folder in changed.parents:  # such as recordings, which a test finds by a pattern
             if not found and self._tests in folder.parents and not changed.match("test_*.py"):
@@ -71,6 +74,13 @@ class Checkout:
         folders = [self._tests.joinpath("unit", *parts[:length]) for length in range(len(parts), 0, -1)]
         chosen = [folder for folder in folders if folder.is_dir()][:1] + [self._tests / one for one in parts]
         return {path for path in self._only_tests(self._texts) if path.parent in chosen}
+
+    def _tests_of_rules(self, source: Path) -> set[Path]:
+        found = set()
+        for rule in self._rules:
+            if any(self._root / mutation.file == source for mutation in rule.breaks):
+                found.update(self._root / test.partition("::")[0] for test in rule.tests)
+        return self._only_tests(found)
 
     def _nearest_tests(self, source: Path) -> set[Path]:
         """Follow the importers of a source file until some of them are tests."""

@@ -21,6 +21,7 @@ from pathlib import Path
 import pytest
 
 from harness import console, toolchain
+from harness.rules import load_rules
 from tests.areas import AREAS, area_of
 from tests.changes import Checkout
 
@@ -169,7 +170,7 @@ def main(arguments: list[str]) -> int:
     workers = 0 if chosen else SLOW_WORKERS if is_slow else WORKERS
     left_out = [] if chosen or is_slow else [LEFT_OUT_SLOW]
     if "--changed" in flags:
-        chosen, areas = affected(Checkout(toolchain.TESTS.parent))
+        chosen, areas = affected(Checkout(toolchain.TESTS.parent, load_rules()))
         print(f"tests: the uncommitted change affects {len(chosen)} test files", flush=True)
         if not chosen:
             return 0

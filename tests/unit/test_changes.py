@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from harness.rules import Break, Rule
 from tests.changes import Checkout
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
@@ -56,6 +57,18 @@ def root(tmp_path):
 def test_a_changed_file_chooses_its_tests(root, changed, chosen):
     found = Checkout(root).tests_for(root / changed)
     assert sorted(path.stem.removeprefix("test_") for path in found) == chosen.split()
+
+
+def test_a_mutated_file_chooses_the_tests_of_its_rule(root):
+    source, test = "src/barnabas/base/ids.py", "tests/server/test_indirect.py"
+    rule = Rule(
+        name="R1",
+        says="",
+        breaks=(Break(what="", file=source, find="", replace=""),),
+        tests=(f"{test}::test_r1",),
+        rows=(),
+    )
+    assert root / test in Checkout(root, [rule]).tests_for(root / source)
 
 
 def test_only_files_with_slow_tests_name_an_area(root):
