@@ -174,17 +174,18 @@ def main(arguments: list[str]) -> int:
         print(f"tests: the uncommitted change affects {len(chosen)} test files", flush=True)
         if not chosen:
             return 0
-        arguments += map(str, chosen)
+        # First, or a final --debug would take a test file for its log and overwrite it.
+        arguments = [*map(str, chosen), *arguments]
         workers = min(workers, len(chosen))
         options = " ".join(f"--area {area}" for area in areas)
         left_out = [f"Slow areas to run: ./dev test {options}" if areas else "No slow area is affected."]
     if is_quick:
-        arguments.append("--tier=quick")
+        arguments.insert(0, "--tier=quick")
         left_out.insert(0, LEFT_OUT_EXTENDED + (" --changed" if "--changed" in flags else ""))
     else:
         prepare(toolchains_for(chosen))
     if "--extended" in flags:
-        arguments.append("--tier=extended")
+        arguments.insert(0, "--tier=extended")
     status = run_pytest(arguments, workers, is_portable="--portable" in flags)
     for line in left_out:
         print(line)

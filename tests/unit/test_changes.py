@@ -2,10 +2,12 @@
 
 import shutil
 import subprocess
+from unittest import mock
 
 import pytest
 
 from harness.rules import Break, Rule
+from tests import run
 from tests.changes import Checkout
 
 pytestmark = pytest.mark.skipif(not shutil.which("git"), reason="needs git")
@@ -82,3 +84,11 @@ def test_new_edited_and_renamed_files_are_changes(root):
     subprocess.run(["git", "mv", "harness/wire.py", "harness/cable.py"], cwd=root, check=True)
     names = sorted(path.name for path in Checkout(root).uncommitted())
     assert names == ["cable.py", "guide.md", "new file.py", "wire.py"]
+
+
+def test_a_chosen_file_never_becomes_the_value_of_an_option(root, monkeypatch):
+    (root / "tests/test_new.py").touch()
+    monkeypatch.setattr(run, "Checkout", lambda *_: Checkout(root))
+    with mock.patch.object(run, "run_pytest") as run_pytest:
+        run.main(["--changed", "--debug"])
+    assert run_pytest.call_args.args[0] == ["--tier=quick", str(root / "tests/test_new.py"), "--debug"]
