@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,12 @@ SLOW_WORKERS = 3
 
 OWN_FLAGS = frozenset(("--all", "--extended", "--changed", "--portable"))
 RETIRED_FLAGS = ("--compiled", "--trained")
+
+OPTIONS_WITH_VALUES = (
+    "-c", "-k", "-m", "--area", "--basetemp", "--debug", "--deselect", "--ignore", "--ignore-glob",
+    "--junit-xml", "--junitxml", "--log-file", "--rootdir",
+)  # fmt: skip
+"""Their values can look like paths, as in `-k clients`, but choose none."""
 
 LEFT_OUT_EXTENDED = (
     "Left out: Apache Kafka, the Java, Go and Node.js clients, the browser, S3, and the longer cases.\n"
@@ -197,7 +204,7 @@ def usage_problem(flags: frozenset[str], arguments: list[str], *, is_slow: bool)
         return "--all and --slow include the extended tests; leave out --extended"
     if "--changed" in flags and chosen_paths(arguments):
         return "--changed chooses the paths itself"
-    for argument in arguments:
+    for argument in without_values(arguments):
         if argument.startswith("tests/") and not chosen_paths([argument]):
             return f"there is no {argument}"  # pytest would say so only after all toolchains are built
     return None
@@ -223,9 +230,13 @@ def run_pytest(arguments: list[str], workers: int, *, is_portable: bool) -> int:
     return subprocess.run([*command, *arguments], check=False).returncode
 
 
+def without_values(arguments: list[str]) -> list[str]:
+    return [one for before, one in pairwise(["", *arguments]) if before not in OPTIONS_WITH_VALUES]
+
+
 def chosen_paths(arguments: list[str]) -> list[Path]:
     """Return the files and folders that the user chose. Their tests run in this order, in one process."""
-    paths = (Path(argument.partition("::")[0]) for argument in arguments if argument)
+    paths = (Path(argument.partition("::")[0]) for argument in without_values(arguments) if argument)
     return [path.resolve() for path in paths if os.path.exists(path)]
 
 

@@ -30,3 +30,8 @@ def test_the_whole_suite_gets_every_toolchain():
 def test_toolchains_name_existing_test_paths_and_need_exactly_the_listed_debian_packages():
     assert [user for one in run.TOOLCHAINS for user in one.users if not (TESTS / user).exists()] == []
     assert {name for one in run.TOOLCHAINS for name in one.needs} == run.DEBIAN_PACKAGES.keys()
+
+
+@pytest.mark.parametrize("option", ["-k", "--ignore", "--basetemp"])
+def test_the_value_of_an_option_chooses_no_path(option):
+    assert run.chosen_paths([option, str(TESTS)]) == []
