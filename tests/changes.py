@@ -18,21 +18,35 @@ _HAS_SLOW_TESTS = re.compile(r"\b(slow|exhaustive|efforts?|SIZES)\b")
 _SETTINGS = ("pyproject.toml", "constraints.txt", "setup.py")
 
 
+class NoCheckoutError(Exception):
+    """Git is missing, or cannot compare the folder with a commit."""
+
+
+def _imports(path: Path, dotted: str) -> bool:
+    try:
+        return any(f"{one}.".startswith(f"{dotted}.") for one in outline(path).imports)
+    except (SyntaxError, ValueError):
+        return True  # so that pytest reports the error
+
+
 class Checkout:
     def __init__(self, root: Path, rules: Sequence[Rule] = ()) -> None:
         self._rules = rules
         self._root, self._tests, self._package = root, root / "tests", root / "src" / "barnabas"
         files = self._git("ls-files", "--cached", "--others", "--exclude-standard", "*.py")
-        self._texts = {path: path.read_text() for path in files if path.exists()}
+        self._texts = {path: path.read_text(errors="replace") for path in files if path.exists()}
 
     def _git(self, command: str, *arguments: str) -> list[Path]:
-        names = subprocess.check_output(["git", command, "-z", *arguments], cwd=self._root, text=True)
+        try:
+            names = subprocess.check_output(["git", command, "-z", *arguments], cwd=self._root, text=True)
+        except (OSError, subprocess.CalledProcessError) as error:
+            raise NoCheckoutError("--changed needs git and a clone with a commit") from error
         return [self._root / name for name in names.split("\0") if name]
 
     def uncommitted(self) -> list[Path]:
         """Return the changed, new and deleted files, staged or not."""
         new = self._git("ls-files", "--others", "--exclude-standard")
-        return self._git("diff", "--name-only", "--no-renames", "HEAD") + new
+        return self._git("diff", "--name-only", "--no-renames", "HEAD", "--") + new
 
     def tests_for(self, changed: Path) -> set[Path]:
         if changed.name == "conftest.py":
@@ -122,6 +136,6 @@ class Checkout:
         found = set()
         for path, text in self._texts.items():
             may_import = dotted in text or (f"from {package} import" in text and name in text)
-            if may_import and any(f"{one}.".startswith(f"{dotted}.") for one in outline(path).imports):
+            if may_import and _imports(path, dotted):
                 found.add(path)
         return found

@@ -24,7 +24,7 @@ import pytest
 from harness import console, toolchain
 from harness.rules import load_rules
 from tests.areas import AREAS, area_of
-from tests.changes import Checkout
+from tests.changes import Checkout, NoCheckoutError
 
 WORKERS = 4
 """For CI's two cores: tests spend almost half of their time waiting for clients, JVMs and timeouts."""
@@ -177,7 +177,11 @@ def main(arguments: list[str]) -> int:
     workers = 0 if chosen else SLOW_WORKERS if is_slow else WORKERS
     left_out = [] if chosen or is_slow else [LEFT_OUT_SLOW]
     if "--changed" in flags:
-        chosen, areas = affected(Checkout(toolchain.TESTS.parent, load_rules()))
+        try:
+            chosen, areas = affected(Checkout(toolchain.TESTS.parent, load_rules()))
+        except NoCheckoutError as error:
+            print(f"tests: {error}", file=sys.stderr)
+            return pytest.ExitCode.USAGE_ERROR
         print(f"tests: the uncommitted change affects {len(chosen)} test files", flush=True)
         if not chosen:
             return 0

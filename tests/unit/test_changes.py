@@ -92,3 +92,16 @@ def test_a_chosen_file_never_becomes_the_value_of_an_option(root, monkeypatch):
     with mock.patch.object(run, "run_pytest") as run_pytest:
         run.main(["--changed", "--debug"])
     assert run_pytest.call_args.args[0] == ["--tier=quick", str(root / "tests/test_new.py"), "--debug"]
+
+
+@pytest.mark.parametrize("rest", [b"def (", b"\xff"])
+def test_an_importer_that_cannot_be_parsed_is_chosen(root, rest):
+    broken = root / "tests/test_broken.py"
+    broken.write_bytes(b"import harness.wire\n" + rest)
+    assert broken in Checkout(root).tests_for(root / "harness/wire.py")
+
+
+def test_a_missing_git_is_a_usage_error(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert run.main(["--changed"]) == pytest.ExitCode.USAGE_ERROR
+    assert "needs git" in capsys.readouterr().err
