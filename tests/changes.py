@@ -106,7 +106,8 @@ class Checkout:
         while level and not self._only_tests(level):
             level = {importer for path in level for importer in self._importers(path)} - seen
             seen |= level
-        return self._only_tests(level)
+        suites = {path.parent for path in seen if path.name == "conftest.py"} - {self._tests}
+        return self._only_tests(level).union(*map(self._tests_below, suites))
 
     def _tests_reaching(self, paths: set[Path]) -> set[Path]:
         seen, pending = set(paths), list(paths)

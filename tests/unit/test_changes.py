@@ -105,3 +105,9 @@ def test_a_missing_git_is_a_usage_error(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("PATH", str(tmp_path))
     assert run.main(["--changed"]) == pytest.ExitCode.USAGE_ERROR
     assert "needs git" in capsys.readouterr().err
+
+
+def test_a_source_that_a_conftest_imports_chooses_its_suite(root):
+    (root / "tests/server/conftest.py").write_text("from barnabas.base import ids")
+    found = Checkout(root).tests_for(root / "src/barnabas/base/ids.py")
+    assert root / "tests/server/test_indirect.py" in found
