@@ -268,7 +268,7 @@ def test_the_command_defaults_to_the_broker_of_the_users_data_directory(
     ("line", "status", "words"),
     [
         ((TOPIC, "0", "1", "-b", "127.0.0.1:1"), 1, "--data-dir DIR explains from the files"),
-        ((TOPIC, "0", "1", "--data-dir", "/proc"), 1, "has no metadata log"),
+        ((TOPIC, "0", "1", "--data-dir", "/usr"), 1, "has no metadata log"),
         ((TOPIC, "0", "1", "--data-dir", "/nowhere/at/all"), 1, "is not a directory"),
         ((TOPIC, "0", "1", "--data-dir", "x", "-b", "localhost"), 2, "give one of them"),
         ((TOPIC, "0", "1", "--config", "x"), 2, "--config requires --data-dir"),

@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import socket
+import sys
 import time
 import urllib.error
 import urllib.request
@@ -19,6 +20,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from barnabas import native
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages
+from barnabas.system import local_socket
+from barnabas.system.file_calls import reachable
 from harness.broker import BarnabasBroker
 from harness.kafka import free_ports
 from harness.waiting import wait_until
@@ -233,8 +236,7 @@ def test_malformed_http_does_not_affect_other_clients(served, sent):
 def test_malformed_bytes_on_the_local_socket_do_not_affect_the_broker(served, sent):
     path = socket_path(str(served.broker.data_dir))
     with socket.socket(socket.AF_UNIX) as peer:
-        peer.settimeout(DEADLINE_S)
-        peer.connect(path)
+        local_socket.connect(peer, path, DEADLINE_S)
         peer.sendall(sent)
         assert peer.recv(100) == b"", "the connection is closed"
     assert ask(path, "health")["ready"]
@@ -257,14 +259,15 @@ def test_the_local_socket_is_owner_only_and_removed_at_shutdown(tmp_path):
         ask(path, "health")
 
 
+@pytest.mark.skipif(sys.platform == "darwin", reason="a full backlog refuses the connection there")
 def test_a_local_client_waits_while_the_sockets_backlog_is_full(served):
     path = socket_path(str(served.broker.data_dir))
     with contextlib.ExitStack() as crowd:
-        with contextlib.suppress(BlockingIOError):
+        with contextlib.suppress(BlockingIOError), reachable(path) as short:
             while True:
                 peer = crowd.enter_context(socket.socket(socket.AF_UNIX))
                 peer.setblocking(False)
-                peer.connect(path)
+                peer.connect(short)
         with pytest.raises(NoBrokerError, match="no response within"):
             ask(path, "health", timeout_s=0.1)
         with ThreadPoolExecutor(1) as other:
