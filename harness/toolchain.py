@@ -83,7 +83,7 @@ def cache_dir() -> Path:
 
 
 @contextlib.contextmanager
-def _locked(name: str) -> Iterator[None]:
+def locked(name: str) -> Iterator[None]:
     with (cache_dir() / f"{name}.lock").open("w") as file:
         fcntl.flock(file, fcntl.LOCK_EX)
         yield
@@ -137,7 +137,7 @@ def _jars(name: str, pom: Path) -> Path:
     target = cache_dir() / f"{name}-{stamp}"
     if target.is_dir():
         return target
-    with _locked(name):
+    with locked("maven"):  # Maven 3.8 does not lock its local repository
         if target.is_dir():
             return target
         maven = shutil.which("mvn")
@@ -185,7 +185,7 @@ def compiled_java(folder: Path, classpath: Callable[[], str] = kafka_classpath) 
     target = cache_dir() / f"java-classes-{folder.name}-{digest.hexdigest()[:12]}"
     if target.is_dir():
         return target
-    with _locked("java-classes"):
+    with locked("java-classes"):
         if target.is_dir():
             return target
         javac = shutil.which("javac")
@@ -242,7 +242,7 @@ def built_go(folder: Path) -> Path:
     target = cache_dir() / f"go-{folder.name}-{digest}"
     if target.exists():
         return target
-    with _locked("go-build"):
+    with locked("go-build"):
         if target.exists():
             return target
         go = shutil.which("go") or shutil.which("go", path="/usr/local/go/bin")
@@ -280,7 +280,7 @@ def conda_program(package: str, program: str, folder: Path | None = None) -> Pat
     """
     name = f"conda-{package}".replace("=", "-")  # `env` takes such a path for a variable
     target = (folder or cache_dir()) / name
-    with _locked(target.name):
+    with locked(target.name):
         if not (target / "installed").exists():
             if shutil.which("micromamba") is None:
                 raise ToolchainMissingError(f"there is no micromamba to install {package} from conda-forge")
@@ -302,7 +302,7 @@ def promtool() -> str:
     """Return promtool, which conda-forge lacks. Debian's package is only unpacked, so it starts no server."""
     target = cache_dir() / "debian-promtool"
     search = os.pathsep.join([os.environ["PATH"], f"{target}/usr/bin"])
-    with _locked(target.name):
+    with locked(target.name):
         if not shutil.which("promtool", path=search) and shutil.which("apt-get"):
             target.mkdir(exist_ok=True)
             script = "(apt-get download promtool || apt-get download prometheus) && dpkg -x prom*.deb ."
@@ -339,7 +339,7 @@ def installed_node(folder: Path, name: str) -> Path:
     content = b"\0".join([build, *(source.read_bytes() for source in programs)])
     target = cache_dir() / f"node-{name}-{hashlib.sha256(content).hexdigest()[:12]}"
     packages = cache_dir() / f"node-{name}-packages-{hashlib.sha256(build).hexdigest()[:12]}"
-    with _locked(f"node-{name}"):
+    with locked(f"node-{name}"):
         if not packages.is_dir():
             _npm_install(package, packages)
         if not target.is_dir():
@@ -407,7 +407,7 @@ def built_librdkafka_tests(node_folder: Path) -> Path:
     ]
     digest = hashlib.sha256(f"{sources}{configure}".encode()).hexdigest()[:12]
     target = cache_dir() / f"librdkafka-tests-{digest}"
-    with _locked("librdkafka-tests"):
+    with locked("librdkafka-tests"):
         if target.is_dir():
             return target / "tests"
         partial = target.with_suffix(".partial")
@@ -446,7 +446,7 @@ def _build(command: list[str], folder: Path) -> None:
 def installed_python(*requirements: str) -> Path:
     """Install `requirements` once and return their folder for PYTHONPATH. Raises ToolchainMissingError."""
     target = cache_dir() / "-".join(("python", *requirements))
-    with _locked("python-packages"):
+    with locked("python-packages"):
         if not target.is_dir():
             partial = target.with_suffix(".partial")
             shutil.rmtree(partial, ignore_errors=True)
@@ -461,7 +461,7 @@ def kafka_python_sources() -> Path:
     """Return the unpacked sdist of the installed kafka-python version. Raises ToolchainMissingError."""
     version = importlib.metadata.version("kafka-python")
     target = cache_dir() / f"kafka-python-{version}"
-    with _locked("kafka-python"):
+    with locked("kafka-python"):
         if target.is_dir():
             return target
         partial = target.with_suffix(".partial")

@@ -251,7 +251,9 @@ def toolchains_for(chosen: list[Path]) -> list[Toolchain]:
 def prepare(toolchains: list[Toolchain]) -> None:
     """Install and build the toolchains side by side, and say what is missing."""
     needs = {name for one in toolchains for name in one.needs}
-    install(sorted(DEBIAN_PACKAGES[name] for name in needs if not _is_present(name)))
+    if needs:
+        with toolchain.locked("apt"):  # a program that another run is installing exists before it works
+            install(sorted(DEBIAN_PACKAGES[name] for name in needs if not _is_present(name)))
     with ThreadPoolExecutor(len(TOOLCHAINS)) as pool:
         list(pool.map(lambda one: _get_ready(one.name, one.prepare), toolchains))
 
