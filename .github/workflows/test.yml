@@ -21,7 +21,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # some tests run earlier releases
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
