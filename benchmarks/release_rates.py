@@ -1,9 +1,10 @@
-"""Fetch and commit rates over sockets, with this checkout and with an installed release. Linux only.
+"""Fetch, commit and produce rates over sockets, with this checkout and with an installed release.
 
     python -m benchmarks.release_rates OTHER_VENV/bin/barnabas [--rounds 25]
 
 The two brokers take short turns, so that a change in the machine's speed hits both. Each ratio is the median
 of the rounds. The rate per second of the broker's CPU time leaves out the cost of this client.
+Linux only.
 """
 
 import argparse
@@ -17,7 +18,7 @@ from pathlib import Path
 from barnabas.protocol import messages as m
 from benchmarks.micro.hot_path import Commit
 from benchmarks.tables import table
-from benchmarks.traffic import VERSIONS, Fetch, checked
+from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
 from harness.broker import BarnabasBroker
 from harness.flood import cpu_s
 from harness.waiting import wait_until
@@ -29,6 +30,8 @@ CASES = {
     "Fetch, 12 partitions": Fetch(12),
     "OffsetCommit, 1 partition": Commit(1),
     "OffsetCommit, 12 partitions": Commit(12),
+    "Produce, 1 partition": Produce(1, 1),  # last, because they add to what is fetched
+    "Produce, 12 partitions": Produce(12, 1),
 }
 CONNECTIONS = 16
 TURN_S = 0.4
@@ -53,7 +56,7 @@ class Side(ExitStack):
         sockets = [self.enter_context(socket.create_connection(address)) for _ in range(CONNECTIONS)]
         self._readers = {connection: self.enter_context(connection.makefile("rb")) for connection in sockets}
 
-    def turn(self, shape: Fetch | Commit) -> tuple[float, float]:
+    def turn(self, shape: Fetch | Commit | Produce) -> tuple[float, float]:
         """Return the requests per second, and per second of the broker's CPU time."""
         request = shape.request(self._topic_id)
         checked(self._wire.ask(request, VERSIONS[request.api_key]))
