@@ -6,6 +6,8 @@ from barnabas.sim.disk import MemoryDisk
 class CaseInsensitiveDisk(MemoryDisk):
     def _spelled(self, path):
         """Return the path with each existing name as it was created."""
+        if super()._find(path) is not None:
+            return path
         found = ""
         for name in filter(None, path.split("/")):
             names = getattr(super()._find(found or "/"), "entries", ())
@@ -13,7 +15,8 @@ class CaseInsensitiveDisk(MemoryDisk):
         return found or "/"
 
     def _find(self, path):
-        return super()._find(self._spelled(path))
+        node = super()._find(path)
+        return super()._find(self._spelled(path)) if node is None else node
 
     def make_dirs(self, path):
         super().make_dirs(self._spelled(path))

@@ -5,6 +5,7 @@ Wine enforces few of them. `./dev test --windows-disk` runs the tests on this in
 
 import errno
 import re
+from functools import lru_cache
 
 from barnabas.sim.disk import MemoryFile
 from barnabas.system.windows_disk import WindowsDisk
@@ -32,7 +33,9 @@ class WindowsRules:
     def __init__(self, files):
         self.files, self.handles = files, set()
 
-    def _checked(self, path, *, chars_max=PATH_CHARS_MAX):
+    @staticmethod
+    @lru_cache(maxsize=4096)
+    def _checked(path, *, chars_max=PATH_CHARS_MAX):
         is_extended = path.startswith(EXTENDED)
         names = [
             name
