@@ -32,6 +32,7 @@ def cluster(request, tmp_path_factory):
         yield running
 
 
+@pytest.mark.extended
 def test_a_follower_describes_the_producers_of_its_replica(cluster):
     make = m.DescribeProducersRequestTopicRequest
     request = m.DescribeProducersRequest(

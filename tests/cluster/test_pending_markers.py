@@ -50,6 +50,7 @@ def write_abort_marker(wire, producer_id, epoch):
     assert result.topics[0].partitions[0].error_code == E.NONE
 
 
+@pytest.mark.extended
 def test_transaction_requests_get_kafkas_error_codes_while_a_marker_is_pending(tmp_path, kind):
     with Cluster(tmp_path, [kind, BARNABAS]) as cluster, Wire(cluster.brokers[1].port, 60) as wire:
         cluster.create_topic(TRANSACTION_TOPIC, [[1]] * 3, cleanup_policy="compact")

@@ -8,6 +8,7 @@ from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
 from harness.wire import Wire
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [BARNABAS, pytest.param(KAFKA, marks=[pytest.mark.slow, pytest.mark.java])])
 def test_metadata_names_no_leader_without_the_listener_and_in_version_0_no_unreachable_replica(
     tmp_path, kind

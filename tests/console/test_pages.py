@@ -65,7 +65,7 @@ def pages(get, path):
         path = html.unescape("".join(re.findall(r'rel="next" href="(.*?)"', text)))
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("query", "numbers"),
     [

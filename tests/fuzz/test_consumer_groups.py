@@ -38,6 +38,7 @@ def test_any_bytes_decode_as_a_subscription_or_assignment_or_raise_decode_error(
             read(data)
 
 
+@pytest.mark.extended
 @settings(max_examples=100, deadline=None)
 @given(st.dictionaries(st.text(max_size=5), st.lists(st.integers(0, 99), min_size=1)), st.integers(0, 3))
 def test_assignments_are_read_as_they_were_written(partitions: dict[str, list[int]], version: int) -> None:

@@ -19,6 +19,7 @@ def extension():
     return native.extension or toolchain.unavailable(native.fallback_notice)
 
 
+@pytest.mark.extended
 def test_f2_p2_the_c_extension_and_python_give_the_same_results_and_errors_on_fuzzed_input(extension):
     assert 0.2 < compare(4000, seed=0) < 0.8
 

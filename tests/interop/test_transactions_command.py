@@ -101,7 +101,7 @@ def test_explain_calls_only_the_unknown_transaction_hanging(broker: BarnabasBrok
     assert explained("1").endswith("a hanging transaction")
 
 
-@pytest.mark.quick
+@pytest.mark.extended
 def test_transactions_are_listed_and_described(run: Run, ongoing: str, topic: str) -> None:
     listed = {one["id"]: one for one in found(run, "list")}
     assert listed[ongoing]["state"] == "Ongoing"

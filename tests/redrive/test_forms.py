@@ -31,6 +31,7 @@ def test_a_repeated_form_acts_once_and_a_fresh_or_changed_one_acts_again(kafka, 
     assert [record.value for record in kafka.records(name)] == [b"v", b"changed", b"v"] * 2
 
 
+@pytest.mark.extended
 def test_the_produce_form_encodes_with_the_topics_schema_by_default(kafka, topic):
     name, get = topic(), Visitor(kafka.console_url)
     kafka.schemas.register(

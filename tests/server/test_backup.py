@@ -31,6 +31,7 @@ def run(block, data_dir):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.extended
 def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_path):
     def append(wire, batches, local_start):
         assert {wire.produce("t", batch).error_code for batch in batches} == {0}

@@ -67,6 +67,7 @@ def data(value):
     return {"$base64": base64.b64encode(value).decode()}
 
 
+@pytest.mark.extended
 def test_every_public_member_of_the_python_api_works_and_is_documented(server):
     def call(method, **params):
         called.add(method)

@@ -348,6 +348,7 @@ def test_an_envelope_runs_a_valid_forwarded_request_and_rejects_malformed_ones(c
     )
 
 
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("seed", range(10))
 def test_a_cleanly_elected_leader_has_every_committed_record(cluster, seed):
     rng, complete = random.Random(seed), {1, 2, 3}

@@ -165,6 +165,7 @@ def test_the_decompressed_size_limit_holds_for_every_readable_framing() -> None:
             decompress(framing.codec, framing.stored, decompressed_bytes_max=len(SECTION) - 1)
 
 
+@pytest.mark.quick(cases=2)
 @given(data=st.data())
 @settings(max_examples=150, deadline=None)
 @pytest.mark.parametrize("codec", COMPRESSED)

@@ -142,6 +142,7 @@ def test_the_fast_fetch_request_decoder_matches_the_generated_one(version: int) 
     check()
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("version", sorted(fetch_codec.PLAIN_RESPONSE_VERSIONS))
 def test_the_fast_one_partition_fetch_response_encoder_matches_the_generated_one(version: int) -> None:
     @examples
@@ -196,6 +197,7 @@ def test_the_fast_empty_fetch_response_encoder_matches_the_generated_one(
     assert by_hand == messages.FetchResponse(session_id=session_id).encode_parts(version, b"prefix")
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("version", [8, 9, 12, 13])
 def test_the_fast_produce_request_decoder_matches_the_generated_one(version: int) -> None:
     @examples

@@ -70,7 +70,7 @@ def test_any_flipped_bit_is_restored_without_another_copy(seed, is_open):
     assert without_epochs(content(machine)) == without_epochs(sound)
 
 
-@pytest.mark.quick(cases=52)
+@pytest.mark.quick(cases=17)
 @pytest.mark.parametrize("seed", range(150))
 def test_a_corrupt_copy_makes_no_sound_batch_wrong_and_a_sound_one_repairs_all(seed):
     machine, manager, _ = filled(Random(seed))

@@ -53,7 +53,7 @@ def test_what_windows_refuses_works_and_an_open_file_keeps_its_content(change):
     assert [name for name in disk.files.list_dir("/") if name != "d"] == []
 
 
-@pytest.mark.quick(cases=9)
+@pytest.mark.quick(cases=3)
 @pytest.mark.parametrize("seed", range(30))
 def test_any_sequence_of_changes_gives_the_results_of_a_posix_disk(seed):
     def play(disk):

@@ -158,7 +158,7 @@ def test_offsets_that_overlap_the_next_segment_are_corrupt() -> None:
     assert_failed(log, before, log.cleaning().run(), FailureKind.CORRUPT)
 
 
-@pytest.mark.quick(cases=42)
+@pytest.mark.quick(cases=14)
 @pytest.mark.parametrize("seed", range(60))
 def test_cleaning_a_log_with_flipped_bits_fails_or_keeps_the_correct_keys_and_values(seed: int) -> None:
     """The cleaning fails or retains the same keys and values; the CRC omits offset and leader epoch."""
@@ -186,6 +186,7 @@ def with_right_crc(batch: bytearray) -> bytes:
     return bytes(batch)
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("codec", list(Codec))
 def test_garbage_with_a_valid_checksum_is_cleaned_or_reported_as_corrupt(codec: Codec) -> None:
     random = Random(codec)
