@@ -13,7 +13,7 @@ from tools.release.strip import strip_debug
 from tools.release.targets import BUNDLE_SYSTEM_MIN, Target, this_platform
 from tools.release.workspace import CONSTRAINTS, HERE, ROOT, cached, run, run_module
 
-EXTRAS = ("oauth", "pkcs12", "registry", "testing", "web")
+EXTRAS = ("databases", "oauth", "pkcs12", "registry", "testing", "web")
 
 _STDLIB = f"lib/python{conda.BUNDLED_PYTHON}"
 

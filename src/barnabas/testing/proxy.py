@@ -1,7 +1,7 @@
-"""A TCP proxy between a service and its database or another server. It parses no protocol.
+"""A TCP proxy between a service and its database or another server. Its faults need no protocol.
 
 A call is bytes from the client followed by bytes from the server. The proxy runs on threads of the test's
-process, so it outlasts the restarts of a broker.
+process, so it outlasts the restarts of a broker. It copies the traffic to `Proxy.requests`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import threading
 from contextlib import suppress
 from typing import Final
 
+from barnabas.testing._outcome.http import Exchanges, Requests
 from barnabas.testing.calls import Call, Calls
 from barnabas.testing.node_settings import HOST
 
@@ -28,6 +29,7 @@ _CONNECTIONS_MAX: Final = 500
 
 _CHUNK_BYTES: Final = 64 * 1024
 _CONNECT_TIMEOUT_S: Final = 10
+_LAST_RESPONSE_TIMEOUT_S: Final = 5
 
 
 def split_address(address: str) -> tuple[str, str, int, str]:
@@ -54,7 +56,10 @@ def _shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
 class _Relay:
     """One connection, with a thread for each direction."""
 
-    def __init__(self, client: socket.socket, server: socket.socket, target: str, calls: Calls) -> None:
+    def __init__(
+        self, client: socket.socket, server: socket.socket, target: str, calls: Calls, requests: Requests
+    ) -> None:
+        self._exchanges = Exchanges(requests)
         self._client, self._server, self._target, self._calls = client, server, target, calls
         self._lock = threading.Lock()
         self._call: Call | None = None
@@ -87,6 +92,7 @@ class _Relay:
                         self._cut()
                         return
                     self._call = previous = call
+                self._exchanges.from_client(data)
                 self._server.sendall(data)
             _shut_down(self._server, socket.SHUT_WR)
         except OSError:  # the server's last response may still be on its way to the client
@@ -95,17 +101,27 @@ class _Relay:
     def _forward_responses(self) -> None:
         try:
             while data := self._server.recv(_CHUNK_BYTES):
+                self._exchanges.from_server(data)
                 with self._lock:
                     call, self._call = self._call, None
                 if call:
                     self._calls.end(call.id, has_succeeded=True)
                     if call.outcome == "drop_response":
-                        self._cut()
+                        self._drop_responses()
                         return
                 self._client.sendall(data)
             _shut_down(self._client, socket.SHUT_WR)
         except OSError:
-            self._cut()
+            self._drop_responses()
+
+    def _drop_responses(self) -> None:
+        """Cut the client off, but learn the status of the HTTP requests that the server already has."""
+        _shut_down(self._client)
+        with suppress(OSError):
+            self._server.settimeout(_LAST_RESPONSE_TIMEOUT_S)
+            while self._exchanges.awaits_response and (data := self._server.recv(_CHUNK_BYTES)):
+                self._exchanges.from_server(data)
+        _shut_down(self._server)
 
 
 class Proxy:
@@ -113,6 +129,7 @@ class Proxy:
 
     Attributes:
         address: the given one, with the proxy's host and port.
+        requests: the HTTP requests that succeeded while the calls were recorded.
     """
 
     def __init__(self, address: str, name: str, calls: Calls) -> None:
@@ -120,6 +137,7 @@ class Proxy:
         if not name:
             raise ValueError("name must not be empty")
         self._upstream, self._name, self._calls = (host, port), name, calls
+        self.requests = Requests(lambda: calls.is_recording, is_http=before.lower().startswith("http://"))
         self._listener = socket.create_server((HOST, 0))
         self._listener.settimeout(0.5)  # only on Linux does a shutdown wake `accept`
         self._slots = threading.Semaphore(_CONNECTIONS_MAX)
@@ -156,7 +174,7 @@ class Proxy:
                 self._sockets.update((client, server))
                 try:
                     if not self._closed.is_set():
-                        _Relay(client, server, self._name, self._calls).run()
+                        _Relay(client, server, self._name, self._calls, self.requests).run()
                 finally:
                     self._sockets.difference_update((client, server))
         except (OSError, UnicodeError):  # the second is for a host name that is not valid

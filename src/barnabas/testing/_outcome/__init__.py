@@ -1,0 +1,1 @@
+"""Reads what a service left behind outside Kafka, as tables of rows."""
