@@ -62,7 +62,7 @@ def _read_server(module: str, login: Login) -> Tables:
                 _shut_down(spare)
     except Exception as error:  # a driver may raise anything at a response that it does not expect
         reason = str(error) or type(error).__name__
-    if now_s() >= deadline_s:
+    if now_s() >= deadline_s - 0.05:  # this clock is coarser than the timer's
         reason = f"it took more than {TIMEOUT_S} s; a table may be locked"
     for password in filter(None, (login.password, os.environ.get("PGPASSWORD"))):
         reason = re.sub(rf"(?<!\w){re.escape(password)}(?!\w)", "***", reason)
