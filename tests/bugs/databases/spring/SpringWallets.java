@@ -1,4 +1,5 @@
 import com.google.gson.Gson;
+import com.google.gson.JsonParseException;
 import com.zaxxer.hikari.HikariDataSource;
 import java.net.URI;
 import java.util.Map;
@@ -48,7 +49,11 @@ public class SpringWallets {
 
   @KafkaListener(topics = "payments", groupId = "accounts")
   void receive(String value) {
-    Payment payment = gson.fromJson(value, Payment.class);
+    Payment payment = decode(value);
+    if (payment == null) {
+      System.out.println("skipping a record that is not a payment");
+      return;
+    }
     transaction.executeWithoutResult(
         status -> {
           if (name.equals("no_inbox") || isNew(payment)) {
@@ -59,6 +64,14 @@ public class SpringWallets {
                 payment.amount());
           }
         });
+  }
+
+  Payment decode(String value) {
+    try {
+      return gson.fromJson(value, Payment.class);
+    } catch (JsonParseException error) {
+      return null;
+    }
   }
 
   boolean isNew(Payment payment) {
