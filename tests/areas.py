@@ -29,6 +29,7 @@ AREAS = {
     "twins": "bugs/test_no_false_alarms.py",
     "java_twins": "bugs/test_no_false_alarms_java.py",
     "databases": "bugs/databases",
+    "outcomes": "bugs/outcomes",
     "interop": "interop oracle",
     "librdkafka": "interop/test_librdkafka_suite.py",
     "streams": "interop/test_exactly_once_streams.py interop/test_stream_processing.py",

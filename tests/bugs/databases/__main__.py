@@ -8,27 +8,25 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from harness.postgres import running_postgres
-from tests.bugs.databases.services import BUGS, SERVICES, TWINS, command, run_test
-
-GROUPS = {"bugs": BUGS, "twins": TWINS}
+from tests.bugs.databases import services
 
 
-def explore(name, server_url, kinds, folder):
+def explore(collection, name, server_url, kinds, folder):
     """Explore one service, keep its output in its own folder, and return its line of the table."""
     directory = folder / name
     directory.mkdir(parents=True, exist_ok=True)
     variables = {}
     if histories := os.environ.get("BARNABAS_KEEP_HISTORIES"):
         variables["BARNABAS_KEEP_HISTORIES"] = str(Path(histories, name).resolve())
-    command(SERVICES[name][0])  # a first build does not count
+    collection.command(collection.SERVICES[name][0])  # a first build does not count
     began_s = time.monotonic()
     options = ["--kafka-explore", f"--kafka-explore-kinds={kinds}"]
-    found = run_test(name, directory, server_url, *options, **variables)
+    found = collection.run_test(name, directory, server_url, *options, **variables)
     took_s = time.monotonic() - began_s
     (directory / "output.txt").write_text(found.output)
     if found.code and not found.findings:
         return f"{name:<21}ERROR: see {directory / 'output.txt'}"
-    if name in BUGS:
+    if name in collection.BUGS:
         result = "found" if found.findings else "missed"
     else:
         result = "FALSE ALARM" if found.findings else "quiet"
@@ -36,20 +34,25 @@ def explore(name, server_url, kinds, folder):
     return f"{name:<21}{result:<12}{found.reruns:>3} reruns {took_s:>4.0f} s  {causes}"
 
 
-def main():
-    parser = argparse.ArgumentParser(prog="python -m tests.bugs.databases", description=__doc__)
-    parser.add_argument("names", nargs="+", choices=[*GROUPS, *SERVICES], metavar="NAME", help="%(choices)s")
+def main(collection):
+    """`collection` is the `services` module of a collection."""
+    groups = {"bugs": collection.BUGS, "twins": collection.TWINS}
+    parser = argparse.ArgumentParser(prog=f"python -m {collection.__package__}", description=__doc__)
+    parser.add_argument(
+        "names", nargs="+", choices=[*groups, *collection.SERVICES], metavar="NAME", help="%(choices)s"
+    )
     parser.add_argument("--jobs", type=int, default=6, help="how many at once (default: %(default)s)")
     parser.add_argument("--kinds", default="default", help="the kinds of faults")
     parser.add_argument("--output", type=Path, help="the folder for each service's output and report")
     options = parser.parse_args()
-    names = dict.fromkeys(name for chosen in options.names for name in GROUPS.get(chosen, [chosen]))
+    names = dict.fromkeys(name for chosen in options.names for name in groups.get(chosen, [chosen]))
     folder = options.output or Path(tempfile.mkdtemp(prefix="explored-"))
     print(f"The output is in {folder}.", flush=True)
     with running_postgres() as url, ThreadPoolExecutor(options.jobs) as pool:
-        for done in as_completed(pool.submit(explore, name, url, options.kinds, folder) for name in names):
+        runs = [pool.submit(explore, collection, name, url, options.kinds, folder) for name in names]
+        for done in as_completed(runs):
             print(done.result(), flush=True)
 
 
 if __name__ == "__main__":
-    main()
+    main(services)

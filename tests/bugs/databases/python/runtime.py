@@ -36,9 +36,13 @@ class Database:
         return self.transact(work)
 
 
-def subscribe(*topics, settings=None):
+def new_consumer(settings=None):
     config = {"group.id": "accounts", "auto.offset.reset": "earliest", "enable.auto.commit": False}
-    consumer = Consumer(BROKERS | config | (settings or {}))
+    return Consumer(BROKERS | config | (settings or {}))
+
+
+def subscribe(*topics, settings=None):
+    consumer = new_consumer(settings)
     consumer.subscribe(list(topics))
     return consumer
 

@@ -1,0 +1,219 @@
+"""The ordinary tests of the services. They set no fault, and every service passes its own.
+
+SERVICE_COMMAND is the service's command as JSON, and TEST_DATABASE_URL a database for these tests alone.
+"""
+
+import json
+import os
+import socket
+import sqlite3
+import subprocess
+import threading
+import time
+import uuid
+from contextlib import closing
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import psycopg2
+import pytest
+from confluent_kafka import Consumer, Producer
+
+pytestmark = pytest.mark.barnabas(
+    topics=["payments", "receipts", "billing-price-changelog", "alerts", "dead-letters"]
+)
+
+COMMAND = json.loads(os.environ["SERVICE_COMMAND"])
+DATABASE_URL = os.environ["TEST_DATABASE_URL"]
+TIMEOUT_S = 30
+BALANCES = {"north": 10, "south": 20, "west": 30}
+PAYMENTS = [{"id": f"pay-{amount}", "account": name, "amount": amount} for name, amount in BALANCES.items()]
+TABLES = {
+    "payments": "id text PRIMARY KEY, account text, amount int, attempts int DEFAULT 1,"
+    " updated_at timestamptz DEFAULT now()",
+    "wallets": "account text PRIMARY KEY, balance int",
+    "inbox": "id text PRIMARY KEY, body jsonb, is_done bool DEFAULT false",
+    "errors": "id serial, body text, reason text, failed_at timestamptz DEFAULT now()",
+    "bookings": "id serial PRIMARY KEY, payment text",
+    "entries": "booking int REFERENCES bookings, amount int",
+}
+
+
+@pytest.fixture
+def shared_sql():
+    """A database with the rows of earlier tests."""
+    with closing(psycopg2.connect(DATABASE_URL)) as connection, connection.cursor() as cursor:
+        connection.autocommit = True
+
+        def execute(statement, *values):
+            cursor.execute(statement, values)
+            return cursor.fetchall() if cursor.description else None
+
+        for table, columns in TABLES.items():
+            execute(f"CREATE TABLE IF NOT EXISTS {table} ({columns})")
+        yield execute
+
+
+@pytest.fixture
+def sql(shared_sql):
+    shared_sql(f"TRUNCATE {', '.join(TABLES)}")
+    return shared_sql
+
+
+class Api(BaseHTTPRequestHandler):
+    def do_POST(self):
+        for charge in json.loads(self.rfile.read(int(self.headers["Content-Length"]))):
+            self.server.charges[charge["key"]] = charge["amount"]
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def api():
+    with ThreadingHTTPServer(("127.0.0.1", 0), Api) as server:
+        server.charges = {}
+        threading.Thread(target=server.serve_forever, args=(0.1,)).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture
+def redis_url(tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    command = [os.environ["REDIS_SERVER"], "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE) as server:
+        assert any(b"Ready to accept" in line for line in server.stdout)
+        yield f"redis://127.0.0.1:{port}"
+        server.kill()
+
+
+def start_with_database(kafka, folder):
+    kafka.service(COMMAND, env={"DATABASE_URL": kafka.proxy(DATABASE_URL)}, cwd=folder)
+
+
+def pay(kafka, payments=PAYMENTS):
+    for payment in payments:
+        kafka.produce("payments", json.dumps(payment), key=payment["id"])
+
+
+def when_complete(read):
+    """Return what `read` returns once it has an entry for each payment, or at the timeout."""
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while len(found := read()) < len(PAYMENTS) and time.monotonic() < deadline_s:
+        time.sleep(0.1)
+    return found
+
+
+def paid(kafka, topic):
+    return when_complete(lambda: {json.loads(record.value)["paid"] for record in kafka.records(topic)})
+
+
+def test_stores(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    pay(kafka_broker)
+    assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES
+
+
+def test_ignores_an_empty_payment(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    pay(kafka_broker, [*PAYMENTS, {"id": "pay-0", "account": "east", "amount": 0}])
+    assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES
+
+
+def test_stores_new_ids(shared_sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    pay(kafka_broker, payments := [payment | {"id": str(uuid.uuid4())} for payment in PAYMENTS])
+    query = (
+        "SELECT account, amount FROM payments WHERE id = ANY (%s)",
+        [payment["id"] for payment in payments],
+    )
+    assert when_complete(lambda: dict(shared_sql(*query))) == BALANCES
+
+
+def test_credits(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    pay(kafka_broker)
+    assert when_complete(lambda: dict(sql("SELECT account, balance FROM wallets"))) == BALANCES
+
+
+def test_sends_receipts(kafka_broker):
+    kafka_broker.service(COMMAND)
+    pay(kafka_broker)
+    assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
+def test_sends_receipts_with_a_database(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    pay(kafka_broker)
+    assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
+def test_sends_prices(kafka_broker):
+    kafka_broker.service(COMMAND)
+    pay(kafka_broker)
+    assert paid(kafka_broker, "billing-price-changelog") == {10, 20, 30}
+
+
+def test_charges(api, kafka_broker):
+    url = f"http://127.0.0.1:{api.server_port}/charges"
+    kafka_broker.service(COMMAND, env={"API_URL": kafka_broker.proxy(url)})
+    pay(kafka_broker)
+    when_complete(lambda: set(api.charges.values()))
+    assert sorted(api.charges.values()) == [10, 20, 30]
+
+
+def test_credits_in_redis(redis_url, kafka_broker):
+    import redis
+
+    client = redis.Redis.from_url(redis_url, decode_responses=True)
+
+    def wallets():
+        return [{"account": name, "balance": int(value)} for name, value in client.hgetall("wallets").items()]
+
+    kafka_broker.observe("wallets", wallets)
+    kafka_broker.service(COMMAND, env={"REDIS_URL": kafka_broker.proxy(redis_url)})
+    pay(kafka_broker)
+    assert {row["account"]: row["balance"] for row in when_complete(wallets)} == BALANCES
+
+
+def test_credits_in_sqlite(kafka_broker, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "wallets.db")) as connection:
+        connection.executescript(f"""
+            PRAGMA journal_mode = WAL;
+            CREATE TABLE wallets ({TABLES["wallets"]});
+            CREATE TABLE seen (id integer PRIMARY KEY, payment text UNIQUE);
+        """)
+        kafka_broker.observe("wallets", tmp_path / "wallets.db")
+        kafka_broker.service(COMMAND, cwd=tmp_path)
+        pay(kafka_broker)
+        assert when_complete(lambda: dict(connection.execute("SELECT * FROM wallets"))) == BALANCES
+
+
+def publish(producer, payment):
+    """The service `only_produces`: a library function that returns once its record is acknowledged."""
+    errors = []
+    while None not in errors:
+        producer.produce("payments", json.dumps(payment), on_delivery=lambda error, _: errors.append(error))
+        producer.flush()
+
+
+def test_publishes(kafka_broker):
+    brokers = {"bootstrap.servers": kafka_broker.bootstrap_servers}
+    producer = Producer(brokers | {"enable.idempotence": True})
+    group = {
+        "group.id": f"test-{uuid.uuid4()}",
+        "auto.offset.reset": "earliest",
+        "auto.commit.interval.ms": 100,
+    }
+    with closing(Consumer(brokers | group)) as consumer:
+        consumer.subscribe(["payments"])
+        for payment in PAYMENTS:
+            publish(producer, payment)
+            deadline_s = time.monotonic() + TIMEOUT_S
+            while (
+                not (record := consumer.poll(0.1)) or record.error() or json.loads(record.value()) != payment
+            ):
+                assert time.monotonic() < deadline_s

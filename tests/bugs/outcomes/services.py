@@ -1,0 +1,101 @@
+"""Services whose right verdict depends on what they leave behind, or on whether they make progress.
+
+The collection measures exploration, so never change a service or its test to get a verdict.
+"""
+
+import functools
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from harness import toolchain
+from harness.postgres import create_database
+from tests.bugs.programs import Exploration
+from tests.support.user_commands import run_pytest
+
+FOLDER = Path(__file__).parent
+RUNTIME = FOLDER.parent / "databases/python"
+
+
+class Case(NamedTuple):
+    """A program, its test in ordinary.py, and a short exploration. A bug must get one of `causes` there."""
+
+    program: str
+    test: str
+    kinds: str
+    budget: int
+    causes: str = ""
+
+
+BUGS = {
+    "commits_first": Case("stores.py", "test_ignores_an_empty_payment", "calls", 3, "early_commit"),
+    "retries_statement": Case("stores.py", "test_credits", "calls", 10, "lost"),
+    "stores_first_100": Case("stores.py", "test_stores", "backlog", 2, "lost"),
+    "stale_lock": Case("stores.py", "test_stores", "crash", 1, "stuck"),
+    "repeats_batch": Case("stores.py", "test_credits", "calls", 8, "duplicates"),
+    "skips_one": Case("stores.py", "test_stores", "deploy", 3, "lost skipped"),
+    "seeks_to_end": Case("stores.py", "test_stores", "deploy", 3, "lost skipped"),
+    "drops_queue": Case("stores.py", "test_stores", "calls", 8, "lost early_commit"),
+    "requeues_poison": Case("stores.py", "test_stores", "poison_progress", 1, "stuck"),
+    "dies_at_poison": Case("stores.py", "test_stores", "poison_progress", 1, "stuck"),
+    "only_partition_0": Case("stores.py", "test_stores", "partitions_progress", 1, "stuck"),
+    "alerts_and_drops": Case("receipts.py", "test_sends_receipts", "refuse_output", 1, "lost"),
+    "stops_at_refusal": Case("receipts.py", "test_sends_receipts", "refuse_output", 1, "stuck"),
+    "assigns_and_commits": Case("receipts.py", "test_sends_prices", "hold_output", 2, "early_commit"),
+    "redis_again": Case("others.py", "test_credits_in_redis", "crash", 1, "duplicates"),
+    "sqlite_again": Case("others.py", "test_credits_in_sqlite", "crash", 1, "duplicates"),
+    "longer_repeat": Case("others.py", "test_charges", "calls", 6, "duplicates"),
+}
+
+TWINS = {
+    "audited": Case("stores.py", "test_stores", "crash,take_partitions", 2),
+    "filters": Case(
+        "stores.py", "test_ignores_an_empty_payment", "calls,poison_progress,partitions_progress", 5
+    ),
+    "random_ids": Case("stores.py", "test_stores_new_ids", "crash,deploy", 4),
+    "whole_batches": Case("stores.py", "test_stores", "backlog,calls", 4),
+    "serial_keys": Case("stores.py", "test_credits", "crash", 4),
+    "inbox_worker": Case("stores.py", "test_credits", "calls,crash", 5),
+    "second_group": Case("stores.py", "test_stores", "backlog,crash", 3),
+    "error_table": Case("receipts.py", "test_sends_receipts_with_a_database", "refuse_output", 1),
+    "wrapped_dead_letter": Case("receipts.py", "test_sends_receipts", "refuse_output", 1),
+    "redis_once": Case("others.py", "test_credits_in_redis", "calls,crash", 4),
+    "sqlite_once": Case("others.py", "test_credits_in_sqlite", "crash,deploy", 2),
+    "same_repeat": Case("others.py", "test_charges", "calls,crash", 4),
+    "idle_kafkajs": Case("node", "test_sends_receipts", "take_partitions,requests", 8),
+    "only_produces": Case("none", "test_publishes", "default", 6),
+}
+
+SERVICES = BUGS | TWINS | {"resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 1)}
+"""Waiting at a permanent refusal may be a design, so the last is neither a bug nor a twin."""
+
+
+@functools.cache
+def command(program):
+    if program == "none":
+        return []
+    if program == "node":
+        return ["node", str(toolchain.installed_node(FOLDER / "node", "kafkajs"))]
+    return [sys.executable, str(FOLDER / "python" / program)]
+
+
+def run_test(name, directory, server_url, *options, **variables):
+    """Run a service's ordinary test with options of pytest, in a new database."""
+    case = SERVICES[name]
+    if "redis" in case.test:
+        server = shutil.which("redis-server") or toolchain.conda_program("redis-server", "redis-server")
+        variables["REDIS_SERVER"] = str(server)
+    shutil.copy(FOLDER / "ordinary.py", directory / "test_payments.py")
+    done = run_pytest(
+        directory,
+        f"test_payments.py::{case.test}",
+        *options,
+        SERVICE_COMMAND=json.dumps([*command(case.program), name]),
+        TEST_DATABASE_URL=create_database(server_url),
+        PYTHONPATH=os.pathsep.join(filter(None, [str(RUNTIME), os.environ.get("PYTHONPATH")])),
+        **variables,
+    )
+    return Exploration(done.returncode, done.stdout)

@@ -1,0 +1,70 @@
+"""Exploration gives each service of this collection the verdict that its outcome calls for."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from harness.postgres import running_postgres
+from tests.bugs.outcomes.services import BUGS, SERVICES, TWINS, run_test
+
+pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
+
+
+@pytest.fixture(scope="session")
+def postgres():
+    with running_postgres() as url:
+        yield url
+
+
+@pytest.fixture
+def found(name, tmp_path, postgres):
+    """The short exploration of the service `name`."""
+    case, variables = SERVICES[name], {}
+    if histories := os.environ.get("BARNABAS_KEEP_HISTORIES"):
+        variables["BARNABAS_KEEP_HISTORIES"] = str(Path(histories, name).resolve())
+    options = (
+        "--kafka-explore",
+        f"--kafka-explore-kinds={case.kinds}",
+        f"--kafka-explore-budget={case.budget}",
+    )
+    exploration = run_test(name, tmp_path, postgres, *options, **variables)
+    (tmp_path / f"{name}.txt").write_text(exploration.output)
+    return exploration
+
+
+def each(names):
+    """Parametrize by service. Any worker can take any of them."""
+    cases = [pytest.param(name, marks=pytest.mark.xdist_group(f"outcomes-{name}")) for name in names]
+    return pytest.mark.parametrize("name", cases)
+
+
+@each(BUGS)
+def test_a_bug_is_found_by_its_kind_with_its_cause(name, found):
+    causes = {cause for _, cause in found.findings}
+    assert (found.code, bool(causes)) == (1, True), found.output
+    assert causes <= set(BUGS[name].causes.split()), found.output
+    if BUGS[name].kinds != "calls":
+        assert "a call fails" not in found.output, found.output
+
+
+@each(TWINS)
+def test_a_twin_is_judged_and_gets_no_finding(name, found):
+    assert (found.code, found.findings) == (0, []), found.output
+    if name == "only_produces":
+        assert "group=test-" not in found.output, found.output
+    if name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
+        assert ": safe" in found.output, found.output
+
+
+@each(["resends_for_ever"])
+def test_waiting_at_a_permanent_refusal_is_not_called_going_on(name, found):
+    assert "the service goes on" not in found.output.lower(), found.output
+    assert "lifted" in found.output, found.output
+
+
+@pytest.mark.exhaustive
+@each(TWINS)
+def test_a_whole_exploration_reports_nothing_about_a_twin(name, tmp_path, postgres):
+    found = run_test(name, tmp_path, postgres, "--kafka-explore")
+    assert (found.code, found.findings) == (0, []), found.output
