@@ -1,5 +1,6 @@
 """`barnabas run`: runs a command against a temporary broker."""
 
+import math
 import os
 import shlex
 import threading
@@ -20,16 +21,17 @@ from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import exiting_at_stop_signals, run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
 from barnabas.system.processes import split_command
+from barnabas.testing._outcome.commands import read_command
 from barnabas.testing.exploration import page, shared_trial
+from barnabas.testing.exploration._expectation import Expectation, repeated
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain
+from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, uncompared
 from barnabas.testing.exploration.findings import options as fault_options
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import KINDS, Scope, choose, parse_kinds
 from barnabas.testing.exploration.request_plan import by_api
 from barnabas.testing.exploration.roles import GivenRoles, parse_roles
 from barnabas.testing.exploration.search import IsCertain, assess_outcome, for_replay, search
-from barnabas.testing.exploration.settling import reaches_zero_lag
 from barnabas.testing.exploration.summary import Summary, totals
 from barnabas.testing.exploration.trial import Seen
 from barnabas.testing.exploration.watching import watcher
@@ -141,6 +143,14 @@ _CACHE_HINT = (
     help="Put a proxy before the database or HTTP server in this environment variable. With --service, only "
     "the service gets the proxy. May be repeated.",
 )
+@click.option(
+    "--observe",
+    "observers",
+    multiple=True,
+    metavar="COMMAND",
+    help="While exploring, run this command to read what the service left behind. It prints JSON, or one row "
+    "on each line. May be repeated.",
+)
 @click.option("--report", is_flag=True, help="If the command fails, show topics, lag, errors and fetches.")
 @click.option(
     "--explore",
@@ -216,6 +226,7 @@ def command(
     controller_overrides: tuple[tuple[str, str], ...] = (),
     services: tuple[str, ...] = (),
     proxies: tuple[str, ...] = (),
+    observers: tuple[str, ...] = (),
     explore: bool = False,
     explore_role: tuple[str, ...] = (),
     explore_budget: int = 50,
@@ -267,11 +278,14 @@ def command(
         raise click.UsageError(str(error)) from None
     is_judged = injected is not None and injected.needs_comparison
     runs = _Runs(make=make, options=options, wants_reports=report, wants_histories=explore or is_judged)
-    runs.services, runs.proxies = [_service_command(text) for text in services], proxies
+    runs.services, runs.proxies = [_words("--service", text) for text in services], proxies
+    runs.observers = [_words("--observe", text) for text in observers]
     if injected and is_judged:
         code = _replay(runs, arguments, injected, roles)
     else:
         code, seconds = runs.in_foreground(arguments, injected)
+        if injected and runs.is_hit:
+            print_notice(uncompared(has_failed=bool(code)))
         if explore and not code:
             limits = explore_budget, explore_timeout + 2 * seconds
             code = _explore(
@@ -301,13 +315,13 @@ def _check_combinations(given: Mapping[str, Any]) -> None:
             raise click.UsageError(f"--proxy {name}: {error}") from None
 
 
-def _service_command(text: str) -> list[str]:
+def _words(option: str, text: str) -> list[str]:
     try:
         words = split_command(text)
     except ValueError as error:
-        raise click.UsageError(f"--service: {error}") from None
+        raise click.UsageError(f"{option}: {error}") from None
     if not words:
-        raise click.UsageError("--service needs a command")
+        raise click.UsageError(f"{option} needs a command")
     return words
 
 
@@ -358,7 +372,9 @@ class _Runs:
     wants_histories: bool
     services: Sequence[Sequence[str]] = ()
     proxies: Sequence[str] = ()
-    waits_for_lag: bool = True
+    observers: Sequence[Sequence[str]] = ()
+    expectation: Expectation = field(default_factory=Expectation)
+    has_old_guest: bool = False
     trial: shared_trial.SharedTrial = field(init=False)
     is_hit: bool = False
     seen: Seen = field(default_factory=dict)
@@ -376,7 +392,8 @@ class _Runs:
                 fault,
                 wants_reports=self.wants_reports,
                 wants_histories=self.wants_histories,
-                waits_for_lag=self.waits_for_lag,
+                expectation=self.expectation,
+                has_old_guest=self.has_old_guest,
             )
             return self.trial.including(started)
 
@@ -393,6 +410,8 @@ class _Runs:
             directory = kafka.brokers[0].data_dir.parent
             variables = self._variables(kafka)
             proxied = variables | {name: kafka.proxy(os.environ[name], name) for name in self.proxies}
+            for number, words in enumerate(self.observers, 1):
+                kafka.observe(f"observer-{number}", partial(read_command, words, os.environ | variables))
             try:
                 for service in self.services:
                     kafka.service(service, proxied)
@@ -419,6 +438,13 @@ class _Runs:
         if fault and fault.is_injected and not self.is_hit and not self.trial.lost:
             _warn(f"no request met the fault {fault.option}")
         return code, seconds
+
+    def baselines(self, run_again: Callable[[], Outcome]) -> list[History]:
+        """After the first run, return the histories to compare with."""
+        self.expectation, self.has_old_guest = Expectation.of(self.histories), self.trial.has_old_guest
+        baselines = repeated(self.histories, run_again)
+        self.expectation = Expectation.of(baselines)
+        return baselines
 
     def collect(self, kafka: Kafka) -> None:
         """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
@@ -464,7 +490,7 @@ def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault, roles: GivenRol
     print_notice("first a run without the fault, to compare with")
     if code := runs.in_foreground(arguments, None)[0]:
         return code
-    baselines = runs.histories
+    baselines = runs.baselines(partial(_Reruns(runs, arguments, math.inf).run, None))
     print_notice(f"now with {fault.option}")
     code = runs.in_foreground(arguments, fault)[0]
     outcome = Outcome(runs.is_hit, f"exit code {code}" if code else None, histories=runs.histories)
@@ -472,8 +498,10 @@ def _replay(runs: _Runs, arguments: Sequence[str], fault: Fault, roles: GivenRol
     verdicts = [verdict for verdict in found.verdicts if verdict.sentence]
     for verdict in verdicts:
         click.echo(explain(verdict, outcome), err=True)
-    if code and not verdicts and fault.may_stop_application:
+    if code and not found.verdicts:
         print_notice(f"exploration does not report this failure; it is {found.clearance}")
+    elif not found.verdicts:
+        print_notice(f"no finding; the run is {found.clearance}")
     return code or (EXIT_FAILURE if verdicts else 0)
 
 
@@ -535,9 +563,9 @@ def _explore(
         click.echo(f"explore: {text}", err=True)
 
     seen, lost, shown = runs.seen, runs.trial.lost, list[str]()
-    runs.waits_for_lag = reaches_zero_lag(runs.histories)
-    plan = choose(seen, runs.histories, scope)
     with closing(_Reruns(runs, arguments, timeout_s)) as reruns, exiting_at_stop_signals():
+        baselines = runs.baselines(partial(reruns.run, None))
+        plan = choose(seen, baselines, scope)
         findings = search(
             plan.faults,
             budget,
@@ -547,7 +575,7 @@ def _explore(
             replay=replay,
             show=show,
             accepted=accepted,
-            baselines=runs.histories,
+            baselines=baselines,
             scope=scope,
             jobs=jobs,
         )

@@ -139,6 +139,7 @@ MODULES: dict[str, str] = {
     "web.transaction_families": ".web.metrics.transactions",
     "testing.exploration.comparison": ".compat.comparison",
     "testing.exploration.links": ".compat.links",
+    "testing.exploration.logins": ".compat.logins",
     "testing.shared_trial": ".testing.exploration.shared_trial",
     "testing.time_limit": ".testing.exploration.time_limit",
 }
@@ -382,7 +383,7 @@ NAMES: dict[str, dict[str, str]] = {
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
     "testing.exploration": {
         ".testing.exploration.pytest_hooks": "Explorer Injector",
-        ".compat.exploration": "comparison consumer_rules links output_rules safety",
+        ".compat.exploration": "comparison consumer_rules links logins output_rules safety",
     },
     "testing.exploration.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
     "compat.links": {".compat.exploration": "keyed_output"},
@@ -393,13 +394,19 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.exploration": "aborted ahead commits dropped reordered resent "
         "split_key transactions unnoticed"
     },
+    "testing.exploration.ledger": {".compat.exploration": "weight"},
+    "testing.exploration.settling": {".compat.exploration": "reaches_zero_lag"},
     "testing.exploration.page": {".testing.exploration.summary": "totals"},
     "testing.exploration.safety": {
         ".compat.exploration": "clear",
         ".testing.exploration.verdicts": "Clearance",
     },
     "testing.exploration.search": {".compat.exploration": "clearance_of verdicts_of"},
-    "testing.exploration.verdicts": {".compat.exploration": "judge", ".testing.events": "OLD_TIMESTAMPS"},
+    "testing.exploration.verdicts": {
+        ".compat.exploration": "judge",
+        ".testing.exploration.properties": "ONCE",
+        ".testing.events": "OLD_TIMESTAMPS",
+    },
     "testing.kinds": {".compat.exploration": "Placement Site"},
     "testing.fault_plan": {
         ".testing.exploration.fault": "Fault",
@@ -538,6 +545,10 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
             "seeds sources verifiers"
         }
     },
+    "testing.exploration.ledger": {"Account": {".compat.exploration": "shapes"}},
+    "testing.exploration.properties.result": {
+        "Verdict": {".compat.verdicts": "broader calls is_from_test is_habit"}
+    },
     "testing.kinds": {
         "FaultKind": {".compat.exploration": "aims_at checks failure_counts plan planned redelivers roles"}
     },
@@ -597,3 +608,10 @@ PARAMETERS: dict[str, dict[str, str]] = {
     "storage.checkpoints.stale_entries": {"StaleEntries.__init__": "logs"},
 }
 """Module -> function -> its removed last parameters. Arguments for them are accepted and ignored."""
+
+KEYWORDS: dict[str, dict[str, tuple[str, str]]] = {
+    "testing.exploration.properties.result": {
+        "Verdict": (".compat.verdicts", "broader calls is_from_test is_habit")
+    },
+}
+"""Module -> class -> the module whose `convert` translates the keywords that it took, and those keywords."""

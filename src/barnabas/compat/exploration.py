@@ -3,6 +3,7 @@
 Only the alias table leads here. A class with the name of one of today's has the members that it lost.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from importlib import import_module
@@ -19,9 +20,9 @@ from barnabas.testing.exploration.roles import roles_of
 from barnabas.testing.exploration.search import assess_outcome
 from barnabas.testing.exploration.summary import Summary
 
-comparison, consumer_rules, links, output_rules, safety = (
+comparison, consumer_rules, links, logins, output_rules, safety = (
     import_module(f"barnabas.testing.exploration.{name}")
-    for name in ("comparison", "consumer_rules", "links", "output_rules", "safety")
+    for name in ("comparison", "consumer_rules", "links", "logins", "output_rules", "safety")
 )
 
 
@@ -69,6 +70,20 @@ skipped = _rule("skipped")
 split_key = _rule("split_key")
 transactions = _rule("bypassed_transaction", "visible_twice")
 uncommitted = _rule("uncommitted")
+
+
+def weight(attempt: Any) -> int:
+    return 1 if attempt.target else int(attempt.count)
+
+
+def reaches_zero_lag(baselines: Any) -> bool:
+    return not any(base.of("stalled", "still working") for base in baselines)
+
+
+class Account:
+    @property
+    def shapes(self: Any) -> Counter[int]:
+        return Counter(call.count for call in self.effects)
 
 
 class Findings:

@@ -9,7 +9,7 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
-from barnabas.compat.aliases import MEMBERS, MODULES, NAMES, PARAMETERS
+from barnabas.compat.aliases import KEYWORDS, MEMBERS, MODULES, NAMES, PARAMETERS
 
 _PACKAGE = "barnabas"
 
@@ -60,6 +60,18 @@ class _AliasLoader:
             owner, _, function = path.rpartition(".")
             holder = getattr(module, owner) if owner else module
             setattr(holder, function, _ignoring(names.split(), getattr(holder, function)))
+        for owner, (target, names) in KEYWORDS.get(self._key, {}).items():
+            holder = getattr(module, owner)
+            holder.__init__ = _converting(target, set(names.split()), holder.__init__)
+
+
+def _converting(target: str, names: set[str], function: Any) -> Any:
+    def call(self: object, *arguments: Any, **keywords: Any) -> None:
+        if not names.isdisjoint(keywords):
+            keywords = import_module(target, _PACKAGE).convert(**keywords)
+        function(self, *arguments, **keywords)
+
+    return call
 
 
 def _ignoring(names: list[str], function: Any) -> Any:

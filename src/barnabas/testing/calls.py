@@ -2,7 +2,8 @@
 
 A proxy and a library's wrapper of a data source both report here. A request is kept only as its size and a
 short hash. A call is *work* if it follows the delivery of a record, and its request was not seen before
-that. Others, such as health checks, are *background*, which an exploration neither counts nor aims at.
+that. Others, such as health checks, are *background*, at which an exploration aims no fault.
+Neither says anything about effects, which only the outcome shows.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.testing._outcome.observers import Observers
 from barnabas.testing.events import Event, Kind
 from barnabas.testing.kinds import CallFault
 from barnabas.testing.processes import now_s, sleep
@@ -71,7 +73,9 @@ class _Installed:
 
     @property
     def is_lasting(self) -> bool:
-        return self.end_s is not None and now_s() < self.end_s and "is_removed" not in self.state
+        if self.end_s is None or "is_removed" in self.state:
+            return False
+        return now_s() < self.end_s or "is_prolonged" in self.state
 
     def fires(self, call: Call) -> bool:
         rule = self.kind.rule
@@ -79,6 +83,8 @@ class _Installed:
             return False
         if self.end_s is not None:
             return self.is_lasting
+        if rule.only not in (None, call.digest.hexdigest()):
+            return False
         is_of_exploration = "is_kept" in self.state
         if (is_of_exploration and not call.number) or not rule.fires("", (), ()):
             return False
@@ -92,7 +98,7 @@ class Calls:
 
     Attributes:
         journal: of the exploration, if there is one.
-        is_recording: False once the service has settled, because its calls at shutdown are no effects.
+        is_recording: False once the service has settled, so its calls at shutdown get no fault.
     """
 
     def __init__(self) -> None:
@@ -104,6 +110,7 @@ class Calls:
         self._work: Counter[str] = Counter()
         self.journal: Journal | None = None
         self.is_recording = False
+        self.observers = Observers()
 
     def record(self, journal: Journal | None) -> None:
         """Write events to a journal from now on, and close the previous one."""
@@ -140,6 +147,10 @@ class Calls:
     def is_holding(self) -> bool:
         return any(installed.is_lasting and installed.kind.outcome == "pass" for installed in self._rules)
 
+    def is_down(self, target: str) -> bool:
+        outages = (installed.kind for installed in self._rules if installed.is_lasting)
+        return any(kind.outcome == "fail" and kind.rule.target in (None, target) for kind in outages)
+
     def begin(
         self, target: str, request: bytes, *, previous: Call | None = None, is_write: bool = False
     ) -> Call:
@@ -149,6 +160,8 @@ class Calls:
             previous: the call before it on the same connection.
             is_write: it is work even if its request was seen before.
         """
+        if self.is_recording:
+            self.observers.before_call(target)
         with self._changed:
             call = Call(id=next(self._ids), target=target)
             call.connection = previous.connection if previous else call.id
@@ -219,9 +232,9 @@ class Calls:
                 kind=kind,
                 target=call.target,
                 connection=call.connection,
-                offset=call.number,
-                count=call.size_bytes,
-                detail=digest,
+                sequence=call.number,
+                size_bytes=call.size_bytes,
+                digest=digest,
             )
         )
 

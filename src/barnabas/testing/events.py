@@ -9,7 +9,14 @@ Kind = Literal[
     "committed", "commit refused", "transaction", "joined", "left", "truncated", "ended", "software",
     "call held", "called", "call failed", "call unanswered", "unreachable",
     "declared", "exited", "test ended", "backlog", "settled", "stalled", "still working",
+    "started", "lifted", "reading", "observed", "unobserved", "traced", "quoted",
 ]  # fmt: skip
+
+Moment = Literal["", "before", "held", "released", "after"]
+"""When an outcome is read: before the input, at the end of a hold, soon after that, or after the test."""
+
+Source = Literal["", "tables", "requests", "function"]
+"""What reads an outcome: a proxy from its database or its HTTP traffic, or a function of the test."""
 
 POLLING: Final = (
     "Fetch",
@@ -21,34 +28,54 @@ POLLING: Final = (
 )
 """How many of these a test sends depends on timing, so only the first is recorded and gets faults."""
 
+HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
+
 STREAMS_ASSIGNOR: Final = "stream"
-"""The detail of a join by Kafka Streams. That of any other member is `consumer`."""
+"""The assignor of a join by Kafka Streams. That of any other member is `consumer`."""
 
 OLD_TIMESTAMPS: Final = "old timestamps"
 """The detail of a stored batch whose producer's state may expire at any time."""
 
 
+_OF_REQUEST: Final = {"api": "detail", "broker": "partition", "sequence": "offset"}
+_OF_CALL: Final = {"digest": "detail", "size_bytes": "count", "sequence": "offset"}
+_RELEASED_NAMES: Final[dict[str, dict[str, str]]] = {
+    **dict.fromkeys(("request", "fault"), _OF_REQUEST),
+    **dict.fromkeys(("call held", "called", "call failed", "call unanswered"), _OF_CALL),
+    "refused": {"error": "detail"},
+    "commit refused": {"error": "detail"},
+    "delivered": {"isolation": "detail"},
+    "joined": {"assignor": "detail"},
+    "software": {"library": "detail"},
+    "transaction": {"ending": "detail"},
+}
+"""By kind, the fields that a history's file and programs for earlier releases know by another name."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """One line of a history.
+    """One line of a history. A field's value is also given under its released name, which is not read here.
 
     Attributes:
-        topic: of a request or fault, all its topics, separated by spaces.
+        topic: its topics, separated by spaces. Only a request, and a fault in one, can have several.
         topic_id: a hash, which changes when the topic is recreated.
-        partition: of a request, the broker's position in its cluster.
-        offset: of the first record, or -1 if unknown; a committed offset; a request's number within its API;
-            a call's number among the work calls to its target, or 0 for a background call.
-        count: of records; of a call, the size of its request.
+        offset: a position in the partition, or -1 if unknown.
         end: the offset after the last delivered record.
+        count: of records, or of rows in their place.
         transaction: the transactional id.
-        detail: an API, an error, an isolation level, a client library, how a transaction or a process
-            ended, or the hash of a call's request.
-        records: of a written batch, each key and a hash of its value. A key is empty if it is null, and a
-            hash unless it is short text.
-        producer: of a written batch, what its producer guarantees.
-        target: the name of the database or other server that gets a call.
+        detail: a remark for reports.
+        records: each key and a hash of its value. A key is empty if it is null, and a hash unless it is
+            short text.
+        producer: what a batch's producer guarantees.
+        target: the name of a proxy, a data source or an observer.
         is_service: the request came through the listener of a declared service.
         number: its position in a `History`.
+        broker: its position in its cluster.
+        sequence: a request's number within its API, or a work call's within its target.
+        digest, size_bytes: of a call's request.
+        ending: how a transaction ended.
+        added, removed: each table and row by which a reading differs from the one before.
+        offsets: of the marked copies that show in a topic or table.
     """
 
     kind: Kind
@@ -69,17 +96,49 @@ class Event:
     target: str = ""
     is_service: bool = False
     number: int = 0
+    api: str = ""
+    broker: int = 0
+    sequence: int = 0
+    digest: str = ""
+    size_bytes: int = 0
+    error: str = ""
+    isolation: str = ""
+    assignor: str = ""
+    library: str = ""
+    ending: str = ""
+    moment: Moment = ""
+    source: Source = ""
+    table: str = ""
+    added: tuple[tuple[str, str], ...] = ()
+    removed: tuple[tuple[str, str], ...] = ()
+    offsets: tuple[int, ...] = ()
+
+    def __post_init__(self) -> None:
+        for name, released in _RELEASED_NAMES.get(self.kind, {}).items():
+            if value := getattr(self, released):
+                object.__setattr__(self, name, value)
+            else:
+                object.__setattr__(self, released, getattr(self, name))
 
     @property
     def place(self) -> tuple[str, int]:
         return self.topic, self.partition
+
+    def stored_fields(self) -> dict[str, object]:
+        """Return the fields of its line in a history."""
+        renamed = _RELEASED_NAMES.get(self.kind, {})
+        return {
+            name: value for name in Event.__slots__ if (value := getattr(self, name)) and name not in renamed
+        }
 
 
 def parse_event(line: str | bytes) -> Event:
     """Read one line of a history. A line that is torn, or has an unknown field, gives `truncated`."""
     try:
         fields = {**json.loads(line)}
-        fields["records"] = tuple((key, value) for key, value in fields.get("records", ()))
+        for name in fields.keys() & {"records", "added", "removed"}:
+            fields[name] = tuple((first, second) for first, second in fields[name])
+        fields["offsets"] = tuple(fields.get("offsets", ()))
         return Event(**fields)
     except (ValueError, TypeError):
         return Event(kind="truncated")

@@ -455,9 +455,7 @@ class FaultDispatcher(Dispatcher):
         self._note_writes(request)
         self._note_batches("seeded", connection, header, request)
         if rule := next((rule for rule in rules if rule.fires(header.client_id, topics, ())), None):
-            self._write(
-                Event(kind="fault", client=header.client_id, topic=" ".join(topics), detail="Produce")
-            )
+            self._write(Event(kind="fault", client=header.client_id, topic=" ".join(topics), api="Produce"))
             odd_input.insert(self.services, connection, rule, request, self._write)
             return _encoded(header, request)
         return frame

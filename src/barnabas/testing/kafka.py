@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import os
 import re
 import threading
@@ -27,6 +28,8 @@ from barnabas.protocol.releases import find_release
 from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
+from barnabas.testing._outcome.databases import read_sqlite, reader_for
+from barnabas.testing._outcome.observers import Observer
 from barnabas.testing.arguments import Data, Headers
 from barnabas.testing.calls import Calls
 from barnabas.testing.events import Event
@@ -519,6 +522,7 @@ class _Kafka:
         fields = {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
         shared = Record.of(fields | {"partitioner": partitioner})
         records = [replace(shared, value=arguments.data("each of values", value)) for value in values]
+        self._calls.observers.before_input()
         self._write(self._use_topic("topic", topic), records)
 
     def _use_topic(self, argument: str, name: object) -> str:
@@ -640,6 +644,9 @@ class _Kafka:
     def proxy(self, address: str, name: str | None = None) -> str:
         """Put a TCP proxy before a database or another server, and return the address for the service.
 
+        While exploring, the outcome includes its HTTP requests, or the tables of a PostgreSQL or MySQL URL.
+        To read those, this logs in with the URL's credentials.
+
         Args:
             address: HOST:PORT, or a URL. The result is the same text with the proxy's host and port.
             name: for reports and the `target` filter of faults; proxy-1, proxy-2 and so on by default.
@@ -647,7 +654,29 @@ class _Kafka:
         self.brokers  # noqa: B018 - raises if not started
         name = f"proxy-{len(self._proxies) + 1}" if name is None else arguments.text("name", name)
         self._proxies.append(proxy := Proxy(arguments.text("address", address), name, self._calls))
+        if reader := reader_for(address):
+            self._calls.observers.add(Observer(name, reader, "tables"))
+        else:
+            self._calls.observers.add(Observer(name, proxy.requests.read, "requests"))
         return proxy.address
+
+    def observe(self, name: str, function: Callable[[], object] | str | os.PathLike[str]) -> None:
+        """Tell an exploration how to read what the service leaves behind. Call it before the input is sent.
+
+        Args:
+            name: for reports. That of a proxy replaces what the proxy reads.
+            function: returns a list of rows, or a dict in which each list is a table and each other entry is
+                a row. It is called only while exploring, several times, and on other threads. A path stands
+                for the tables of that SQLite file.
+        """
+        self.brokers  # noqa: B018 - raises if not started
+        if not arguments.text("name", name):
+            raise ValueError("name must not be empty")
+        if isinstance(function, str | os.PathLike):
+            function = partial(read_sqlite, os.path.abspath(function))
+        elif not callable(function) or inspect.iscoroutinefunction(function):
+            arguments.wrong_type("function", "a function that is not async, or a SQLite file", function)
+        self._calls.observers.add(Observer(name, function, "function"))
 
     def service(
         self,
@@ -672,6 +701,9 @@ class _Kafka:
             if chosen is None or proxy in chosen:
                 self._proxies.remove(proxy)
                 proxy.close()
+        for observer in self._calls.observers.all[::-1]:
+            if chosen is None or observer in chosen:
+                self._calls.observers.all.remove(observer)
 
     def _variables(self) -> dict[str, str]:
         """Return the environment variables with which a program finds the broker."""
@@ -698,7 +730,7 @@ class _Kafka:
             journal.write(event)
 
     def settle(self) -> None:
-        """End the test's body. While exploring, wait until a declared service has no lag, or is stuck."""
+        """End the test's body. While exploring, wait for a declared service, and read the outcome."""
         if self._recording:
             self._recording.settle()
 
@@ -707,6 +739,10 @@ class _Kafka:
         data = arguments.text("request", request).encode(errors="replace")
         call = self._calls.begin(arguments.text("target", target), data, is_write=True)
         return {"call": call.id, "action": call.outcome}
+
+    def is_down(self, target: str) -> bool:
+        """Return whether a fault now fails every call to a target, so that no connection to it may work."""
+        return self._calls.is_down(arguments.text("target", target))
 
     def end_call(self, call: int, has_succeeded: bool = True) -> None:
         """Report the end of a call of `begin_call` whose action was not `fail`."""

@@ -39,6 +39,7 @@ _STOPPING_MS: Final = 1_000
 _ALONE_MS_MAX: Final = 5_000
 """It ends the wait for a service that collects records, and for a cluster's other broker to refuse."""
 
+_DELIVER_ONE_MS_MAX: Final = 30_000
 _GAP_OFFSETS: Final = 3
 _UNDECODABLE: Final = b"\xff\xfe\x00 poison"
 """Neither UTF-8 nor JSON, Protobuf or the framing of a schema registry."""
@@ -78,15 +79,14 @@ class FaultKind:
         errors: the APIs that it matches, each with its error; empty if `api` is an argument.
         times: the default of that filter.
         responds: the client gets the response to a request that it lets the broker handle.
-        changes_input: it also applies to the test's helper methods, and to exploration only on request.
+        changes_input: it also applies to the test's helper methods.
         explored_as: its name among the kinds of exploration, if any.
         is_retried: clients retry after it, so the application should never notice.
         only_delays: nothing fails, unless the application or the test loses patience.
         signal: what a declared service is sent when it hits.
         variant_of: the faults whose acceptances also cover it.
         is_once: exploration injects it into one request, unless it says `times=all`.
-        file: where `barnabas run` names it for other processes, which must not find a fault that their
-            release cannot read.
+        file: where the test brokers of 0.8.0 and earlier look for it. A new kind has none.
     """
 
     action: ClassVar[str]
@@ -104,7 +104,7 @@ class FaultKind:
     signal: ClassVar[Literal["", "SIGTERM", "SIGKILL"]] = ""
     variant_of: ClassVar[tuple[str, ...]] = ()
     is_once: ClassVar[bool] = False
-    file: ClassVar[str] = "fault-3"
+    file: ClassVar[str] = ""
 
     def __init__(self, rule: FaultRule) -> None:
         self.rule = rule
@@ -293,6 +293,17 @@ class _Withholds(FaultKind):
         return context.spec.key == ApiKey.FETCH and context.withhold(self.withholding, response)
 
 
+class DeliverOne(_Withholds):
+    """Deliver one record, and withhold all others until the rule is removed. It prepares a hold of calls."""
+
+    action, arguments, filters = "deliver_one", (Argument("records", int, 1),), ()
+    errors: ClassVar = {ApiKey.FETCH: ErrorCode.NONE}
+
+    @cached_property
+    def withholding(self) -> Withholding:
+        return Withholding(self.rule, None, _DELIVER_ONE_MS_MAX)
+
+
 class RebalanceMidBatch(_Withholds):
     """Deliver some records of a topic, and withhold the rest until a group has rebalanced."""
 
@@ -378,7 +389,7 @@ class RefuseAlone(_Withholds):
     action = explored_as = "refuse_alone"
     arguments = (_TOPIC, Argument("input"), Argument("records", int, 1, "How many to deliver.", (1, 2**31)))
     filters, errors = (), {ApiKey.PRODUCE: ErrorCode.INVALID_RECORD, ApiKey.FETCH: ErrorCode.NONE}
-    variant_of = ("refuse_output",)
+    variant_of, file = ("refuse_output",), "fault-3"
 
     @cached_property
     def withholding(self) -> Withholding:
@@ -408,7 +419,7 @@ class LateResponse(Delay):
     action = explored_as = "late_response"
     arguments, filters = (replace(_SECONDS, default=6),), _BUT_GROUP
     errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
-    only_delays, is_once, variant_of = True, True, ("drop_response",)
+    only_delays, is_once, variant_of, file = True, True, ("drop_response",), "fault-3"
 
 
 class OddInput(FaultKind):
@@ -483,6 +494,20 @@ class AddPartitions(OddInput):
     arguments, filters = (_TOPIC, Argument("count", int, 2, "How many more.", (1, 1000))), ()
 
 
+class PoisonProgress(AddPoison):
+    """Put an undecodable value into a topic's first batch, to see only whether the service gets past it."""
+
+    action = explored_as = "poison_progress"
+    times, variant_of, file = 1, (AddPoison.action,), ""
+
+
+class PartitionsProgress(AddPartitions):
+    """Give a topic more partitions, to see only whether the service reads them all."""
+
+    action = explored_as = "partitions_progress"
+    variant_of, file = (AddPartitions.action,), ""
+
+
 class CallFault(FaultKind):
     """A fault in the service's calls to a database or another server, which `calls.Calls` injects.
 
@@ -538,19 +563,40 @@ class DeployAtCall(CallFault):
         return _STOPPING_MS
 
 
+class RebalanceHeld(CallFault):
+    """Hold the calls through a proxy until a group has begun to rebalance, for at most this long."""
+
+    action, file = "rebalance_held", ""
+    arguments, filters = (replace(_SECONDS, default=7),), ("target", "group")
+
+
 class Backlog(FaultKind):
-    """After the test's body, write copies of a topic's records. `exploration/settling.py` injects it."""
+    """After the test's body, write copies of a topic's records. `exploration/_staging.py` injects it."""
 
     action = explored_as = "backlog"
     arguments = (_TOPIC, Argument("records", int, 600, "How many.", (1, 100_000)))
     filters, only_delays, file = (), True, "fault-4"
 
 
+class MarkedBacklog(Backlog):
+    """After the test's body, write copies of a record that each carry a unique mark."""
+
+    action, variant_of, file = "marked_backlog", (Backlog.action,), ""
+    arguments = (_TOPIC, Argument("records", int, 1300, "How many.", (1, 10_000)))
+
+
+class RestartWaiting(Backlog):
+    """After the test's body, stop the declared service, write marked copies, and start it again."""
+
+    action, explored_as, file = "restart_waiting", Deploy.explored_as, ""
+    arguments = (_TOPIC, Argument("records", int, 5, "How many.", (1, 10_000)))
+
+
 class NoFault(FaultKind):
     """Judge a run as it is."""
 
     action, explored_as, filters = "none", HoldOutput.explored_as, ()
-    only_delays, variant_of = True, ("hold_output", "refuse_output")
+    only_delays, variant_of, file = True, ("hold_output", "refuse_output"), "fault-3"
 
 
 def _by_action(*kinds: type[FaultKind]) -> dict[str, type[FaultKind]]:
@@ -568,5 +614,8 @@ ACTIONS: Final = _by_action(
 METHODS: Final = ACTIONS | _by_action(HoldCalls, FailCall, FailCalls, DropCallResponse)
 """The faults that a test can set."""
 
-ALL_KINDS: Final = METHODS | _by_action(Crash, CrashAtCall, Deploy, DeployAtCall, Backlog, NoFault)
+ALL_KINDS: Final = METHODS | _by_action(
+    Crash, CrashAtCall, Deploy, DeployAtCall, RestartWaiting, RebalanceHeld, Backlog, MarkedBacklog,
+    PoisonProgress, PartitionsProgress, DeliverOne, NoFault,
+)  # fmt: skip
 """Those, and the ones that only exploration has."""

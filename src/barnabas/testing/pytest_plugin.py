@@ -44,7 +44,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default="default",
         metavar="KINDS",
         help="the kinds of faults, separated by commas, all, or !KIND to leave one out "
-        "(default: all that leave the input as it is)",
+        "(default: all but aborted, tombstones, poison, gaps and partitions)",
     )
     for name, what in ("topic", "this topic"), ("client", "this client id"):
         add(
@@ -204,13 +204,15 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Gen
 
 
 def _owned(config: pytest.Config) -> set[object]:
-    """Return the services and proxies that end with a fixture."""
+    """Return the services, proxies and observers that end with a fixture."""
     owned: set[object] = vars(config).setdefault("_barnabas_owned", set())
     return owned
 
 
 def _unowned(config: pytest.Config) -> set[object]:
-    running = {part for kafka in _in_use(config).values() for part in (*kafka._services, *kafka._proxies)}
+    running = set[object]()
+    for kafka in _in_use(config).values():
+        running.update(kafka._services, kafka._proxies, kafka._calls.observers.all)
     return running - _owned(config)
 
 

@@ -22,11 +22,12 @@ from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.record_batch import iter_batches, parse_header, parse_records
 from barnabas.system.file_calls import open_for_append
-from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, STREAMS_ASSIGNOR, Event
+from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, STREAMS_ASSIGNOR, Event, Kind
 from barnabas.testing.node_settings import SERVICE_LISTENER
 from barnabas.testing.traffic import RecentTraffic, groups_in, keep, structs, topic_of, topics_in
 
 if TYPE_CHECKING:
+    from barnabas.client.consumer import ConsumedRecord
     from barnabas.handlers.services import Services
     from barnabas.net.contracts import ClientConnection
     from barnabas.protocol.frames import RequestHeader
@@ -67,7 +68,7 @@ def keys_in(request: messages.ProduceRequest) -> set[bytes]:
     return {bytes(record.key or b"") for one in partitions for record in _records(one.records)}
 
 
-def _fingerprint(record: Record) -> tuple[str, str]:
+def fingerprint(record: Record | ConsumedRecord) -> tuple[str, str]:
     def digest(data: Any) -> str:
         return "" if data is None else hashlib.blake2b(data, digest_size=6).hexdigest()
 
@@ -79,7 +80,9 @@ def _fingerprint(record: Record) -> tuple[str, str]:
 def _joined(request: Any) -> Event:
     assignors = [protocol.name for protocol in getattr(request, "protocols", ())]
     is_streams = STREAMS_ASSIGNOR in assignors or request.api_key == ApiKey.STREAMS_GROUP_HEARTBEAT
-    return Event(kind="joined", group=request.group_id, detail=STREAMS_ASSIGNOR if is_streams else "consumer")
+    return Event(
+        kind="joined", group=request.group_id, assignor=STREAMS_ASSIGNOR if is_streams else "consumer"
+    )
 
 
 class Recorder:
@@ -92,7 +95,7 @@ class Recorder:
 
     def __init__(self, path: str, position: int, has_records: bool = True) -> None:
         self._file, self._position = open_for_append(path), position
-        self._fields = [name for name in Event.__slots__ if has_records or name not in _NEWER_FIELDS]
+        self._left_out = () if has_records else _NEWER_FIELDS
         self._count = self._size_bytes = self._records_count = 0
         self._has_ended = False
         self._polled: set[tuple[str, str]] = set()
@@ -108,7 +111,7 @@ class Recorder:
             return
         self._count += 1
         self._has_ended = self._count >= _EVENTS_MAX or self._size_bytes >= _BYTES_MAX
-        fields = {name: value for name in self._fields if (value := getattr(event, name))}
+        fields = {name: value for name, value in event.stored_fields().items() if name not in self._left_out}
         fields = {"kind": "truncated"} if self._has_ended else fields
         line = json.dumps(fields | {"time_ms": time.time_ns() // 10**6}).encode() + b"\n"
         self._size_bytes += os.write(self._file, line)
@@ -128,15 +131,15 @@ class Recorder:
             client=header.client_id,
             group=min(groups_in(request), default=""),
             topic=" ".join(sorted(topics_in(request, services.image))),
-            partition=self._position,
-            offset=number,
-            detail=messages.BY_KEY[header.api_key].name,
+            broker=self._position,
+            sequence=number,
+            api=messages.BY_KEY[header.api_key].name,
             is_service=is_service,
         )
-        if event.detail not in POLLING or not number or (event.detail, event.group) not in self._polled:
+        if event.api not in POLLING or not number or (event.api, event.group) not in self._polled:
             self.write(event)
             if not self._has_ended:
-                self._polled.add((event.detail, event.group))
+                self._polled.add((event.api, event.group))
         return event
 
     def batches(
@@ -163,7 +166,7 @@ class Recorder:
                         detail=OLD_TIMESTAMPS
                         if batch.has_producer_id and age_ms > _PRODUCER_EXPIRATION_MS
                         else "",
-                        records=tuple(map(_fingerprint, records)),
+                        records=tuple(map(fingerprint, records)),
                         producer="idempotent" if batch.has_producer_id else "" if request.acks else "acks=0",
                         is_service=connection.listener_name == SERVICE_LISTENER,
                     )
@@ -181,7 +184,7 @@ class Recorder:
         is_service = connection.listener_name == SERVICE_LISTENER
         match header.api_key:
             case ApiKey.API_VERSIONS if request.client_software_name:
-                self.write(Event(kind="software", client=client, detail=request.client_software_name))
+                self.write(Event(kind="software", client=client, library=request.client_software_name))
             case ApiKey.PRODUCE:
                 return partial(
                     self._complete, services, list(self.batches(services, client, request, connection))
@@ -205,9 +208,9 @@ class Recorder:
                 ]
                 return partial(self._complete, services, commits)
             case ApiKey.END_TXN | ApiKey.INIT_PRODUCER_ID if request.transactional_id:
-                detail = "commit" if getattr(request, "committed", False) else "abort"
-                detail = detail if header.api_key == ApiKey.END_TXN else "a new producer, which aborts any"
-                ending = Event(kind="transaction", transaction=request.transactional_id, detail=detail)
+                how = "commit" if getattr(request, "committed", False) else "abort"
+                how = how if header.api_key == ApiKey.END_TXN else "a new producer, which aborts any"
+                ending = Event(kind="transaction", transaction=request.transactional_id, ending=how)
                 return lambda response: None if getattr(response, "error_code", 1) else self.write(ending)
             case ApiKey.OFFSET_FETCH:
                 for group in request.groups or [request]:
@@ -260,11 +263,8 @@ class Recorder:
             if result is not None and result.error_code:
                 error = ErrorCode(result.error_code).name
             if error:
-                self.write(
-                    replace(
-                        event, kind="refused" if event.kind == "stored" else "commit refused", detail=error
-                    )
-                )
+                kind: Kind = "refused" if event.kind == "stored" else "commit refused"
+                self.write(replace(event, kind=kind, detail="", error=error))
             else:
                 self.write(replace(event, offset=getattr(result, "base_offset", event.offset)))
 
@@ -298,7 +298,7 @@ class Recorder:
                             offset=ranges[0][0],
                             end=ranges[-1][1],
                             count=sum(min(count, end - start) for start, end, count in ranges),
-                            detail="read_committed" if query.get("read_committed") else "read_uncommitted",
+                            isolation="read_committed" if query.get("read_committed") else "read_uncommitted",
                             is_service=connection.listener_name == SERVICE_LISTENER,
                         )
                     )

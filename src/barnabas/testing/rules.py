@@ -56,6 +56,7 @@ class FaultRule:
 
     Attributes:
         only: topics and groups, separated by `|`, or DECLARED_SERVICE. Other requests are only counted.
+            For calls, the digest of a request.
     """
 
     action: str

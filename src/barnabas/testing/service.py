@@ -130,6 +130,7 @@ class Service:
         except OSError as error:
             raise StartupError(f"cannot run the service {self._command[0]}: {error}") from None
         self._kill_at_s = None
+        self._kafka._note(Event(kind="started"))
         return self._process
 
     def _supervise(self, process: subprocess.Popen[bytes]) -> None:

@@ -40,12 +40,6 @@ CAUSES: Final = {
 }
 """Each cause with its usual fix."""
 
-_OF_CALLS: Final = {
-    "early_commit": "Commit an offset only after the calls for its records have succeeded.",
-    "lost": "If a call fails, do not commit: retry until it succeeds, exit, or use a dead letter topic.",
-    "duplicates": "Make the call idempotent: use an upsert, or a unique key that comes from the record.",
-}
-
 
 class _Library(NamedTuple):
     """How a client library waits for a send, commits by hand, and begins at the first record."""
@@ -113,7 +107,7 @@ _SPRING_GIVES_UP: Final = (
 
 def _library(verdict: Verdict, history: History) -> _Library | None:
     clients = {event.client for event in verdict.events if event.kind not in ("fault", "seeded")}
-    names = {event.detail for event in history.of("software") if event.client in clients}
+    names = {event.library for event in history.of("software") if event.client in clients}
     if not any(names):
         names = {client.partition("-")[0] for client in clients if client}
     return _LIBRARIES.get(names.pop()) if len(names) == 1 else None
@@ -122,7 +116,7 @@ def _library(verdict: Verdict, history: History) -> _Library | None:
 def fix(verdict: Verdict) -> str:
     """Return what the user should change."""
     cause = verdict.cause
-    text = verdict.advice or (_OF_CALLS.get(cause) if verdict.calls else "") or CAUSES[cause]
+    text = verdict.advice or CAUSES[cause]
     if not verdict.histories:
         return text
     history = verdict.histories[0]
@@ -135,11 +129,11 @@ def fix(verdict: Verdict) -> str:
     if cause in ("lost", "dropped_on_retry") and is_spring and len(history.redeliveries) >= 9:
         return _SPRING_GIVES_UP
     steps = []
-    if not verdict.calls and (cause == "early_commit" or (cause == "lost" and history.of("refused"))):
+    if not verdict.table and (cause == "early_commit" or (cause == "lost" and history.of("refused"))):
         steps.append(library.wait)
     if cause == "early_commit":
         steps.append(library.commit)
-    if cause == "skipped" and library.earliest:
+    if cause == "skipped" and library.earliest and not verdict.advice:
         steps.append(library.earliest)
     return f"{text} With {library.name}, {'; '.join(steps)}." if steps else text
 

@@ -13,11 +13,9 @@ from barnabas.testing.kinds import (
     ALL_KINDS,
     REQUESTS,
     REQUIRED,
+    AddPartitions,
     Argument,
-    Backlog,
     CallFault,
-    Crash,
-    Deploy,
     FaultKind,
     NoFault,
     OddInput,
@@ -29,11 +27,24 @@ _METHODS: Final = {action: kind for action, kind in ALL_KINDS.items() if kind.ex
 APPLICATION_KINDS: Final = tuple(action for action, kind in ACTIONS.items() if kind.explored_as == action)
 """The broker's faults that no client absorbs, in the order in which exploration tries them."""
 
-SERVICE_KINDS: Final = tuple(kind.explored_as for kind in (CallFault, Crash, Deploy, Backlog))
+SERVICE_KINDS: Final = tuple(
+    dict.fromkeys(
+        kind.explored_as
+        for kind in _METHODS.values()
+        if not (kind.explored_as in APPLICATION_KINDS or kind.is_retried or kind.changes_input)
+    )
+)
 """Those that need a proxy or a declared service."""
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
 """Input that a topic's contract may rule out, with its description."""
+
+PROGRESS_KINDS: Final = {
+    kind.explored_as: ACTIONS[kind.variant_of[0]].explored_as
+    for kind in _METHODS.values()
+    if kind.changes_input and kind.variant_of
+}
+"""Unusual input that is judged only on progress, each with the kind that judges all of it."""
 
 _QUALIFIER: Final = re.compile(
     r"(after|broker|from_record)=[0-9]{1,9}|fixture=\w+|(topic|group|input|target|only)=[^=]+"
@@ -126,11 +137,13 @@ class Fault:
 
     @property
     def file(self) -> str:
-        """The file in which `barnabas run` names it, which only the releases that understand it read."""
+        """The file in which the test brokers of 0.8.0 and earlier look for it, if they understand it."""
+        if not self.spec.file:
+            return ""
         if self.from_record or self.is_compared or any(fault.only for fault in (self, *self.others)):
             return "fault-4"
         if self.others or "|" in self.topic:
-            return FaultKind.file
+            return "fault-3"
         return "fault" if self.counts_all_requests else self.spec.file
 
     @property
@@ -252,13 +265,13 @@ class Fault:
         return tuple(text for one, text in given if one.type is str), numbers | named
 
     def install(self, kafka: Any) -> Rule:
-        if self.spec in (NoFault, Backlog):
-            return Rule([])
+        if not (self.spec.errors or self.spec.is_retried or issubclass(self.spec, CallFault)):
+            return Rule([])  # it meets no request, and its script does all
         installed = []
         for fault in (self, *self.others):
             faults = (kafka if fault.broker is None else kafka.brokers[fault.broker]).faults
-            if fault.spec.changes_input:  # its method may also change the topics that exist
-                rule = getattr(faults, fault.method)(**fault._fields)
+            if issubclass(fault.spec, AddPartitions):  # its method also changes the topics that exist
+                rule = faults.add_partitions(**fault._fields)
             else:
                 rule = faults._add(fault.method, **fault._fields)
             installed += rule._installed

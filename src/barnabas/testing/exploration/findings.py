@@ -22,23 +22,36 @@ _ENDING_LINES_MAX: Final = 3
 
 ENDED_EARLY: Final = "it was ended, because its verdict was certain"
 
+_OF_A_FAILED_TEST: Final = ("missing", "failure", "redelivery")
+_WIDER_CAUSES: Final = {
+    "commit_ahead": ("early_commit",),
+    "dropped_on_retry": ("lost", "redelivery"),
+    "resent": ("duplicates",),
+    "reordered": ("failure",),
+    "skipped": _OF_A_FAILED_TEST,
+    "never_returns": _OF_A_FAILED_TEST,
+    "stuck": ("never_returns", *_OF_A_FAILED_TEST),
+}
+
 _EVENT_TEXTS: Final = {
     "fault": "the fault hit {detail}",
     "seeded": "the test wrote {count} record(s) to {place}",
     "inserted": "{detail} went into {place} at offset {offset}",
     "held": "{count} record(s) for {place} from {client!r} were held",
     "stored": "{client!r} stored {count} record(s) in {place}",
-    "refused": "{count} record(s) for {place} from {client!r} were not stored: {detail}",
+    "refused": "{count} record(s) for {place} from {client!r} were not stored: {error}",
     "delivered": "{client!r} was sent {count} record(s) of {place} from offset {offset}",
     "sought": "{client!r} fetched {place} from offset {offset}",
     "committed": "group {group} committed {place} up to {offset}",
-    "commit refused": "group {group} could not commit {place} up to {offset}: {detail}",
-    "transaction": "transaction {transaction!r}: {detail}",
+    "commit refused": "group {group} could not commit {place} up to {offset}: {error}",
+    "transaction": "transaction {transaction!r}: {ending}",
     "left": "a member left group {group}",
     "call held": "a call to {target} was held",
     "called": "a call to {target} succeeded",
     "call failed": "a call to {target} failed",
     "call unanswered": "{target} handled a call, and its response was lost",
+    "reading": "the outcome was read while the calls were held",
+    "observed": "the outcome had changed",
     "exited": "the service exited with {detail}",
     "stalled": "group {group} still had lag",
     "still working": "group {group} still had lag",
@@ -139,11 +152,28 @@ def check_acceptance(text: str) -> str:
     return text
 
 
+def accepted_as(verdict: Verdict) -> list[str]:
+    """Return the causes whose acceptance covers a verdict: its own, and those with less evidence for it."""
+    cause, kinds = verdict.cause, [event.kind for event in verdict.events]
+    causes = [cause, *_WIDER_CAUSES.get(cause, ())]
+    if cause == "lost" and not {"refused", "call failed"}.intersection(kinds) and kinds:
+        causes += ["missing", "redelivery"]
+    if cause == "lost" and kinds[-1:] == ["call failed"]:  # it was still trying after its commit
+        causes.append("early_commit")
+    if (cause == "duplicates" and verdict.table) or (cause == "missing" and "delivered" in kinds):
+        causes.append("redelivery")
+    if cause == "read_uncommitted" and any(event.isolation == "read_committed" for event in verdict.events):
+        causes.append("aborted")
+    return list(
+        dict.fromkeys([*causes, *(wider for other in verdict.merged for wider in accepted_as(other))])
+    )
+
+
 def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
     """Return the acceptances that cover a finding."""
-    causes = (verdict.cause, *verdict.broader)
+    causes = accepted_as(verdict)
     faults = [fault]
-    if "early_commit" in causes and fault.method not in NO_FAULT.spec.variant_of and not verdict.calls:
+    if "early_commit" in causes and fault.method not in NO_FAULT.spec.variant_of and not verdict.table:
         # Any fault can show the early commit for which a hold or a refusal at its topic was accepted.
         faults.append(replace(NO_FAULT, topic=verdict.subject))
     return {
@@ -172,6 +202,12 @@ def headline(verdict: Verdict, outcome: Outcome) -> str:
         if verdict.sentence
         else str(outcome.failure)
     )
+
+
+def uncompared(*, has_failed: bool) -> str:
+    """Return the result of a replay that has no run without its fault."""
+    result = "failed" if has_failed else "passed"
+    return f"the test {result} with the fault; add ,compare=yes to judge its outcome"
 
 
 def printable(line: str) -> str:

@@ -10,6 +10,8 @@ from functools import cached_property
 from itertools import accumulate
 from typing import Final, NamedTuple
 
+from barnabas.testing._outcome.norms import Norm, norms_of
+from barnabas.testing._outcome.readings import Readings
 from barnabas.testing.events import Event, Kind, parse_event
 from barnabas.testing.name_patterns import pattern_of
 
@@ -73,7 +75,7 @@ class Progress:
             self.live.discard(event.group)
         elif event.kind == "transaction":
             for one in self._in_transaction.pop(event.transaction, ()):
-                if event.detail == "commit":
+                if event.ending == "commit":
                     self._take_effect(one)
                     self.effective_at[one.number] = event.number
                 elif one.kind == "stored":
@@ -132,6 +134,7 @@ class History:
         fixture: its pytest fixture, if any.
         recorded: the same events with their real names.
         names: the real name of each topic and group.
+        repeats: of a run without a fault, further such runs, which show what varies in its outcome.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
@@ -148,12 +151,14 @@ class History:
             for name, general in _general_names(one.group for one in (*reading, *events)).items()
         }
         self.recorded = [replace(one, number=number) for number, one in enumerate(events)]
-        self.events = [
-            replace(one, topic=" ".join(topics[name] for name in one.topic.split()), group=groups[one.group])
-            for one in self.recorded
-        ]
+        self.events: list[Event] = []
+        for event in self.recorded:
+            topic, group = " ".join(topics[name] for name in event.topic.split()), groups[event.group]
+            is_same = (topic, group) == (event.topic, event.group)
+            self.events.append(event if is_same else replace(event, topic=topic, group=group))
         self.names = {general: name for name, general in (*groups.items(), *topics.items())}
         self.fixture = fixture
+        self.repeats: Sequence[History] = ()
         self._of: dict[tuple[Kind, ...], list[Event]] = {}
 
     @classmethod
@@ -179,6 +184,15 @@ class History:
     def last_move(self, group: str) -> Event | None:
         """Return the last event with which a member joined or left a group."""
         return next((one for one in self.of("joined", "left")[::-1] if one.group == group), None)
+
+    @cached_property
+    def readings(self) -> Readings:
+        return Readings(self.of("reading", "observed", "unobserved"))
+
+    @cached_property
+    def norms(self) -> list[Norm]:
+        """What this run and its repeats leave in each table."""
+        return norms_of([self.readings, *(other.readings for other in self.repeats)]) if self.repeats else []
 
     @cached_property
     def groups_by_topic(self) -> dict[str, set[str]]:

@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property, partial
 from itertools import accumulate
 from typing import Final
 
 from barnabas.testing.events import Event, Kind
-from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration import _letters
+from barnabas.testing.exploration._entries import Disturbance, GroupEntry, ServiceEntry, TopicEntry
+from barnabas.testing.exploration._outcome_entry import OutcomeEntry
+from barnabas.testing.exploration.fault import PROGRESS_KINDS, Fault
 from barnabas.testing.exploration.history import NO_GROUP, History, Record
 from barnabas.testing.exploration.linking import link
-from barnabas.testing.exploration.logins import find_login, without_logins
 from barnabas.testing.exploration.roles import Roles
 from barnabas.testing.exploration.rows import Row, has_records, rows_of
 
@@ -22,13 +24,6 @@ _JOIN_MS: Final = 2_000
 
 _LAST_EFFECT_MS: Final = 250
 """A test that ends this close to an effect has reacted to that, and has not run out of time."""
-
-_CALLS_PER_EFFECT_MAX: Final = 4
-
-
-def weight(attempt: Event) -> int:
-    """Return how many effects a batch or a call stands for."""
-    return 1 if attempt.target else attempt.count
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,12 +50,7 @@ class Account:
 
     @cached_property
     def count(self) -> int:
-        return sum(map(weight, self.effects))
-
-    @cached_property
-    def shapes(self) -> Counter[int]:
-        """The calls by the size of their request, which stays the same where ids and timestamps do not."""
-        return Counter(call.count for call in self.effects)
+        return len(self.effects) if self.is_calls else sum(batch.count for batch in self.effects)
 
     @cached_property
     def is_linked(self) -> bool:
@@ -85,6 +75,8 @@ class Ledger:
 
     Attributes:
         hit: the first request or call that the fault affected.
+        topic, group: return the entry for a name.
+        history, fault: for planning and reports. A property reads neither.
     """
 
     def __init__(
@@ -93,6 +85,10 @@ class Ledger:
         self.history, self.roles, self.fault, self.has_failed = history, roles, fault, has_failed
         self.base: Ledger = base or self
         self.hit = history.first("fault") if fault.is_injected else None
+        self.disturbance = Disturbance.of(fault, PROGRESS_KINDS.get(fault.kind, fault.kind))
+        self.topic, self.group = cache(partial(TopicEntry, history)), cache(partial(GroupEntry, history))
+        self.service = ServiceEntry(history)
+        self.outcome = OutcomeEntry(history, self.base.history, roles)
 
     def _rows(self, groups: Collection[str], but: str = "") -> list[Row]:
         rows = []
@@ -107,12 +103,32 @@ class Ledger:
         return {group: self._rows([group]) for group in self.roles.groups}
 
     @cached_property
+    def committers(self) -> list[str]:
+        """The service's groups that commit without a fault."""
+        return [group for group in self.roles.groups if self.base.group(group).is_committer]
+
+    @cached_property
+    def inputs(self) -> list[Row]:
+        """The records that the service got from outside, each with the last commit that covers it."""
+        rows = self._rows(self.committers or self.roles.groups)
+        return [row for row in rows if not self.roles.outputs.get(row.record.event.topic)]
+
+    @cached_property
+    def input_keys(self) -> set[str]:
+        return {row.record.key for row in self.inputs} - {""}
+
+    @cached_property
+    def outputs(self) -> list[Account]:
+        """One for each output topic, in the same order in each ledger of a test."""
+        return [self._topic_account(topic) for topic in self.roles.outputs]
+
+    @cached_property
     def accounts(self) -> list[Account]:
-        """One for each sink, in the same order in each ledger of a test."""
-        return [*map(self._topic_account, self.roles.outputs), *map(self._call_account, self.roles.targets)]
+        """Those, and one for each target of calls, by which faults are placed."""
+        return [*self.outputs, *map(self._call_account, self.roles.targets)]
 
     def beside_base(self) -> list[tuple[Account, Account]]:
-        return list(zip(self.accounts, self.base.accounts, strict=True))
+        return list(zip(self.outputs, self.base.outputs, strict=True))
 
     def _has_commits(self, groups: frozenset[str]) -> bool:
         return bool(groups) and groups.issubset(self.base.history.committers)
@@ -153,18 +169,17 @@ class Ledger:
         return output in self.history.records or not self.history.end.visible[output]
 
     def _work_calls(self, target: str, *kinds: Kind) -> list[Event]:
-        return [call for call in self.history.of(*kinds) if call.target == target and call.offset]
+        return [call for call in self.history.of(*kinds) if call.target == target and call.sequence]
 
     def _call_account(self, target: str) -> Account:
         groups, answered = self.roles.targets[target], self._work_calls(target, "called", "call unanswered")
-        login = find_login(self.base._work_calls(target, "called"), self.base.input_count(groups))
         return Account(
             sink=target,
             is_calls=True,
             groups=groups,
             has_commits=self._has_commits(groups),
             rows=self._rows(groups),
-            effects=without_logins(answered, login),
+            effects=answered,
             failures=self._work_calls(target, "call failed"),
             holds=self._work_calls(target, "call held"),
         )
@@ -177,10 +192,15 @@ class Ledger:
         received, expected = self.history.end.received, self.base.history.end.received
         return any(received[topic] < expected[topic] for topic in self.roles.topics_of(groups))
 
-    def is_finished(self, groups: Collection[str]) -> bool:
+    def is_finished(self, groups: Collection[str], before: Event | None = None) -> bool:
         """Whether the groups were sent as much input as without the fault, and committed all of it."""
         rows = [row for group in groups for row in self.rows.get(group, ()) if row.deliveries]
-        return bool(rows) and all(row.commit for row in rows) and not self.is_unread(groups)
+        end = before.number if before else len(self.history.events)
+        return (
+            bool(rows)
+            and all(row.commit and row.commit.number < end for row in rows)
+            and not self.is_unread(groups)
+        )
 
     def has_fixed_ratio(self, account: Account) -> bool:
         """Whether each input seems to give the same output. An aggregate's count depends on timing."""
@@ -201,17 +221,40 @@ class Ledger:
     def missing(self) -> dict[str, int]:
         return self._without_internal(self.base.history.end.visible - self.history.end.visible)
 
+    @cached_property
+    def dead_letters(self) -> dict[str, list[str]]:
+        return _letters.dead_letters(self)
+
+    @cached_property
+    def detours(self) -> set[str]:
+        return _letters.detours(self)
+
     def may_be_diverted(self, account: Account) -> bool:
-        """Whether another sink got more than without the fault, as a retry or dead letter topic does."""
-        if self.surplus.keys() - {account.sink}:
+        """Whether something else got more than without the fault, as a retry topic or an error table does."""
+        if self.detours - {account.sink}:
             return True
         if self.redelivery or not account.failures:
             return False
-        calls, expected = (
-            Counter(call.target for call in ledger.history.of("called") if call.offset)
-            for ledger in (self, self.base)
+        if any(found.changed or (found.new and found.norm.is_written) for found in self.outcome.differences):
+            return True
+        is_unseen = self.outcome.unreadable or not self.history.readings.sources
+        return bool(is_unseen) and any(
+            call.number > account.failures[0].number for call in self.service.calls
         )
-        return bool((calls - expected).keys() - {account.sink})
+
+    @cached_property
+    def has_all_effects(self) -> bool:
+        """Whether the service has visible effects, and lacks none of them."""
+        if self.missing or self.outcome.doubt or any(found.lacking for found in self.outcome.differences):
+            return False
+        return bool(self.outputs or self.outcome.written)
+
+    @cached_property
+    def has_difference(self) -> bool:
+        """Whether it read less than without the fault, or left something else in Kafka or its outcome."""
+        return bool(
+            self.surplus or self.missing or self.outcome.differences or self.is_unread(self.roles.groups)
+        )
 
     @cached_property
     def redelivery(self) -> Event | None:
@@ -247,13 +290,13 @@ class Ledger:
 
         If a client comes back with a new member id, the broker waits for the old one's session timeout.
         """
-        joins = [event for event in self.after_hit("request") if event.detail in ("JoinGroup", "SyncGroup")]
+        joins = [event for event in self.after_hit("request") if event.api in ("JoinGroup", "SyncGroup")]
         for group, last in {request.group: request for request in joins}.items():
-            if last.detail != "JoinGroup":
+            if last.api != "JoinGroup":
                 continue
             for event in self.history.events[last.number + 1 :]:
                 if event.group in (group, "") and (
-                    event.kind in ("left", "ended") or event.detail == "JoinGroup"
+                    event.kind in ("left", "ended") or event.api == "JoinGroup"
                 ):
                     if event.time_ms - last.time_ms > _JOIN_MS:
                         return group
@@ -269,30 +312,27 @@ class Ledger:
         for sent in self.history.of("delivered"):
             if sent.number > end.number and sent.topic in self.roles.readers and self.history.of("settled"):
                 return True
+        late_ms = end.time_ms + _LAST_EFFECT_MS
         finish = self.last_commit(self.roles.groups)
-        for account in self.accounts:
-            seen = {effect.detail for effect in account.effects if effect.number < end.number}
-            for effect in account.effects:
-                is_routine = account.is_calls and effect.detail in seen
-                if is_routine and finish and finish.number < effect.number:
-                    continue
-                if effect.time_ms > end.time_ms + _LAST_EFFECT_MS:
-                    return True
-        return False
+        calls = [call for call in self.service.calls if not finish or call.number < finish.number]
+        # A test that waits for a number of requests ends at a repeated one.
+        is_at_repeat = any(found.repeated for found in self.outcome.differences) and self._follows_call(end)
+        if not is_at_repeat and any(call.time_ms > late_ms for call in calls):
+            return True
+        return any(effect.time_ms > late_ms for account in self.outputs for effect in account.effects)
+
+    def _follows_call(self, end: Event) -> bool:
+        return any(0 <= end.time_ms - call.time_ms < _LAST_EFFECT_MS for call in self.service.calls)
 
     def _ended_at_full_count(self, end: Event) -> bool:
         """A test that waits for a number of effects ends at a duplicate, before the service is done."""
         for account, expected in self.beside_base():
-            counts = accumulate(map(weight, account.effects))
-            full = [
-                effect
-                for effect, count in zip(account.effects, counts, strict=True)
-                if count >= expected.count
-            ]
-            for effect in full[: _CALLS_PER_EFFECT_MAX if account.is_calls else 1]:
-                is_at_once = effect.number < end.number and end.time_ms - effect.time_ms < _LAST_EFFECT_MS
-                if is_at_once and account.count > expected.count:
-                    return True
+            seen = [effect for effect in account.effects if effect.number < end.number]
+            for effect, count in zip(seen, accumulate(batch.count for batch in seen), strict=True):
+                if count >= expected.count:
+                    if account.count > expected.count and end.time_ms - effect.time_ms < _LAST_EFFECT_MS:
+                        return True
+                    break
         return False
 
     def name(self, general: str) -> str:

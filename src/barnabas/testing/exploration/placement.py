@@ -15,7 +15,7 @@ from barnabas.testing.events import Event
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.ledger import Account, Ledger
 from barnabas.testing.exploration.linking import rows_by_key
-from barnabas.testing.exploration.properties import COMMIT_ORDER, NO_LOSS, ORDER, PROGRESS
+from barnabas.testing.exploration.properties import COMMIT_ORDER, NO_LOSS, ORDER, PROGRESS, PROPERTIES
 from barnabas.testing.exploration.properties.commit_order import early_commit
 from barnabas.testing.kinds import ACTIONS
 
@@ -68,9 +68,11 @@ class Placement:
     Attributes:
         place: given the sites and the fault without arguments or filters.
         description: for the manual.
-        tests: the properties that must hold for a run to be safe. All are checked.
+        tests: the properties that must hold for a run to be safe.
         aims_at: the causes after which more of its kind at the same site would only repeat a finding.
         redelivers: a run shows nothing unless records are delivered again.
+        checks: the properties that can give a finding.
+        fallback: the fault that takes its place if it could not be injected.
     """
 
     place: Callable[[Sites, Fault], Iterable[list[Fault]]]
@@ -78,6 +80,8 @@ class Placement:
     tests: tuple[str, ...] = (NO_LOSS,)
     aims_at: tuple[str, ...] = ()
     redelivers: bool = False
+    checks: tuple[str, ...] = tuple(PROPERTIES)
+    fallback: str = ""
 
 
 def group_filter(group: str) -> str:
@@ -110,12 +114,12 @@ def _at_last_record(sites: Sites, fault: Fault) -> Fault:
     """Move a fault to the request with a topic's last record, unless that is also its first request."""
     history = sites.base.history
     requests = [
-        one for one in history.of("request") if one.detail == "Produce" and fault.topic in one.topic.split()
+        one for one in history.of("request") if one.api == "Produce" and fault.topic in one.topic.split()
     ]
     if len(requests) < 2:
         return fault
     # Each broker of a cluster counts only the records that it stores.
-    is_spread = len({request.partition for request in requests}) > 1
+    is_spread = len({request.broker for request in requests}) > 1
     ends = Counter[int]()
     for batch in history.on_topic(fault.topic, "stored"):
         ends[batch.partition] = max(ends[batch.partition], batch.offset) + batch.count
@@ -215,7 +219,27 @@ def _calls_of_first_record(account: Account) -> list[Event]:
 
 
 def _at_call(fault: Fault, call: Event) -> Fault:
-    return replace(fault, target=call.target, after=call.offset - 1)
+    return replace(fault, target=call.target, after=call.sequence - 1)
+
+
+def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fault]:
+    """Aim at the last calls before the first commit, and at those of the first record.
+
+    A batch has another size in each run, so a request that is always the same, as COMMIT is, is named.
+    """
+    of_record, commit = _calls_of_first_record(account), account.consumed[0][1] if account.consumed else None
+    before = [call for call in account.effects if not commit or call.number < commit.number]
+    constant = {call.digest for other in sites.base.history.repeats for call in other.of("called")}
+    if before and before[-1].digest == of_record[0].digest:
+        before = []  # each record has its own transaction
+    faults = [
+        replace(fault, target=call.target, only=call.digest)
+        if call.digest in constant
+        else _at_call(fault, call)
+        for call in before[:-3:-1]
+        if call not in of_record
+    ]
+    return faults + [_at_call(fault, call) for call in of_record]
 
 
 def _from_first_call(sites: Sites, fault: Fault) -> Queues:
@@ -232,20 +256,19 @@ def _hold_calls(sites: Sites, fault: Fault) -> Queues:
 
 
 def _last_call_with_data(account: Account) -> Event:
-    uses = Counter(call.detail for call in account.effects)
-    return ([call for call in account.effects if uses[call.detail] == 1] or account.effects)[-1]
+    uses = Counter(call.digest for call in account.effects)
+    return ([call for call in account.effects if uses[call.digest] == 1] or account.effects)[-1]
 
 
 def _fail_call(sites: Sites, fault: Fault) -> Queues:
     for account in sites.targets:
-        calls = _last_call_with_data(account), *_calls_of_first_record(account)
-        yield [_at_call(fault, call) for call in calls]
+        yield [_at_call(fault, _last_call_with_data(account)), *_at_decisive_calls(sites, fault, account)]
 
 
 def _at_calls_of_first_record(sites: Sites, fault: Fault) -> Queues:
     if sites.base.roles.has_listener or not fault.spec.signal:
         for account in sites.targets:
-            yield [_at_call(fault, call) for call in _calls_of_first_record(account)]
+            yield _at_decisive_calls(sites, fault, account)
 
 
 def _at_inputs(sites: Sites, fault: Fault) -> Queues:
@@ -253,13 +276,37 @@ def _at_inputs(sites: Sites, fault: Fault) -> Queues:
         yield [replace(fault, topic=topic)]
 
 
-def _backlog(sites: Sites, fault: Fault) -> Queues:
-    history = sites.base.history
+def _after_the_test(sites: Sites, fault: Fault) -> Queues:
     for topic in sites.inputs:
-        if history.of("settled") and set(history.committers).intersection(
-            sites.base.roles.readers.get(topic, ())
-        ):
+        if sites.base.service.is_awaited and topic in sites.base.roles.readers:
             yield [replace(fault, topic=topic)]
+
+
+def _restart_waiting(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener:
+        yield from _after_the_test(sites, fault)
+
+
+def _rebalance_held(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.targets:
+        for group in sorted(account.groups.intersection(reader.group for reader in sites.readers)):
+            yield [replace(fault, target=account.sink, group=group_filter(group))]
+
+
+def _at_inputs_of_service(sites: Sites, fault: Fault) -> Queues:
+    """A consumer without effects that nobody has declared may be the test itself."""
+    base = sites.base
+    workers = {group for account in base.accounts for group in account.groups}
+    for topic in sites.inputs:
+        is_service = (
+            base.roles.source or base.outcome.written or workers & base.roles.readers.get(topic, set())
+        )
+        if is_service and topic not in base.roles.unsure and "#" not in topic:
+            yield [replace(fault, topic=topic)]
+
+
+def _nowhere(_sites: Sites, _fault: Fault) -> Queues:
+    yield from ()
 
 
 def _add_partitions(sites: Sites, fault: Fault) -> Queues:
@@ -323,17 +370,22 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     ),
     "hold_calls": Placement(
         _hold_calls,
-        "The first and the last call to each target is held, as output is.",
+        "One record is delivered alone, and its calls are held, as output is. So is the last call.",
         tests=(NO_LOSS, COMMIT_ORDER),
         aims_at=_EARLY,
     ),
     "drop_call_response": Placement(
         _at_calls_of_first_record,
-        "Each of the last four calls for the first record succeeds, and its response is lost.",
+        "Each of the last four calls for the first record succeeds, and its response is lost. So "
+        "do the last two before the first commit.",
         aims_at=(*_TWICE, "stuck"),
     ),
     "fail_call": Placement(
         _fail_call, "Each of those calls fails once, and so does the last call.", aims_at=(*_LOST, "stuck")
+    ),
+    "rebalance_held": Placement(
+        _rebalance_held,
+        "From the first call on, all are held until a second after the group's rebalance began.",
     ),
     "crash": Placement(
         _before_last_record,
@@ -343,7 +395,7 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     ),
     "crash_at_call": Placement(
         _at_calls_of_first_record,
-        "It gets SIGKILL after each of the last four calls for the first record.",
+        "It gets SIGKILL after each call whose response `drop_call_response` loses.",
         aims_at=(*_LOST, *_TWICE, "stuck"),
     ),
     "deploy": Placement(
@@ -354,14 +406,41 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "deploy_at_call": Placement(
         _from_first_call, "It gets SIGTERM while its first call is held for a second."
     ),
+    "restart_waiting": Placement(
+        _restart_waiting,
+        "After the test's body it is stopped, gets five [marked copies](#marked-copies), and is "
+        "started again.",
+        tests=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, PROGRESS),
+    ),
+    "marked_backlog": Placement(
+        _after_the_test,
+        "After the test's body, a declared service or a Spring context gets 1,300 marked copies in each "
+        "input topic.",
+        tests=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, PROGRESS),
+        fallback="backlog",
+    ),
     "backlog": Placement(
-        _backlog,
-        "After the test's body, a declared service or a Spring context gets 600 copies "
-        "of each input topic's records.",
+        _nowhere,
+        "If it cannot get past a marked copy, it gets 600 plain ones instead.",
         tests=(PROGRESS,),
+        checks=(NO_LOSS, PROGRESS),
+    ),
+    "poison_progress": Placement(
+        _at_inputs_of_service,
+        "The first batch of each input topic gets a value that cannot be decoded. Only progress is judged.",
+        tests=(PROGRESS,),
+        checks=(PROGRESS,),
+    ),
+    "partitions_progress": Placement(
+        _at_inputs_of_service,
+        "Each input topic gets two more partitions. Only progress is judged.",
+        tests=(PROGRESS,),
+        checks=(PROGRESS,),
     ),
     **{
-        action: Placement(lambda _sites, _fault: (), "See [faults in requests](#faults-in-requests).")
+        action: Placement(_nowhere, "See [faults in requests](#faults-in-requests).")
         for action, kind in ACTIONS.items()
         if kind.is_retried
     },

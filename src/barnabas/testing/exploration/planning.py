@@ -9,9 +9,15 @@ from fnmatch import fnmatchcase
 from itertools import zip_longest
 from typing import Final
 
-from barnabas.testing.events import POLLING, Event
+from barnabas.testing.events import HEARTBEATS, POLLING, Event
 from barnabas.testing.exploration import request_plan
-from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS, SERVICE_KINDS, Fault
+from barnabas.testing.exploration.fault import (
+    APPLICATION_KINDS,
+    INPUT_KINDS,
+    PROGRESS_KINDS,
+    SERVICE_KINDS,
+    Fault,
+)
 from barnabas.testing.exploration.history import NO_GROUP, History
 from barnabas.testing.exploration.ledger import Ledger
 from barnabas.testing.exploration.placement import PLACEMENTS, Reader, Sites, group_filter
@@ -20,10 +26,8 @@ from barnabas.testing.exploration.verdicts import base_ledger
 from barnabas.testing.kinds import REQUESTS, NoFault, RebalanceMidBatch
 from barnabas.testing.name_patterns import DECLARED_SERVICE
 
-DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, REQUESTS)
+DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQUESTS)
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
-
-_HEARTBEATS: Final = ("Heartbeat", "ConsumerGroupHeartbeat", "StreamsGroupHeartbeat")
 
 
 def parse_kinds(text: str) -> tuple[str, ...]:
@@ -38,6 +42,7 @@ def parse_kinds(text: str) -> tuple[str, ...]:
         (wanted if name == entry else excluded).update(
             {"all": KINDS, "default": DEFAULT_KINDS}.get(name, [name])
         )
+    excluded.update(kind for kind, whole in PROGRESS_KINDS.items() if whole in excluded)
     if not (chosen := (wanted or set(DEFAULT_KINDS)) - excluded):
         raise ValueError(f"{text!r} leaves no kind of fault")
     return tuple(kind for kind in KINDS if kind in chosen)
@@ -94,12 +99,12 @@ class Scope:
         if sender := roles.sender_of(request):
             return sender == TEST
         topics = set(request.topic.split())
-        if request.detail == "Produce":
+        if request.api == "Produce":
             return bool(topics) and topics <= roles.seeds
-        if request.detail in ("InitProducerId", "AddPartitionsToTxn", "EndTxn"):
+        if request.api in ("InitProducerId", "AddPartitionsToTxn", "EndTxn"):
             written = [batch.topic for batch in base.of("stored") if batch.client == request.client]
             # A producer that the test shares with the service gets its id for whoever sends first.
-            if roles.source and request.detail == "InitProducerId":
+            if roles.source and request.api == "InitProducerId":
                 written = written[:1]
             return bool(written) and roles.seeds.issuperset(written)
         if not roles.source:
@@ -134,7 +139,7 @@ def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
 def _sites(base: Ledger, scope: Scope) -> Sites:
     history, roles = base.history, base.roles
     members = {
-        request.group for request in history.of("request") if request.detail in ("JoinGroup", *_HEARTBEATS)
+        request.group for request in history.of("request") if request.api in ("JoinGroup", *HEARTBEATS)
     }
     written = [topic for topic in history.end.visible if scope.admits(history.on_topic(topic, "stored"))]
     read = [topic for topic in history.groups_by_topic if scope.admits(history.on_topic(topic, "delivered"))]
@@ -187,14 +192,12 @@ def _aimed(fault: Fault, targets: Sequence[tuple[Event, History]], scope: Scope)
     roles = [roles_of(base, scope.roles) for _, base in targets]
     is_known = all(each.source for each in roles) and not scope.is_explicit
     # Only the first request of a polling API is recorded, and the filter moves its fault to the service's.
-    is_movable = is_known and targets[0][0].detail in POLLING
+    is_movable = is_known and targets[0][0].api in POLLING
     if not is_movable and all(scope.spares(request, base) for request, base in targets):
         return None
     if not is_known:
         return fault
-    filters = [
-        _only(request.detail, request, each) for (request, _), each in zip(targets, roles, strict=True)
-    ]
+    filters = [_only(request.api, request, each) for (request, _), each in zip(targets, roles, strict=True)]
     if all(text is None for text in filters):
         return None
     return replace(fault, only="|".join(dict.fromkeys(filter(None, filters))))
@@ -204,17 +207,17 @@ def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: 
     requests: dict[tuple[str, str, int], list[tuple[Event, History]]] = {}
     for base in bases:
         # In pytest the count starts again with the test's body, so the last request with a number counts.
-        for event in {(one.detail, one.offset, one.partition): one for one in base.of("request")}.values():
-            requests.setdefault((base.fixture, event.detail, event.offset), []).append((event, base))
+        for event in {(one.api, one.sequence, one.broker): one for one in base.of("request")}.values():
+            requests.setdefault((base.fixture, event.api, event.sequence), []).append((event, base))
     ranks: dict[Fault, int] = {}
     turns: Counter[Fault] = Counter()
     spared = filtered = 0
     for fault in request_plan.by_api(seen):
         targets = [
             (event, base)
-            for api in fault.arguments[:1] or _HEARTBEATS
+            for api in fault.arguments[:1] or HEARTBEATS
             for event, base in requests.get((fault.fixture, api, fault.after), ())
-            if fault.broker in (None, event.partition)
+            if fault.broker in (None, event.broker)
         ]
         if targets and not scope.admits(event for event, _ in targets):
             filtered += 1
@@ -246,6 +249,8 @@ def _role_lines(base: Ledger) -> Iterator[str]:
         yield f"output: {base.name(topic)}, from {groups(writers) or 'a producer without input in Kafka'}"
     for target, callers in roles.targets.items():
         yield f"calls: {target}, from {groups(callers)}"
+    if written := base.outcome.written:
+        yield f"outcome: {', '.join(dict.fromkeys(norm.name for norm in written))}"
     if roles.internal:
         yield f"internal: {', '.join(sorted(map(base.name, roles.internal)))}"
     for topic, readers in roles.test_readers.items():
@@ -269,14 +274,21 @@ def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]
     for account in base.accounts:
         if "hold_output" in scope.kinds and account.groups and not account.has_commits:
             yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
-    if history.of("stalled", "still working"):
-        yield "a backlog, and whether the service goes on, because it keeps some lag without a fault too"
+    yield from _unsteady(base)
     if roles.has_listener and not roles.readers:
         yield "calls, a crash and a deploy, because the service has no input in Kafka"
     elif history.of("called") and not roles.targets:
         yield "calls, because none of them followed the delivery of a record"
     if not scope.is_explicit:
         yield from _spared_by_inference(base, scope)
+
+
+def _unsteady(base: Ledger) -> Iterator[str]:
+    for group in base.roles.groups:
+        if group != NO_GROUP and base.group(group).lag:
+            yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
+    if unsteady := [norm.name for norm in base.history.norms if not norm.is_steady]:
+        yield f"the rows of {', '.join(unsteady)}, which differ between two runs without a fault"
 
 
 def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
@@ -302,6 +314,7 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
         for method, placement in PLACEMENTS.items():
             queues += placement.place(sites, Fault(ledger.history.fixture, None, method, (), 0))
     queues = [queue for queue in queues if queue and queue[0].kind in scope.kinds]
+    queues = [queue for queue in queues if PROGRESS_KINDS.get(queue[0].kind) not in scope.kinds]
     first = [queue[0] for queue in queues if queue[0].spec is NoFault]
     queues = [queue for queue in queues if queue[0].spec is not NoFault]
     by_kind = (_in_turns(queue for queue in queues if queue[0].kind == kind) for kind in scope.kinds)

@@ -22,13 +22,13 @@ from _pytest.runner import runtestprotocol
 
 from barnabas.system.interruption import interrupted_when
 from barnabas.testing.exploration import page
+from barnabas.testing.exploration._expectation import Expectation, repeated
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain
+from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, uncompared
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope, choose
 from barnabas.testing.exploration.roles import GivenRoles
 from barnabas.testing.exploration.search import IsCertain, assess_outcome, for_replay, search
-from barnabas.testing.exploration.settling import reaches_zero_lag
 from barnabas.testing.exploration.summary import Summary, gaps, totals
 from barnabas.testing.exploration.time_limit import time_limit
 from barnabas.testing.exploration.trial import Seen, Trial
@@ -81,6 +81,7 @@ class Injector:
         """The broker fixtures that were arguments of the last test."""
         self.left_out: list[int] = []
         self._was_ever_hit = False
+        self._verdicts: dict[str, str] = {}
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
@@ -111,8 +112,14 @@ class Injector:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._was_ever_hit |= getattr(report, "kafka_fault_hit", False)
+        if verdict := getattr(report, "kafka_fault_verdict", None):
+            self._verdicts[report.nodeid] = verdict
+        elif report.when == "call" and getattr(report, "kafka_fault_hit", False):
+            self._verdicts[report.nodeid] = uncompared(has_failed=report.failed)
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        for name, verdict in self._verdicts.items():
+            terminalreporter.line(f"kafka-fault: {name}: {verdict}")
         if self.fault and not self._was_ever_hit:
             terminalreporter.line(f"warning: no request met the fault {self.fault.option}", yellow=True)
 
@@ -129,7 +136,7 @@ class Rerunner(Injector):
         self._timeout_s = timeout_s
         self._plugin_timeouts_s: dict[pytest.Item, float] = {}
         self._is_rerunning = False
-        self._waits_for_lag = True
+        self._expectation = Expectation()
         self._directory: Path | None = None
         self._whole_trials: dict[str, Trial] = {}
         self._histories: list[History] = []
@@ -161,7 +168,7 @@ class Rerunner(Injector):
         if self._directory:
             fault = self.fault if self._is_from_startup else None
             self._whole_trials[name] = Trial(
-                name, kafka, fault, self._directory / name, waits_for_lag=self._waits_for_lag
+                name, kafka, fault, self._directory / name, expectation=self._expectation
             )
 
     def _end(self, *names: str) -> None:
@@ -239,6 +246,13 @@ class Rerunner(Injector):
             self._is_certain = None
         return _outcome(reports, self._histories, is_hit=self.is_hit)
 
+    def _baselines(self, item: pytest.Item, timeout_s: float) -> list[History]:
+        """After the first run, return the histories to compare with."""
+        self._expectation = Expectation.of(self._histories)
+        baselines = repeated(self._histories, partial(self._rerun, item, timeout_s, None))
+        self._expectation = Expectation.of(baselines)
+        return baselines
+
     def _is_exempt(self, item: pytest.Item) -> bool:
         return _FIXTURES.isdisjoint(getattr(item, "fixturenames", ()))
 
@@ -251,9 +265,8 @@ class Rerunner(Injector):
         if self._is_exempt(item):
             return None
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
-        began_s, self._waits_for_lag = now_s(), True
+        began_s, self._expectation = now_s(), Expectation()
         reports = self._run(item, None)
-        self._waits_for_lag = reaches_zero_lag(self._histories)
         teardown_limit: AbstractContextManager[None] = nullcontext()
         if len(reports) == 3 and all(one.passed and not hasattr(one, "wasxfail") for one in reports):
             timeout_s = self._timeout_s + 2 * (now_s() - began_s)
@@ -292,10 +305,12 @@ class Replayer(Rerunner):
         self._replayed, self._roles = fault, roles
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
-        baselines = self._histories
+        baselines = self._baselines(item, timeout_s)
         outcome = self._rerun(item, timeout_s, self._replayed)
         vars(reports[1])["kafka_fault_hit"] = outcome.is_hit or not self._replayed.is_injected
         found = assess_outcome(self._replayed, outcome, baselines, self._roles)
+        causes = ", ".join(verdict.cause for verdict in found.verdicts)
+        vars(reports[1])["kafka_fault_verdict"] = f"a finding: {causes}" if causes else str(found.clearance)
         if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
             reports[1].outcome, reports[1].longrepr = "failed", "\n\n".join(texts)
         elif outcome.failure is not None:
@@ -337,7 +352,8 @@ class Explorer(Rerunner):
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
         """Rerun a test with one fault at a time, within the budget, and fail it if one breaks it."""
         arguments, seen, left_out, lead = self.arguments, self.seen, self.left_out, ["\n"]
-        marked, plan = _accepted_by_markers(item), choose(seen, self._histories, self._scope)
+        marked, baselines = _accepted_by_markers(item), self._baselines(item, timeout_s)
+        plan = choose(seen, baselines, self._scope)
 
         def is_first_line(fault: Fault) -> bool:
             """Only exploration judges the history, so other faults need their replay command."""
@@ -357,7 +373,7 @@ class Explorer(Rerunner):
             replay=partial(_command, item),
             show=show,
             accepted=[*self._accepted, *marked],
-            baselines=self._histories,
+            baselines=baselines,
             scope=self._scope,
             is_one_test=True,
         )

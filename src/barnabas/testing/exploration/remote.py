@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.testing import arguments
 from barnabas.testing.exploration import page
+from barnabas.testing.exploration._expectation import Expectation, repeated
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import (
     ENDED_EARLY,
@@ -28,10 +29,10 @@ from barnabas.testing.exploration.findings import (
     excerpt,
     explain,
 )
+from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import Scope, choose, parse_kinds
 from barnabas.testing.exploration.roles import GivenRoles, parse_roles
 from barnabas.testing.exploration.search import IsCertain, assess_outcome, search
-from barnabas.testing.exploration.settling import reaches_zero_lag
 from barnabas.testing.exploration.shared_trial import SharedTrial
 from barnabas.testing.exploration.summary import Summary, totals
 from barnabas.testing.exploration.trial import Seen
@@ -83,7 +84,7 @@ class _Test:
     seen: Seen = field(default_factory=dict)
     brokers: int = 0
     tried: int = 0
-    waits_for_lag: bool = True
+    expectation: Expectation = field(default_factory=Expectation)
 
     def work(self, job: Callable[[], str | None]) -> None:
         try:
@@ -95,7 +96,7 @@ class _Test:
     def rerun(self, limit_s: float, fault: Fault | None, is_certain: IsCertain | None = None) -> Outcome:
         with tempfile.TemporaryDirectory(prefix="barnabas-history-", ignore_cleanup_errors=True) as directory:
             trial = SharedTrial.create(
-                Path(directory), fault, wants_histories=True, waits_for_lag=self.waits_for_lag
+                Path(directory), fault, wants_histories=True, expectation=self.expectation
             )
             is_over = is_certain and watcher(lambda: [(one, "") for one in trial.history_files], is_certain)
             self.run = run = _Run(trial, limit_s, is_over)
@@ -110,6 +111,12 @@ class _Test:
                 raise _AbandonedError("another exploration has begun")
             return Outcome(is_hit, *ending, trial.histories())
 
+    def baselines(self, first: Outcome, limit_s: float) -> list[History]:
+        self.expectation = Expectation.of(first.histories)
+        baselines = repeated(first.histories, partial(self.rerun, limit_s, None))
+        self.expectation = Expectation.of(baselines)
+        return baselines
+
     def replay_command(self, fault: Fault) -> str:
         return shlex.join([*self.command[:-1], self.command[-1] + fault.option])
 
@@ -118,9 +125,10 @@ class _Test:
         self.lines.append("first a run without the fault, to compare with")
         if (base := self.rerun(math.inf, None)).failure is not None:
             return f"{_NOT_REPEATABLE}\n{excerpt(base.details)}"
+        baselines = self.baselines(base, math.inf)
         self.lines.append(f"now with {fault.option}")
         outcome = self.rerun(math.inf, fault if fault.is_injected else None)
-        found = assess_outcome(fault, outcome, base.histories, roles)
+        found = assess_outcome(fault, outcome, baselines, roles)
         if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
             return "\n\n".join(texts)
         self.lines.append(result := f"no finding; the run is {found.clearance}")
@@ -147,8 +155,8 @@ class _Test:
         if not self.brokers:
             return finish([f"not explored: its rerun started no broker. If it shares one, {_WAY_OUT}"])
         seen, rerun = self.seen, partial(self.rerun, timeout_s)
-        self.waits_for_lag = reaches_zero_lag(base.histories)
-        plan = choose(seen, base.histories, scope)
+        baselines = self.baselines(base, timeout_s)
+        plan = choose(seen, baselines, scope)
         findings = search(
             plan.faults,
             budget,
@@ -158,7 +166,7 @@ class _Test:
             replay=self.replay_command,
             show=lambda text: self.lines.append(text),  # noqa: PLW0108 - each run replaces the list
             accepted=accepted,
-            baselines=base.histories,
+            baselines=baselines,
             scope=scope,
             is_one_test=True,
         )

@@ -8,13 +8,14 @@ except for the application id with which Kafka Streams begins the names of its o
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
 
-from barnabas.testing.events import STREAMS_ASSIGNOR, Event
+from barnabas.testing.events import HEARTBEATS, STREAMS_ASSIGNOR, Event
 from barnabas.testing.exploration.history import NO_GROUP, History, Progress
 
 SERVICE, TEST, INPUT, OUTPUT, INTERNAL = ROLES = ("service", "test", "input", "output", "internal")
@@ -125,8 +126,12 @@ class _Known:
             if role := _given_role(given, history.names[group], SERVICE, TEST):
                 self.groups[group], is_given = role, True
         # The history of an earlier release does not say how a member joined.
-        plain = {join.group for join in history.of("joined") if join.detail not in ("", STREAMS_ASSIGNOR)}
-        applications = [history.names[group] for group in groups - plain]
+        plain = {join.group for join in history.of("joined") if join.assignor not in ("", STREAMS_ASSIGNOR)}
+        members = {join.group for join in history.of("joined")}
+        members.update(
+            request.group for request in history.of("request") if request.api in ("JoinGroup", *HEARTBEATS)
+        )
+        applications = [history.names[group] for group in members - plain]
         for topic in {event.topic for event in history.of("seeded", "stored", "delivered")}:
             name = history.names[topic]
             if role := _given_role(given, name, INPUT, OUTPUT, INTERNAL):
@@ -276,6 +281,19 @@ def _commits_while_running(history: History, topic: str) -> bool:
     return not left or left.kind != "left" or left.time_ms - commits[0].time_ms > _CLOSING_MS
 
 
+def _is_written_by_caller(history: History, topic: str) -> bool:
+    """Whether a call comes right before each write to a topic, and no work follows its last write.
+
+    A consumer's last record may cause no call either, so the first write must follow one too.
+    """
+    calls, batches = history.of("called"), history.on_topic(topic, "stored")
+    for batch in batches:
+        earlier = bisect_left(calls, batch.number, key=lambda call: call.number)
+        if not earlier or batch.time_ms - calls[earlier - 1].time_ms > _CLOSING_MS:
+            return False
+    return bool(batches) and not any(call.sequence and call.number > batches[-1].number for call in calls)
+
+
 def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:
     """Return each target with the groups that had uncommitted input at its calls, or else the latest."""
     callers: dict[str, frozenset[str]] = {}
@@ -283,7 +301,7 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
     for _, event, progress in history.replay():
         if event.kind == "delivered":
             latest = readers.get(event.topic, latest)
-        elif event.kind == "called" and event.offset and latest:
+        elif event.kind == "called" and event.sequence and latest:
             busy = {group for group, topic, _ in progress.open if group in readers.get(topic, ())}
             callers[event.target] = callers.get(event.target, frozenset()).union(busy or latest)
     return callers
@@ -295,7 +313,7 @@ def roles_of(history: History, given: GivenRoles = ()) -> Roles:
     known = _Known(history, given)
     flow = _Flow(history, known)
     workers = set[str]().union(*flow.causes.values())
-    calls = [call for call in history.of("called") if call.offset]
+    calls = [call for call in history.of("called") if call.sequence]
 
     def side_of(topic: str, group: str) -> str:
         if role := known.reader(topic, group):
@@ -305,7 +323,11 @@ def roles_of(history: History, given: GivenRoles = ()) -> Roles:
             return TEST if (topic, group) in flow.read_back else SERVICE
         if is_output or known.names_service or known.topics.get(topic) == INTERNAL:
             return TEST
-        return SERVICE if calls or known.topics.get(topic) == INPUT else ""
+        if known.topics.get(topic) == INPUT:
+            return SERVICE
+        if _is_written_by_caller(history, topic):
+            return TEST
+        return SERVICE if calls else ""
 
     readers, test_readers, unsure = {}, {}, []
     for topic, groups in history.groups_by_topic.items():

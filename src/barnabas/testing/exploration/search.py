@@ -14,6 +14,8 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from barnabas.testing._outcome.norms import compare
+from barnabas.testing.exploration._expectation import with_repeats
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import (
     ENDED_EARLY,
@@ -28,7 +30,7 @@ from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.placement import PLACEMENTS
 from barnabas.testing.exploration.planning import Scope
 from barnabas.testing.exploration.properties import PROPERTIES
-from barnabas.testing.exploration.properties.result import Verdict
+from barnabas.testing.exploration.properties.result import Basis, Verdict
 from barnabas.testing.exploration.roles import GivenRoles
 from barnabas.testing.exploration.verdicts import OF_AN_EARLY_COMMIT, Assessment, Causes, Clearance, assess
 from barnabas.testing.kinds import REQUESTS
@@ -76,7 +78,9 @@ def _count(histories: Sequence[History], topic: str) -> int:
 def _identities(verdicts: Sequence[Verdict]) -> set[object]:
     """Return what a second run must repeat. Which label a loss or a failed test gets may depend on a race."""
     return {
-        OF_AN_EARLY_COMMIT if verdict.cause in OF_AN_EARLY_COMMIT else verdict.is_from_test or verdict.cause
+        OF_AN_EARLY_COMMIT
+        if verdict.cause in OF_AN_EARLY_COMMIT
+        else verdict.basis is Basis.FAILED_TEST or verdict.cause
         for verdict in verdicts
     }
 
@@ -187,7 +191,7 @@ class _Search:
             # The exploration passes despite an accepted finding, so the rest of that run must be judged.
             return all(
                 (one.cause, one.subject) in self.seen
-                and not (one.is_from_test or covering(self.accepted, fault, one))
+                and not (one.basis is Basis.FAILED_TEST or covering(self.accepted, fault, one))
                 for one in verdicts
             )
         # A rebalance that waits for another member's heartbeat looks like a stall at first.
@@ -220,7 +224,7 @@ class _Search:
         if not found.is_undisturbed:
             return None
         hits = {
-            hit.detail
+            hit.api
             for history in outcome.histories
             for hit in history.of("fault")
             if not any(self.scope.spares(hit, base) for base in self.baselines)
@@ -237,6 +241,8 @@ class _Search:
             return _Result(fault)
         first, found = self._sample(fault)
         verdicts, clearance = found.verdicts, found.clearance
+        if not first.is_hit and (fallback := PLACEMENTS[fault.method].fallback):
+            return self._attempt(replace(fault, method=fallback))
         if self._hit_seeding(fault, first):
             return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
         if not verdicts:
@@ -253,7 +259,7 @@ class _Search:
             return _Result(fault, first, doubt, is_unconfirmed=True)
         if not (caused := [one for one in confirmed if self._is_caused(fault, first, one)]):
             self.seen &= self.confirmed
-            what = "those calls are made" if confirmed[0].calls else "that topic is written"
+            what = f"{confirmed[0].table or 'that topic'} is written"
             return _Result(fault, first, Clearance(False, f"{what} without the input too"))
         self.confirmed |= {(one.cause, one.subject) for one in caused}
         return _Result(fault, first, verdicts=caused)
@@ -292,18 +298,20 @@ class _Search:
             return []
         if (control := self.run(None)).failure is not None:
             raise _NotRepeatableError(control.details)
-        again &= _identities(self._assess(fault, last, control.histories).verdicts)
+        again &= _identities(
+            self._assess(fault, last, with_repeats(control.histories, self.baselines)).verdicts
+        )
         return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
     def _is_caused(self, fault: Fault, outcome: Outcome, verdict: Verdict) -> bool:
-        """Whether an effect needs the input. It may be another test's output, or a health check's call."""
+        """Whether an effect needs the input. It may be another test's output, or a heartbeat's row."""
         if not verdict.link:
             return True
         sources, sink = verdict.link
         expected = _count(self.baselines, sink)
         received = sum(one.end.received[source] for one in self.baselines for source in sources.split("|"))
-        if verdict.calls:
-            if verdict.cause == "lost" and outcome.failure is not None and self.is_one_test:
+        if verdict.table:
+            if verdict.record or (outcome.failure is not None and self.is_one_test):
                 return True
         elif self.is_one_test and expected == received:
             return True
@@ -313,10 +321,13 @@ class _Search:
                 Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True)
             )
         histories = self.starved[sources].histories
-        if verdict.calls:
-            return not verdict.calls <= {
-                call.detail for history in histories for call in history.of("called")
-            }
+        if verdict.table:
+            return not histories or any(
+                found.lacking and found.norm.table == (sink, verdict.table)
+                for base in self.baselines
+                for history in histories
+                for found in compare(base.norms, history.readings)
+            )
         return _count(histories, sink) < expected
 
     def record(self, result: _Result) -> str:
@@ -324,9 +335,7 @@ class _Search:
         findings, fault, outcome = self.findings, result.fault, result.outcome
         findings.tried += outcome.is_hit and fault.is_injected
         hits = (hit for history in outcome.histories for hit in history.of("fault"))
-        findings.topics.update(
-            topic for hit in hits if hit.detail == "Produce" for topic in hit.topic.split()
-        )
+        findings.topics.update(topic for hit in hits if hit.api == "Produce" for topic in hit.topic.split())
         if result.verdicts:
             return self._report(fault, outcome, result.verdicts)
         if result.clearance is None:

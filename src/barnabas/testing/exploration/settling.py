@@ -1,160 +1,177 @@
-"""Keeps a declared service running after the test's body, until the fault is over and its lag is zero.
+"""Ends a run: runs the script of its fault, waits for the service, and records what it left behind.
 
-It only waits and records how that ended. `properties/progress.py` judges it.
+It only waits and records. The properties judge.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
-from itertools import cycle, islice
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from datetime import datetime
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from barnabas.client.errors import ClientError
-from barnabas.testing import inspection
+from barnabas.net.local_client import NoBrokerError
+from barnabas.testing._outcome.letters import Letter, Original
+from barnabas.testing._outcome.norms import compare
 from barnabas.testing.events import Event
+from barnabas.testing.exploration._expectation import Expectation
+from barnabas.testing.exploration._stage import Stage
+from barnabas.testing.exploration._staging import SCRIPTS, Script
+from barnabas.testing.exploration._waiting import LATE_EFFECT_MS, SHORT_WAIT_MS, Waiting
 from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import History
-from barnabas.testing.journal import Tail
-from barnabas.testing.kinds import Backlog
-from barnabas.testing.processes import now_s, sleep
-from barnabas.testing.seed import Record
+from barnabas.testing.recording import fingerprint
 
 if TYPE_CHECKING:
     from barnabas.testing.faults import Rule
     from barnabas.testing.kafka import _Kafka
 
-_FAULT_MS: Final = 6_000
-"""No planned fault lasts longer after its first hit."""
-
-_PATIENCE_MS: Final = 16_000
-"""How long a service may show no progress once the fault is over."""
-
-_NO_FAULT_PATIENCE_MS: Final = 7_000
-"""It outlasts the default auto.commit.interval.ms."""
-
-_WAIT_S_MAX: Final = 25
-_POLL_S: Final = 0.05
-_QUIET_MS: Final = 150
-"""A service that commits first has no lag before its last effect."""
-
-_BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
-
-
-def reaches_zero_lag(baselines: Sequence[History]) -> bool:
-    return not any(history.of("stalled", "still working") for history in baselines)
+_BROKER_IS_DOWN: Final = (ClientError, NoBrokerError, RuntimeError, TimeoutError)
+_LETTERS_MAX: Final = 500
+"""With more letters or more input than this, nobody looks for the one in the other."""
 
 
 class Settling:
     """The end of one run on one broker or cluster.
 
+    Args:
+        waits_for_lag: False if the service is not waited for.
+
     Attributes:
-        has_backlog: it has injected that fault.
+        has_backlog: the script of its fault has added input.
     """
 
     def __init__(
-        self, kafka: _Kafka, history: Path, fault: Fault | None, rule: Rule | None, *, waits_for_lag: bool
+        self,
+        kafka: _Kafka,
+        history: Path,
+        fault: Fault | None,
+        rule: Rule | None,
+        *,
+        waits_for_lag: bool,
+        expectation: Expectation | None = None,
     ) -> None:
-        self._kafka, self._tail, self._fault, self._rule = kafka, Tail(history), fault, rule
+        self._stage, self._fault, self._rule = Stage(kafka, history), fault, rule
+        self._script = SCRIPTS.get(fault.method if fault else "", Script())
+        self._expected = expectation or Expectation()
         # A lasting error in requests withholds the input on purpose.
         self._waits = waits_for_lag and not (fault and fault.is_lasting and fault.spec.is_retried)
         self._has_run = self.has_backlog = False
-        self._events: list[Event] = []
-        self._signs: set[tuple[object, ...]] = set()
-        self._groups: set[str] = set()
-        self._topics: dict[str, set[str]] = {}
-        self._hit_ms = self._progress_ms = self._end_ms = 0
-        self._began_s = 0.0
+        self._thread: threading.Thread | None = None
+
+    def begin(self) -> None:
+        """Start the part of the fault's script that runs during the test."""
+
+        def play(steps: Callable[[], None]) -> None:
+            with suppress(*_BROKER_IS_DOWN), rules:
+                steps()
+
+        rules, during = ExitStack(), self._script.during
+        if not (during and self._fault and self._rule):
+            return
+        if steps := during(self._stage, self._fault, self._rule, rules):
+            self._thread = threading.Thread(target=play, args=[steps], daemon=True)
+            self._thread.start()
+
+    def end(self) -> bool:
+        """End the fault's script, and return whether that has noted a hit."""
+        self._stage.is_over.set()
+        if self._thread:
+            self._thread.join()
+        return self._script != Script() and bool(self._stage.of("fault"))
 
     def run(self) -> None:
-        kafka, journal = self._kafka, self._kafka._calls.journal
-        has_process = any(not service._is_stopped.is_set() for service in kafka._services)
-        if self._has_run or not (has_process or (journal and journal.is_used)):
+        stage, fault = self._stage, self._fault
+        if self._has_run:
             return
         self._has_run = True
-        self._follow()
-        if not (has_process or any(event.kind == "declared" for event in self._events)):
+        has_process = any(not service._is_stopped.is_set() for service in stage.kafka._services)
+        is_declared = has_process or bool(stage.of("declared"))
+        if is_declared:
+            stage.note(Event(kind="test ended"))
+        lasting = self._rule if is_declared and fault and fault.is_lasting else None
+        waiting = Waiting(stage, self._expected.lagging, lasting, follows_lag=is_declared)
+        with suppress(*_BROKER_IS_DOWN):
+            if is_declared and fault and self._script.after:
+                self._script.after(stage, fault, waiting)
+                self.has_backlog = bool(stage.of("backlog"))
+            elif self._waits and (is_declared or stage.observers.all):
+                waiting.wait(self._patience_ms)
+            else:
+                stage.observers.read("after")
+            if is_declared:
+                for event in waiting.ending:
+                    stage.note(event)
+            if stage.observers.is_recording and not self.has_backlog:
+                self._note_letters()
+        if is_declared:
+            stage.kafka._calls.is_recording = False
+
+    def _patience_ms(self) -> int:
+        readings = self._stage.readings
+        if not (readings.sources and readings.final) or readings.final.errors:
+            return 0
+        waits = []
+        for norms in self._expected.outcomes:
+            differences = compare(norms, readings)
+            if not any(found.lacking for found in differences):
+                waits.append(SHORT_WAIT_MS if differences else 0)
+            elif self._late_topics() or not all(found.norm.is_written for found in differences):
+                waits.append(SHORT_WAIT_MS)  # what is missing may have been set aside
+            else:
+                waits.append(LATE_EFFECT_MS)
+        return min(waits, default=SHORT_WAIT_MS)
+
+    def _late_topics(self) -> list[str]:
+        """Return the topics that were first written after a failed attempt, as a dead letter topic is."""
+        is_late, has_failed = dict[str, bool](), False
+        for event in self._stage.events:
+            if event.kind in ("seeded", "stored", "refused"):
+                is_late.setdefault(event.topic, has_failed)
+            has_failed |= event.kind in ("refused", "call failed", "call unanswered")
+        return [topic for topic in is_late if is_late[topic]]
+
+    def _note_letters(self) -> None:
+        """Record which input each topic and table holds that may be for dead letters."""
+        stage, late = self._stage, self._late_topics()
+        if not stage.of("refused", "call failed", "call unanswered"):
             return
-        kafka._note(Event(kind="test ended"))
-        self._began_s = now_s()
-        with suppress(ClientError, RuntimeError, TimeoutError):  # the test has stopped its broker
-            if self._fault and self._fault.spec is Backlog:
-                self._add_backlog(self._fault)
-            if self._waits:
-                self._wait()
-        kafka._calls.is_recording = False
-
-    def _follow(self) -> None:
-        for event in self._tail.read():
-            self._events.append(event)
-            sign: tuple[object, ...] = ()
-            if event.kind == "declared" or event.is_service:
-                self._groups.add(event.group)
-            if event.kind == "assigned":
-                self._topics.setdefault(event.group, set()).add(event.topic)
-            elif event.kind == "fault":
-                self._hit_ms = self._hit_ms or event.time_ms
-            elif event.kind == "test ended":
-                self._end_ms = event.time_ms
-            elif event.kind in ("committed", "delivered"):
-                sign = event.group, event.place, event.end or event.offset
-            elif event.kind in ("stored", "seeded") or (event.kind == "called" and event.offset):
-                # A health check or a failing retry repeats one request, but so does the work on a backlog.
-                sign = event.detail, event.records, event.time_ms if self.has_backlog else 0
-            if sign and sign not in self._signs:
-                self._signs.add(sign)
-                self._progress_ms = event.time_ms
-
-    def _add_backlog(self, fault: Fault) -> None:
-        topic = History(self._events).names.get(fault.topic, fault.topic)
-        count = int(fault.arguments[0]) if fault.arguments else Backlog.arguments[1].default
-        copies, size_bytes = [], 0
-        for record in islice(cycle(self._kafka.records(topic, missing_ok=True)), count):
-            size_bytes += len(record.value or b"")
-            if size_bytes <= _BACKLOG_BYTES_MAX:
-                copies.append(
-                    Record.of(
-                        {name: getattr(record, name) for name in ("key", "value", "headers", "partition")}
-                    )
+        places: dict[Event, Sequence[object]] = {}
+        for topic in late:
+            letters = [[record.key, record.value, dict(record.headers)] for record in stage.records(topic)]
+            places[Event(kind="quoted", topic=topic)] = letters
+        for observer, table in stage.readings.after:
+            rows = islice(stage.readings.written((observer, table)).elements(), _LETTERS_MAX + 1)
+            places[Event(kind="quoted", target=observer, table=table)] = list(rows)
+        if not any(places.values()):
+            return
+        now, originals = datetime.now(), {}
+        for topic in {sent.topic for sent in stage.of("delivered")}.difference(late):
+            for record in stage.records(topic)[: _LETTERS_MAX + 1]:
+                position = f"{topic} {record.offset}"
+                originals[fingerprint(record)] = Original(
+                    record.key or b"", record.value or b"", position, now
                 )
-        if copies:
-            self.has_backlog = True
-            self._kafka._note(
-                Event(kind="fault", topic=topic, detail=f"{topic} with {len(copies)} more records")
-            )
-            self._kafka._note(Event(kind="backlog", topic=topic, count=len(copies)))
-            self._kafka._write(topic, copies)
+        for refusal in stage.of("refused"):
+            for key, value in refusal.records:
+                if key:
+                    originals.setdefault((key, value), Original(key.encode(), b"", key, now))
+        for place, contents in places.items():
+            if 0 < len(contents) <= _LETTERS_MAX and 0 < len(originals) <= _LETTERS_MAX:
+                stage.note(_quoted(place, [Letter(content, now) for content in contents], originals))
 
-    def _lagging(self) -> list[str]:
-        groups = sorted(self._groups & self._topics.keys())
-        with self._kafka._client(outlasts_outage=False) as client:
-            existing = {topic.name for topic in client.topics()}
-            read = {group: self._topics[group] & existing for group in groups}
-            return [
-                group for group in groups if read[group] and inspection.unconsumed(client, group, read[group])
-            ]
 
-    def _wait(self) -> None:
-        lagging, checked = list[str](), (-1, -1)
-        while True:
-            self._follow()
-            waited_s = now_s() - self._began_s
-            now_ms = self._end_ms + 1000 * waited_s
-            is_fault_over = now_ms > self._hit_ms + _FAULT_MS
-            if is_fault_over and self._rule and self._fault and self._fault.is_lasting:
-                self._rule.remove()
-                self._rule, self._progress_ms = None, round(now_ms)
-            if checked != (len(self._signs), int(waited_s)):  # after progress, and each second
-                lagging, checked = self._lagging(), (len(self._signs), int(waited_s))
-            is_quiet = now_ms > self._progress_ms + _QUIET_MS and not self._kafka._calls.is_holding
-            if not lagging and (is_quiet or (is_fault_over and waited_s > 1)):
-                self._kafka._note(Event(kind="settled"))
-                return
-            idle_ms = now_ms - max(self._progress_ms, self._hit_ms + _FAULT_MS)
-            is_stalled = idle_ms > (_PATIENCE_MS if self._hit_ms else _NO_FAULT_PATIENCE_MS)
-            if is_stalled or waited_s > _WAIT_S_MAX:
-                for group in lagging:
-                    self._kafka._note(Event(kind="stalled" if is_stalled else "still working", group=group))
-                return
-            sleep(_POLL_S)
+def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
+    """Return an event with the record that each letter holds, and how many letters may refer to one."""
+    records, count = list[tuple[str, str]](), 0
+    for letter in letters:
+        held = [name for name, original in originals.items() if letter.has_value_of(original)]
+        held = held or [name for name, original in originals.items() if letter.has_key_of(original)]
+        records += [name for name in held if name not in records][:1]
+        if held or any(map(letter.may_refer_to, originals.values())):
+            count += 1
+    return replace(place, records=tuple(records), count=count)

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 from barnabas.system.file_calls import open_for_append
 from barnabas.system.locks import lock_shared, try_exclusive_lock
 from barnabas.system.processes import leave_group
+from barnabas.testing.exploration._expectation import Expectation
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.trial import Seen, Trial
@@ -42,6 +43,7 @@ class SharedTrial:
         lost: after `collect`, how many of them never gave their request counts.
         reports: after `collect`, those of their reports that bear on a failure.
         is_used: after `finish`, whether that broker got a request.
+        has_old_guest: after `collect`, whether a history may be from 0.7.0 or earlier.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -51,7 +53,7 @@ class SharedTrial:
         self._is_guest = False
         self.guests = self.lost = 0
         self.reports: list[str] = []
-        self.is_used = False
+        self.is_used = self.has_old_guest = False
 
     @classmethod
     def create(
@@ -62,15 +64,21 @@ class SharedTrial:
         wants_reports: bool = False,
         wants_histories: bool = False,
         waits_for_lag: bool = True,
+        expectation: Expectation | None = None,
+        has_old_guest: bool = False,
     ) -> SharedTrial:
         """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
         (directory / "fault").touch()
         if fault:
-            (directory / fault.file).write_text(fault.option)
+            (directory / "injected").write_text(fault.option)
+            # 0.7.0 reads every file whose name begins with "fault", and fails at the faults of 0.8.0.
+            if fault.file and not (has_old_guest and fault.file == "fault-4"):
+                (directory / fault.file).write_text(fault.option)
         if wants_histories:
             (directory / "histories").mkdir()
             (directory / "wants-records").touch()
-        if not waits_for_lag:
+            (directory / "expectation").write_text((expectation or Expectation()).text())
+        if not waits_for_lag or (expectation and expectation.lagging):
             (directory / "keeps-lag").touch()
         (directory / "events").touch()
         if wants_reports:
@@ -97,19 +105,28 @@ class SharedTrial:
     def add(self, kafka: _Kafka) -> None:
         """Start counting the requests to a started broker or cluster, and inject the shared fault."""
         try:
-            text = max(self._directory.glob("fault*"), default=self._directory / "fault").read_text()
+            named = [*self._directory.glob("fault*"), *self._directory.glob("injected")]
+            text = max(named, default=self._directory / "fault").read_text()
         except FileNotFoundError:  # this process has outlived `barnabas run`
             return
+        fault = expectation = None
+        with suppress(ValueError):  # it is one of a later release
+            fault = Fault.parse(text) if text else None
+        with suppress(FileNotFoundError):
+            expectation = Expectation.parse((self._directory / "expectation").read_text())
+        names_groups = bool(expectation and expectation.lagging)
         folder = self._directory / "histories"
         history = folder / secrets.token_hex(8) if folder.exists() else None
         has_records = (self._directory / "wants-records").exists()
         self._trials[kafka] = Trial(
             "",
             kafka,
-            Fault.parse(text) if text else None,
+            fault,
             history,
             has_records=has_records,
-            waits_for_lag=not (self._directory / "keeps-lag").exists(),
+            waits_for_lag=names_groups or not (self._directory / "keeps-lag").exists(),
+            reads_outcome=expectation is not None,
+            expectation=expectation,
         )
         self._note("started")
         if self._is_guest and (self._directory / "wants-reports").exists():
@@ -157,6 +174,9 @@ class SharedTrial:
         # A library asks for the report when a test fails, and a test that is cut off leaves its broker open.
         chosen = [report for event, report in events if event in ("asked", "left open")]
         self.reports = list(dict.fromkeys(chosen or [text for event, text in events if event == "closed"]))
+        # From 0.8.0 on, the test's process ends a history too, besides each broker.
+        ends = sum(path.read_bytes().count(b'{"kind": "ended"') for path in self.history_files)
+        self.has_old_guest = 0 < ends < sum(len(brokers) + 1 for _, brokers in results)
         seen: Seen = {}
         for broker, counts in (one for _, brokers in results for one in brokers):
             seen["", broker] = Counter(seen.get(("", broker))) | Counter(counts)

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from barnabas.testing.exploration import request_plan
+from barnabas.testing.exploration._outcome_entry import NO_OUTCOME
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import Findings, explain, options, printable
 from barnabas.testing.exploration.planning import Plan, Scope
 from barnabas.testing.exploration.properties.result import NO_EFFECT
 from barnabas.testing.exploration.search import for_replay
 from barnabas.testing.kinds import REQUESTS
+
+_HOW_TO_OBSERVE: Final = "read what it stores with the broker's observe method or `barnabas run --observe`"
 
 
 def totals(findings: Findings, subject: str = "it") -> str:
@@ -94,7 +98,12 @@ class Summary:
         if unseen := reasons.pop(NO_EFFECT, None):
             lines.append(
                 f"not judged: {len(unseen)} run(s), because {NO_EFFECT}. Give it its database or HTTP server "
-                "through the broker's proxy method, or `barnabas run --proxy`"
+                f"through the broker's proxy method or `barnabas run --proxy`, or {_HOW_TO_OBSERVE}"
+            )
+        if unread := reasons.pop(NO_OUTCOME, None):
+            lines.append(
+                f"not judged: {len(unread)} run(s), because {NO_OUTCOME}. Give the proxy a PostgreSQL, MySQL "
+                f"or HTTP URL, or {_HOW_TO_OBSERVE}"
             )
         return lines + [f"not judged: {options(faults)}: {reason}" for reason, faults in reasons.items()]
 

@@ -25,16 +25,17 @@ _LAYOUT: Final[dict[str, tuple[int | None, str, str]]] = {
     "sought": (INPUT, "", "fetches {place} from {offset}"),
     "held": (OUTPUT, "warn", "held: {count} for {place}"),
     "stored": (OUTPUT, "good", "stored: {count} in {place}"),
-    "refused": (OUTPUT, "bad", "refused: {count} for {place}, {detail}"),
+    "refused": (OUTPUT, "bad", "refused: {count} for {place}, {error}"),
     "committed": (COMMITS, "", "{place} up to {offset}"),
-    "commit refused": (COMMITS, "bad", "refused: {place} up to {offset}, {detail}"),
-    "transaction": (COMMITS, "", "transaction: {detail}"),
+    "commit refused": (COMMITS, "bad", "refused: {place} up to {offset}, {error}"),
+    "transaction": (COMMITS, "", "transaction: {ending}"),
     "left": (COMMITS, "", "a member leaves"),
     "call held": (OUTPUT, "warn", "held: a call to {target}"),
     "called": (OUTPUT, "good", "done: a call to {target}"),
     "call failed": (OUTPUT, "bad", "failed: a call to {target}"),
     "call unanswered": (OUTPUT, "warn", "done without a response: a call to {target}"),
     "exited": (None, "warn", "The service exits with {detail}"),
+    "lifted": (None, "", "The refusal is lifted"),
     "test ended": (None, "", "The test's body ends"),
     "stalled": (None, "bad", "The service still has lag"),
     "still working": (None, "bad", "The service still has lag"),
@@ -110,7 +111,7 @@ def _is_shown(roles: Roles, event: Event) -> bool:
     if event.kind == "stored":
         return event.topic not in roles.seeds
     if event.target:
-        return event.offset > 0
+        return event.sequence > 0
     if event.kind in ("delivered", "sought"):
         return event.topic in roles.readers or event.topic not in roles.test_readers
     return event.group not in roles.test_groups
@@ -177,6 +178,8 @@ def _row(
             offset=event.offset,
             count=event.count,
             detail=event.detail,
+            error=event.error,
+            ending=event.ending,
             target=event.target,
         ),
         (event.time_ms - first.time_ms) / 1000,

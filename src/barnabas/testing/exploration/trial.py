@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import threading
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -12,9 +11,10 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from barnabas.net.local_client import NoBrokerError
+from barnabas.testing.exploration._expectation import Expectation
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.settling import Settling
-from barnabas.testing.journal import Journal, Tail
+from barnabas.testing.journal import Journal
 
 if TYPE_CHECKING:
     from barnabas.testing.faults import Rule
@@ -33,7 +33,8 @@ class Trial:
     Args:
         history: a file to which the brokers append their history until `finish`.
         has_records: whether that includes the keys and hashes of records.
-        waits_for_lag: False if the service keeps some lag even without a fault.
+        waits_for_lag: False if the service is not waited for.
+        reads_outcome: False for a reader of 0.8.0 or earlier, which refuses those events.
 
     Attributes:
         left_out: the ids of the brokers that were not running at the start.
@@ -48,6 +49,8 @@ class Trial:
         *,
         has_records: bool = True,
         waits_for_lag: bool = True,
+        reads_outcome: bool = True,
+        expectation: Expectation | None = None,
     ) -> None:
         nodes = list(kafka._nodes)
         self._nodes: list[Node] = [node for node in nodes if node.is_running]
@@ -60,7 +63,6 @@ class Trial:
         for position, node in enumerate(self._recording):
             node._record({"path": str(history), "position": position, "has_records": has_records})
         self._kafka, self._history, self._fault = kafka, history, fault
-        self._is_over = threading.Event()
         self._rule: Rule | None = None
         self._settling: Settling | None = None
         if fault and fault.fixture in ("", fixture):
@@ -71,18 +73,15 @@ class Trial:
         if history and history.parent.exists():
             kafka._recording = self
             kafka._calls.record(Journal(history))
+            if reads_outcome:
+                for proxy in kafka._proxies:
+                    proxy.requests.clear()
+                kafka._calls.observers.record(kafka._calls.journal)
             own = fault if self._rule else None
-            self._settling = Settling(kafka, history, own, self._rule, waits_for_lag=waits_for_lag)
-            if own and own.spec.signal:
-                threading.Thread(target=self._signal_at_hit, args=(history, own), daemon=True).start()
-
-    def _signal_at_hit(self, history: Path, fault: Fault) -> None:
-        tail = Tail(history)
-        while not self._is_over.wait(0.01):
-            if any(event.kind == "fault" for event in tail.read()):
-                for service in list(self._kafka._services):
-                    service._interrupt(is_kill=fault.spec.signal == "SIGKILL")
-                return
+            self._settling = Settling(
+                kafka, history, own, self._rule, waits_for_lag=waits_for_lag, expectation=expectation
+            )
+            self._settling.begin()
 
     def settle(self) -> None:
         """End the test's body, and keep a declared service running until it has no lag. Only once."""
@@ -91,18 +90,19 @@ class Trial:
 
     def keep_fault(self) -> None:
         """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""
-        for _, state in self._rule._installed if self._rule else ():
-            state["is_kept"] = True
+        if self._rule:
+            self._rule._mark("is_kept")
 
     def finish(self) -> bool:
         """Complete the request counts in `seen`, remove the fault, and return whether it hit a request."""
         states = [state for _, state in self._rule._installed] if self._rule else []
         for state in states:
             state["is_removed"] = True
-        self._is_over.set()
+        is_staged = self._settling is not None and self._settling.end()
         self._kafka._calls._sync_rules()
         if self._kafka._recording is self:
             self._kafka._recording = None
+            self._kafka._calls.observers.record(None)
             self._kafka._calls.record(None)
         for node in self._nodes:
             with suppress(NoBrokerError):
@@ -115,4 +115,4 @@ class Trial:
             name = quote(self._fault.option, safe=",=")[:150] if self._fault else "run"
             os.makedirs(folder, exist_ok=True)
             shutil.copy(self._history, Path(folder, f"{time.time_ns()}-{name}.jsonl"))
-        return any(state["hits"] for state in states) or bool(self._settling and self._settling.has_backlog)
+        return any(state["hits"] for state in states) or is_staged

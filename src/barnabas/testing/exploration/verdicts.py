@@ -10,14 +10,19 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from barnabas.testing.exploration.fault import NO_FAULT, Fault
+from barnabas.testing.events import HEARTBEATS
+from barnabas.testing.exploration.fault import NO_FAULT, PROGRESS_KINDS, Fault
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.ledger import Ledger
 from barnabas.testing.exploration.placement import PLACEMENTS
-from barnabas.testing.exploration.properties import NO_LOSS, ONCE, ORDER, PROGRESS, PROPERTIES
+from barnabas.testing.exploration.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
+from barnabas.testing.exploration.properties._copies import ONLY_PROGRESS
+from barnabas.testing.exploration.properties._tables import other_difference
 from barnabas.testing.exploration.properties.loss import NOT_COMMITTED
+from barnabas.testing.exploration.properties.progress import LIFTED, UNSETTLED
 from barnabas.testing.exploration.properties.result import (
     NO_EFFECT,
+    Basis,
     Holds,
     Result,
     Unknown,
@@ -81,10 +86,11 @@ def base_ledger(history: History, given: GivenRoles = ()) -> Ledger:
 
 
 def check_all(run: Ledger) -> dict[str, Result]:
-    if run.history.of("backlog"):  # nothing says what the copies must give
-        unknown: dict[str, Result] = dict.fromkeys(PROPERTIES, Unknown("only progress is judged"))
-        return unknown | {PROGRESS: PROPERTIES[PROGRESS](run, run.base)}
-    return {name: check(run, run.base) for name, check in PROPERTIES.items()}
+    checked = PLACEMENTS[run.fault.method].checks
+    unchecked = Unknown("this fault does not test it", applies=False)
+    return {
+        name: check(run, run.base) if name in checked else unchecked for name, check in PROPERTIES.items()
+    }
 
 
 def _excuse(run: Ledger) -> str:
@@ -94,12 +100,13 @@ def _excuse(run: Ledger) -> str:
         return f"group {run.name(run.waiting_group)} waited for a lost member's session timeout"
     if spec.only_delays or run.test_gave_up:
         return "the test failed after a delay that the fault caused"
+    if run.fault.kind in PROGRESS_KINDS:
+        return "only progress is judged"
     if run.hit and run.hit.group in run.roles.test_groups:
         return "the fault hit the test's own consumer"
     if spec.is_retried or spec.changes_input:
         return ""
-    committers = [group for group in run.roles.groups if group in run.base.history.committers]
-    return "" if run.is_finished(committers) else "the test failed before all input was committed"
+    return "" if run.is_finished(run.committers) else "the test failed before all input was committed"
 
 
 def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Verdict]:
@@ -114,9 +121,10 @@ def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Ve
             else verdict.cause
         )
         first = found.get((cause, verdict.subject), verdict)
-        broader = tuple(dict.fromkeys([*first.broader, verdict.cause, *verdict.broader]))
-        is_habit = first.is_habit and verdict.is_habit
-        found[cause, verdict.subject] = replace(first, cause=cause, broader=broader, is_habit=is_habit)
+        basis = verdict.basis if first.basis is Basis.HABIT else first.basis
+        found[cause, verdict.subject] = replace(
+            first, cause=cause, merged=(*first.merged, verdict), basis=basis
+        )
     if any(verdict.cause == "skipped" for verdict in verdicts):  # the skipped records remain as lag
         return [verdict for verdict in found.values() if verdict.cause != "stuck"]
     return list(found.values())
@@ -125,31 +133,36 @@ def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Ve
 def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -> list[Verdict]:
     spec, is_confirmed = run.fault.spec, run.has_failed and not _excuse(run)
     found = []
-    for verdict in _with_one_cause([one for one in violations if not one.is_from_test], established):
+    for verdict in _with_one_cause(
+        [one for one in violations if one.basis is not Basis.FAILED_TEST], established
+    ):
         # A habit is reported once, and by a fault whose replay shows it every time.
+        is_habit = verdict.basis is Basis.HABIT
         if verdict.cause in EARLY:
-            is_shown = not (verdict.is_habit or spec.is_retried) or "lost" in verdict.broader
+            is_shown = not (is_habit or spec.is_retried) or any(one.cause == "lost" for one in verdict.merged)
         else:
             is_new = run.fault.may_stop_application and (verdict.cause, verdict.subject) not in established
-            is_shown = is_new or not verdict.is_habit
+            is_shown = is_new or not is_habit
         if is_shown:
             found.append(verdict)
     if not is_confirmed:
         return found
     causes = (run.fault.kind,) if spec.changes_input else _EXPLANATIONS
-    explanations = [one for cause in causes for one in violations if one.is_from_test and one.cause == cause]
+    explanations = [
+        one for cause in causes for one in violations if one.basis is Basis.FAILED_TEST and one.cause == cause
+    ]
     if not found:
         return _with_one_cause(explanations[:1], established)
     if run.fault.may_stop_application:
         return found
-    broader = (*found[0].broader, *(explanation.cause for explanation in explanations[:1]))
-    return [replace(found[0], is_from_test=True, link=None, broader=broader)]
+    merged = (*found[0].merged, *explanations[:1])
+    return [replace(found[0], basis=Basis.FAILED_TEST, link=None, merged=merged)]
 
 
 def _why_replay_shows_nothing(run: Ledger) -> str:
     if not run.redelivery:
         return "no record was delivered again"
-    if run.fault.spec.signal and run.hit and run.hit.detail.endswith("Heartbeat"):
+    if run.fault.spec.signal and run.hit and run.hit.api in HEARTBEATS:
         # A call may be only a login or the start of a transaction, so it does not show finished work.
         stored = [batch for batch in run.history.of("stored") if batch.topic in run.roles.outputs]
         if not stored or stored[0].number > run.hit.number:
@@ -159,50 +172,75 @@ def _why_replay_shows_nothing(run: Ledger) -> str:
             repeated = [effect for effect in account.effects if effect.number > run.redelivery.number]
             if account.count > expected.count and repeated and repeated[0].number > end.number:
                 return "an effect was repeated only after the test had ended, so the test could not check it"
+        again = [call for call in run.service.calls if call.number > run.redelivery.number]
+        if run.outcome.differences and again and again[0].number > end.number:
+            return "a request was repeated only after the test had ended, so the test could not check it"
     return ""
 
 
+def _why_not_safe(run: Ledger, note: str) -> str:
+    """Return why a run is not safe although its properties hold. `note` says where missing records went."""
+    placement = PLACEMENTS[run.fault.method]
+    if run.service.unsettled:
+        return UNSETTLED
+    if run.service.backlog:
+        return ""
+    if run.fault.spec.changes_input and not run.has_all_effects and not note:
+        return run.outcome.doubt or "the result differs with this input, which may be by design"
+    if not run.fault.spec.changes_input and (difference := other_difference(run)):
+        return difference
+    if run.has_failed and not note and not _is_spread(run):
+        if run.fault.spec.changes_input:
+            return "the application dealt with the input, and the test's own check failed"
+        return _excuse(run) or "the test failed, but its outcome shows nothing wrong"
+    extra = run.detours - set(run.roles.outputs)
+    if extra and run.outcome.written and not (note or run.service.failures or run.fault.spec.changes_input):
+        return f"{run.name(min(extra))} got records although no attempt failed"
+    return _why_replay_shows_nothing(run) if placement.redelivers and not note else ""
+
+
+def _is_spread(run: Ledger) -> bool:
+    return run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
+
+
+def _has_stopped(run: Ledger) -> bool:
+    """Whether the groups with missing output have left, and nothing of ours restarts them."""
+    workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
+    return all(map(run.departure, workers)) and not (run.roles.has_listener or run.history.of("declared"))
+
+
 def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) -> Clearance:
-    """A run is safe if the properties that its fault tests hold, and nothing is violated."""
-    excuse = _excuse(run) if run.has_failed else ""
-    if run.has_failed and run.fault.spec.is_retried and run.waiting_group and excuse:
+    """A run is safe if the service settled, its outcome is equal, and it could have shown otherwise."""
+    if run.has_failed and run.fault.spec.is_retried and run.waiting_group and (excuse := _excuse(run)):
         return Clearance(False, excuse, has_stopped=True)
     settled: dict[str, Holds | Unknown] = {}
-    known = ""
+    remark = ""
     for name, result in results.items():
         settled[name] = result.otherwise if isinstance(result, Violated) else result
-        certain = (
-            [one for one in result.verdicts if not one.is_from_test] if isinstance(result, Violated) else []
-        )
+        verdicts = result.verdicts if isinstance(result, Violated) else ()
+        certain = [verdict for verdict in verdicts if verdict.basis is not Basis.FAILED_TEST]
         for verdict in _with_one_cause(certain, established):
             if (verdict.cause, verdict.subject) not in established:
                 return Clearance(
                     False, f"it shows {verdict.cause}, but this fault is not the one to confirm that"
                 )
-            settled[name], known = (
-                Unknown(verdict.harm, applies=False),
-                f"; but it shows the known {verdict.cause} too",
-            )
-    placement = PLACEMENTS[run.fault.method]
-    is_spread = run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
-    for name in (ORDER,) if is_spread else placement.tests:
+            settled[name] = Unknown(verdict.harm, applies=False)
+            remark = f"; but it shows the known {verdict.cause} too"
+    for name in (ORDER,) if _is_spread(run) else PLACEMENTS[run.fault.method].tests:
         if isinstance(doubt := settled[name], Unknown) and doubt.applies:
-            return Clearance(False, doubt.reason, is_chance=doubt.is_chance)
+            has_stopped = doubt.reason == NOT_COMMITTED and _has_stopped(run)
+            return Clearance(False, doubt.reason, has_stopped, doubt.is_chance)
+    if settled[PROGRESS] == Unknown(LIFTED):
+        return Clearance(False, LIFTED)
     note = loss.note if isinstance(loss := settled[NO_LOSS], Holds) else ""
-    if run.has_failed and not is_spread:
-        if run.fault.spec.changes_input:
-            return Clearance(False, "the application dealt with the input, and the test's own check failed")
-        is_only_late = run.test_gave_up and run.history.of("settled") and isinstance(settled[ONCE], Holds)
-        if not (note or is_only_late):
-            return Clearance(False, excuse or "the test failed, but the ledger shows nothing wrong")
-    if placement.redelivers and not note and (reason := _why_replay_shows_nothing(run)):
+    if reason := _why_not_safe(run, note):
         return Clearance(False, reason)
+    if isinstance(loss, Unknown) and loss.reason == ONLY_PROGRESS:
+        remark = f"; {ONLY_PROGRESS}"
     held = [name for name, result in settled.items() if isinstance(result, Holds)]
-    reason = ", ".join(f"{name} ({note})" if name == NO_LOSS and note else name for name in held)
-    workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
-    is_restarted = run.roles.has_listener or bool(run.history.of("declared"))
-    has_stopped = note == NOT_COMMITTED and all(map(run.departure, workers)) and not is_restarted
-    return Clearance(True, reason + known, has_stopped)
+    return Clearance(
+        True, ", ".join(f"{one} ({note})" if one == NO_LOSS and note else one for one in held) + remark
+    )
 
 
 def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
@@ -211,8 +249,12 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
         one for result in results.values() if isinstance(result, Violated) for one in result.verdicts
     ]
     verdicts, clearance = _findings(run, violations, established), _clearance(run, results, established)
-    has_differences = run.redelivery or run.surplus or run.missing or run.is_unread(run.roles.groups)
-    if not run.accounts and not clearance.is_safe and not clearance.has_stopped:
+    has_differences = run.redelivery or run.has_difference
+    if (
+        not (run.accounts or run.base.history.readings.sources)
+        and not clearance.is_safe
+        and not clearance.has_stopped
+    ):
         clearance = Clearance(False, NO_EFFECT)
     return Assessment(verdicts, clearance, not (run.has_failed or verdicts or has_differences))
 
@@ -273,8 +315,8 @@ def assess(
     verdicts = [verdict for broker in brokers for verdict in broker.verdicts]
     if fault.may_stop_application:
         if not all(broker.verdicts for broker in brokers):  # another test may be the one that failed
-            verdicts = [verdict for verdict in verdicts if not verdict.is_from_test]
+            verdicts = [verdict for verdict in verdicts if verdict.basis is not Basis.FAILED_TEST]
     elif has_failed and not (verdicts or is_excused):
-        verdicts = [Verdict(cause="failure", subject=fault.option, is_from_test=True)]
+        verdicts = [Verdict(cause="failure", subject=fault.option, basis=Basis.FAILED_TEST)]
     clearance = min((broker.clearance for broker in brokers), key=lambda one: (one.is_safe, one.has_stopped))
     return Assessment(verdicts, clearance, all(broker.is_undisturbed for broker in brokers))

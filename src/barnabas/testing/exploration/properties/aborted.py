@@ -4,31 +4,43 @@ from __future__ import annotations
 
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.ledger import Account, Ledger
+from barnabas.testing.exploration.properties._tables import repetitions
 from barnabas.testing.exploration.properties.result import (
+    Basis,
     Holds,
     Observation,
     Result,
     Unknown,
+    Verdict,
     combine,
     violation,
 )
-from barnabas.testing.kinds import AddAborted
 
 
 def check(run: Ledger, _base: Ledger) -> Result:
-    if run.fault.spec is not AddAborted:
+    if not run.disturbance.aborts_input:
         return Unknown("no input was aborted")
-    deliveries = run.history.on_topic(run.fault.topic, "delivered")
-    readers = run.roles.readers.get(run.fault.topic, frozenset())
-    return combine(
+    deliveries = run.topic(run.disturbance.topic).deliveries
+    readers = run.roles.readers.get(run.disturbance.topic, frozenset())
+    observations = [
         _check_account(run, account, expected, deliveries)
         for account, expected in run.beside_base()
         if account.groups and account.groups <= readers
-    )
+    ]
+    return combine([*observations, _check_outcome(run, deliveries)])
+
+
+def _check_outcome(run: Ledger, deliveries: list[Event]) -> Observation:
+    asks_for_committed = all(sent.isolation == "read_committed" for sent in deliveries)
+    for found in run.outcome.differences if not run.redelivery else ():
+        for harm in repetitions(run, found):
+            if harm.basis is Basis.FAULT or run.has_failed:
+                return _verdict(run, deliveries, f"The service processed them. {harm.text}.")
+    return Holds() if asks_for_committed and run.outcome.is_complete else None
 
 
 def _check_account(run: Ledger, account: Account, expected: Account, deliveries: list[Event]) -> Observation:
-    asks_for_committed = all(sent.detail == "read_committed" for sent in deliveries)
+    asks_for_committed = all(sent.isolation == "read_committed" for sent in deliveries)
     if account.count <= expected.count:
         return Holds() if asks_for_committed else Unknown("it reads aborted records, but has no more effects")
     if asks_for_committed:
@@ -38,16 +50,23 @@ def _check_account(run: Ledger, account: Account, expected: Account, deliveries:
     name = run.name(account.sink)
     if not is_shown:
         return Unknown(f"{name} got more than without the fault, which timing can cause too")
-    advice = "It asks for read_committed, but its client does not drop aborted records. Use one that does."
+    counts = f"{name} has {account.count} records instead of {expected.count}"
+    return _verdict(run, deliveries, f"{run.group_text(min(account.groups))} processed them: {counts}.")
+
+
+def _verdict(run: Ledger, deliveries: list[Event], sentence: str) -> Verdict:
+    topic, advice = run.disturbance.topic, ""
+    if all(sent.isolation == "read_committed" for sent in deliveries):
+        advice = (
+            "It asks for read_committed, but its client does not drop aborted records. Use one that does."
+        )
     return violation(
         run,
         "read_uncommitted",
-        run.fault.topic,
-        run.history.first("inserted"),
+        topic,
+        *run.topic(topic).inserted[:1],
         *deliveries[:1],
-        harm=f"Aborted records of {run.name(run.fault.topic)} take effect.",
-        sentence=f"{run.group_text(min(account.groups))} processed them: {name} has {account.count} "
-        f"{'calls' if account.is_calls else 'records'} instead of {expected.count}.",
-        advice=advice if asks_for_committed else "",
-        broader=("aborted",) if asks_for_committed else (),
+        harm=f"Aborted records of {run.name(topic)} take effect.",
+        sentence=sentence,
+        advice=advice,
     )

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left
 from dataclasses import replace
 from itertools import accumulate
-from typing import Final
 
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.ledger import Account, Ledger, weight
+from barnabas.testing.exploration.ledger import Account, Ledger
+from barnabas.testing.exploration.properties._tables import input_of, keys_in, row_text
 from barnabas.testing.exploration.properties.result import (
+    Basis,
     Holds,
     Observation,
     Result,
@@ -21,12 +23,55 @@ from barnabas.testing.exploration.properties.result import (
 )
 from barnabas.testing.exploration.rows import Row
 
-_TIMER_MS_MIN: Final = 500
-"""A commit this long after a call was held does not follow from work that was done before."""
-
 
 def check(run: Ledger, base: Ledger) -> Result:
-    return combine(_check_account(run, base, account, expected) for account, expected in run.beside_base())
+    observations = [_check_account(run, base, account, expected) for account, expected in run.beside_base()]
+    return combine([*observations, _check_outcome(run)])
+
+
+def _check_outcome(run: Ledger) -> Observation:
+    """A commit is early if it came while calls were held, and the outcome changed afterwards."""
+    if not (run.outcome.written or run.outcome.doubt):
+        return None
+    late, is_held = run.outcome.late_write, any(account.holds for account in run.accounts if account.is_calls)
+    if not (late and run.committers):
+        return Unknown("no hold of calls showed whether a write precedes its commit", applies=is_held)
+    sent = [
+        row
+        for group in run.committers
+        for row in run.rows[group]
+        if row.deliveries and row.deliveries[0].number < late.held.number
+    ]
+    pending = [row for row in sent if not row.commit or run.effective_at(row.commit) > late.held.number]
+    done = [row for row in sent if row.commit and run.effective_at(row.commit) < late.held.number]
+    keys, done_keys = keys_in(run, late.rows), {row.record.key for row in done}
+    if not done or (pending and keys and keys.isdisjoint(done_keys)):
+        return Holds()
+    if pending or len(run.committers) < len(run.roles.groups):
+        return Unknown("the write after the hold may be for a record that was not yet committed")
+    is_each_stored = len(done_keys) == len(done) and done_keys <= keys_in(run, late.earlier)
+    if is_each_stored or run.roles.internal or run.detours:
+        return Unknown("the records were stored before their commit, and were worked on later", applies=False)
+    row = input_of(run, late.rows[0]) if len(done) > 1 else done[0]
+    commit = (row or done[-1]).commit
+    if not commit:
+        return Unknown("the write after the hold is for no record that was delivered")
+    return violation(
+        run,
+        "early_commit",
+        late.norm.observer,
+        done[-1].deliveries[0],
+        commit,
+        late.held,
+        late.seen,
+        harm=f"A crash here loses {row_text(run, late.norm, late.rows[0])} in {late.norm.name}.",
+        sentence=f"{run.commit_text(commit)} before the held calls went on, and that was written "
+        "only afterwards.",
+        advice="Commit an offset only after the calls for its records have succeeded.",
+        link=("|".join(run.roles.topics_of(run.committers)), late.norm.observer),
+        table=late.norm.name,
+        record=row.record if row and keys else None,
+    )
 
 
 def _check_account(run: Ledger, base: Ledger, account: Account, expected: Account) -> Observation:
@@ -40,14 +85,10 @@ def _check_account(run: Ledger, base: Ledger, account: Account, expected: Accoun
     if not found and early_commit(base, expected, expected):
         found = _stopped_ahead(run, account, expected)
     if found:
-        is_disturbed = (
-            account.holds or account.failures or account.sink in (run.fault.topic, run.fault.target)
-        )
-        return replace(found, is_habit=not is_disturbed)
+        is_disturbed = account.holds or account.failures or account.sink == run.disturbance.topic
+        return found if is_disturbed else replace(found, basis=Basis.HABIT)
     if any(row.lacks_effect for row, _ in account.consumed):
         return Unknown(f"a committed record has no output of its own in {run.name(account.sink)}")
-    if account.is_calls and _first_after_all_commits(run, account):
-        return Unknown(f"a call to {account.sink} follows the last commit, but may only tidy up")
     return Holds()
 
 
@@ -80,11 +121,9 @@ def _about_row(run: Ledger, account: Account, row: Row, commit: Event, attempt: 
         commit,
         attempt,
         harm=f"A crash here loses {effect}.",
-        sentence=f"{run.commit_text(commit)}{why} "
-        f"while that was not {'done' if account.is_calls else 'stored'}.",
+        sentence=f"{run.commit_text(commit)}{why} while that was not stored.",
         link=link_of(run, account),
         record=row.record,
-        broader=("early_commit",),
     )
 
 
@@ -92,10 +131,9 @@ def _first_after_all_commits(run: Ledger, account: Account) -> tuple[Event, Even
     """Return the first attempt at which all delivered input was committed, and the last of those commits."""
     rows = [row for group in account.groups for row in run.rows.get(group, ()) if row.deliveries]
     rows.sort(key=lambda row: row.deliveries[0].number)
-    never = len(run.history.events)
-    latest = list(accumulate((run.effective_at(row.commit) if row.commit else never for row in rows), max))
+    latest = list(accumulate((run.effective_at(row.commit) if row.commit else math.inf for row in rows), max))
     topics = run.roles.topics_of(account.groups)
-    again = [sent.number for sent in run.history.redeliveries if sent.topic in topics]
+    again = [sent.number for topic in topics for sent in run.topic(topic).redeliveries]
     for attempt in sorted((*account.effects, *account.failures), key=lambda event: event.number):
         delivered = bisect_left(rows, attempt.number, key=lambda row: row.deliveries[0].number)
         if not delivered or latest[delivered - 1] > attempt.number:
@@ -110,11 +148,9 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
     if not account.consumed or not (late := _first_after_all_commits(run, account)):
         return None
     attempt, commit = late
-    done = sum(weight(effect) for effect in account.effects if effect.number < attempt.number)
+    done = sum(effect.count for effect in account.effects if effect.number < attempt.number)
     if done >= expected.count:
         return None
-    if account.is_calls:
-        return _about_calls(run, account, attempt, commit)
     name = run.name(account.sink)
     stored = f"only {done} of {expected.count} records of {name} were" if done else f"no record of {name} was"
     return violation(
@@ -129,24 +165,6 @@ def _by_count(run: Ledger, account: Account, expected: Account) -> Verdict | Non
     )
 
 
-def _about_calls(run: Ledger, account: Account, late: Event, last_commit: Event) -> Verdict | None:
-    """A call after the last commit may only tidy up, or be a pool's. It takes one of three more signs."""
-    row, commit = account.consumed[0]
-    commits_first = not account.effects or commit.number < account.effects[0].number
-    hold = next((call for call in account.holds if call.offset == late.offset), None)
-    commits_on_timer = hold is not None and last_commit.time_ms - hold.time_ms > _TIMER_MS_MIN
-    has_failed = any(call.number >= late.number for call in account.failures)
-    if not (commits_first or commits_on_timer or has_failed):
-        return None
-    if not commits_first:
-        row, commit = [pair for pair in account.consumed if pair[1].number <= last_commit.number][-1]
-    attempts = sorted((*account.effects, *account.failures), key=lambda call: call.number)
-    following = next(call for call in attempts if call.number > commit.number)
-    calls = frozenset(call.detail for call in attempts if call.number >= late.number)
-    found = _about_row(run, account, row, commit, following)
-    return replace(found, calls=calls, is_from_test=not (commits_first or commits_on_timer))
-
-
 def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict | None:
     """In a service that is known to commit early, return a commit whose effect never came."""
     for row, commit in account.consumed:
@@ -154,12 +172,6 @@ def _stopped_ahead(run: Ledger, account: Account, expected: Account) -> Verdict 
             return _about_row(run, account, row, commit, row.failures[-1].event if row.failures else None)
     if not account.consumed:
         return None
-    if account.is_calls:
-        row, commit = account.consumed[0]
-        if account.effects and account.effects[0].number < commit.number:
-            return None
-        calls = frozenset(call.detail for call in expected.effects)
-        return replace(_about_row(run, account, row, commit, None), calls=calls)
     if expected.count != run.base.input_count(account.groups) or account.consumed_count <= account.count:
         return None
     commit = account.consumed[-1][1]

@@ -1,7 +1,7 @@
 """Each effect happens once, in this run and after a restart.
 
-At-least-once delivery allows a repeated effect, and a repeated call may be idempotent. So a repetition needs
-a failed test, unless the service uses transactions or nothing made it repeat.
+At-least-once delivery allows a repeated effect, and a repeated request may be idempotent. So a repetition
+needs a failed test, unless the service uses transactions or nothing made it repeat.
 """
 
 from __future__ import annotations
@@ -10,38 +10,35 @@ from collections import Counter
 from collections.abc import Iterator
 
 from barnabas.testing.events import OLD_TIMESTAMPS, Event
+from barnabas.testing.exploration._entries import Nature
 from barnabas.testing.exploration.ledger import Account, Ledger
+from barnabas.testing.exploration.properties import _tables
 from barnabas.testing.exploration.properties.result import (
+    Basis,
     Holds,
     Observation,
     Result,
     Unknown,
     Verdict,
-    capitalised,
     combine,
     link_of,
     violation,
 )
-from barnabas.testing.kinds import CallFault
 
 
 def check(run: Ledger, base: Ledger) -> Result:
-    return combine(_observations(run, base))
+    return combine([*_tables.repetition(run), *_observations(run, base)])
 
 
 def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     for account, expected in run.beside_base():
-        if account.is_calls:
-            yield _repeated_call(run, account, expected)
-            yield _dead_letter_of_duplicate(run, base, account, expected)
-        else:
-            yield _in_transactions(run, base, account, expected)
+        yield _in_transactions(run, base, account, expected)
         if account.count > expected.count or (run.redelivery and account.count < expected.count):
             yield Unknown(f"{run.name(account.sink)} may have got some twice, which the test may allow")
         else:
             yield Holds()
     for topic in run.surplus:
-        if base.history.end.visible[topic]:
+        if base.topic(topic).count:
             yield _resent(run, base, topic) or _repeated_records(run, base, topic)
     for group in run.roles.groups:
         yield _last_offset(run, base, group)
@@ -52,10 +49,10 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 def _in_transactions(run: Ledger, base: Ledger, account: Account, expected: Account) -> Verdict | None:
     commit, name = run.last_commit(account.groups), run.name(account.sink)
     is_transactional = expected.effects and all(batch.transaction for batch in expected.effects)
-    if not (commit and account.has_commits and is_transactional) or run.fault.spec.changes_input:
+    if not (commit and account.has_commits and is_transactional) or run.disturbance.nature is Nature.INPUT:
         return None
-    commits = [*base.history.of("committed"), *run.history.of("committed")]
-    if not any(other.transaction for other in commits if other.group in account.groups):
+    groups = [ledger.group(group) for ledger in (base, run) for group in account.groups]
+    if not any(other.transaction for group in groups for other in group.accepted_commits):
         cause, harm = "bypassed_transaction", f"A crash here writes records of {name} twice."
         evidence = f" outside the transaction that wrote {name}"
     elif account.count > expected.count and run.has_fixed_ratio(account) and not _has_more_input(run):
@@ -68,12 +65,12 @@ def _in_transactions(run: Ledger, base: Ledger, account: Account, expected: Acco
         cause,
         account.sink,
         run.redelivery,
-        *run.history.of("transaction")[-1:],
+        *[step for step in run.service.transaction_steps if step.ending][-1:],
         commit,
         harm=harm,
         sentence=f"{run.commit_text(commit)}{evidence}.",
         link=link_of(run, account),
-        is_habit=cause == "bypassed_transaction",
+        basis=Basis.HABIT if cause == "bypassed_transaction" else Basis.FAULT,
     )
 
 
@@ -84,13 +81,13 @@ def _has_more_input(run: Ledger) -> bool:
 def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
     """Records are stored again although their response was only late, and no input was delivered again."""
     stored = [batch for batch in run.after_hit("stored") if batch.topic == topic]
-    is_late = run.fault.spec.only_delays and topic == run.fault.topic
+    is_late = run.disturbance.nature is Nature.DELAY and topic == run.disturbance.topic
     # A service with input in Kafka repeats output after any crash, so its test decides whether it may.
     is_allowed = any(account.sink == topic and account.has_commits for account in run.accounts)
     if not (stored and is_late) or run.redelivery or (is_allowed and not run.has_failed) or run.test_gave_up:
         return None
     # A producer on a timer writes more in a longer run, so only a record that is otherwise unique counts.
-    before, now = base.history.records.get(topic, []), run.history.records.get(topic, [])
+    before, now = base.topic(topic).records, run.topic(topic).records
     are_distinct = len({(record.key, record.value) for record in before}) == len(before) > 0
     keys_before, keys_now = Counter(record.key for record in before), Counter(record.key for record in now)
     copies = Counter((record.key, record.value) for record in now)
@@ -107,18 +104,15 @@ def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
                 next((batch for batch in stored[1:] if key in dict(batch.records)), None),
                 harm=f"A record of {run.name(topic)}{with_key} is stored twice.",
                 sentence="It was stored, and sent again when its response was late.",
-                broader=("duplicates",),
             )
     return None
 
 
 def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
-    has_failed_elsewhere = run.history.of("refused", "call failed") and not run.history.on_topic(
-        topic, "refused"
-    )
-    if has_failed_elsewhere and not (run.fault.spec.is_retried or run.redelivery):
+    has_failed_elsewhere = run.service.failures and not run.topic(topic).refusals
+    if has_failed_elsewhere and not (run.disturbance.nature is Nature.RETRIED or run.redelivery):
         return None  # it may be a dead letter topic
-    stored = [batch for batch in run.history.end.batches if batch.topic == topic]
+    stored = run.topic(topic).batches
     seen, pair = dict[tuple[str, str], Event](), stored[-1:]
     for batch in stored:
         if first := next((seen[record] for record in batch.records if record in seen), None):
@@ -133,7 +127,7 @@ def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
         )
     else:
         advice = "Turn on enable.idempotence."
-    has_expired = run.fault.method == "restart" and any(batch.detail == OLD_TIMESTAMPS for batch in stored)
+    has_expired = run.disturbance.restarts_broker and any(batch.detail == OLD_TIMESTAMPS for batch in stored)
     return violation(
         run,
         "expired_producer" if has_expired else "duplicates",
@@ -141,96 +135,25 @@ def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
         run.redelivery,
         *pair,
         harm=f"Records of {run.name(topic)} were stored twice.",
-        sentence=f"It has {run.history.end.visible[topic]} instead of {base.history.end.visible[topic]}.",
+        sentence=f"It has {run.topic(topic).count} instead of {base.topic(topic).count}.",
         advice="" if has_expired else f"{advice} If duplicates are allowed, let the test allow them.",
-        is_from_test=True,
+        basis=Basis.FAILED_TEST,
     )
 
 
-def _repeated_call(run: Ledger, account: Account, expected: Account) -> Verdict | None:
-    repeated = (account.shapes - expected.shapes).keys() & expected.shapes.keys()
-    unanswered = run.history.first("call unanswered")
-    has_reason = run.redelivery or unanswered or run.history.of("call failed", "refused")
-    is_some_missing = bool(expected.shapes - account.shapes)
-    if not (repeated and has_reason) or account.count <= expected.count:
-        return None
-    if is_some_missing and account.failures:
-        return None
-    again = run.redelivery
-    row = next((row for row in account.rows if again in row.deliveries[1:]), None)
-    if unanswered:
-        why = "The server handled a call whose response was lost"
-    else:
-        why = "Its input came again" if again else "A later step failed"
-    return violation(
-        run,
-        "duplicates",
-        account.sink,
-        unanswered,
-        run.history.first("exited"),
-        again,
-        run.last_commit(account.groups),
-        harm=f"{capitalised(run.effect_text(account, row))} takes effect twice.",
-        sentence=f"{why}, the service made {account.count} calls instead of {expected.count}, "
-        "and the test failed.",
-        calls=frozenset(call.detail for call in account.effects if call.count in repeated),
-        record=row.record if row else None,
-        broader=("redelivery",),
-        is_from_test=True,
-    )
-
-
-def _dead_letter_of_duplicate(
-    run: Ledger, base: Ledger, account: Account, expected: Account
-) -> Verdict | None:
-    """A record that is done comes again, fails each retry as at a unique key, and becomes a dead letter.
-
-    A service that means to set duplicates aside does not retry them.
-    """
-    again = run.redelivery
-    if not again or issubclass(run.fault.spec, CallFault) or run.history.of("refused", "unreachable"):
-        return None
-    if not account.failures or account.failures[0].number < again.number or account.count < expected.count:
-        return None
-    consumed = {commit.topic for commit in run.history.end.commits if commit.group in account.groups}
-    letters = {
-        (record.key, record.value): record.event
-        for topic in run.surplus
-        if topic not in consumed and not base.history.end.visible[topic]
-        for record in reversed(run.history.records.get(topic, ()))
-    }
-    for row in account.rows:
-        if not (letter := letters.get((row.record.key, row.record.value))):
-            continue
-        failures = [call for call in account.failures if call.number < letter.number]
-        if failures and any(
-            failures[0].number < sent.number < failures[-1].number for sent in row.deliveries
-        ):
-            return violation(
-                run,
-                "redelivery",
-                row.record.event.topic,
-                account.effects[0],
-                again,
-                failures[-1],
-                letter,
-                harm=f"A record that is done, {run.record_text(row.record)}, becomes a dead letter in "
-                f"{run.name(letter.topic)} when it comes again.",
-                sentence=f"Its call to {account.sink} succeeded at first. After the redelivery it failed at "
-                "each attempt, although no fault hit a call.",
-                advice="Skip a record that is already stored, or make the call idempotent with an upsert.",
-                record=row.record,
-            )
-    return None
+def _has_other_values(run: Ledger, account: Account) -> bool:
+    usual = {record.value for record in run.base.topic(account.sink).records}
+    return any(record.value not in usual for record in run.topic(account.sink).records)
 
 
 def _redelivered(run: Ledger) -> Verdict | None:
-    """Input came again, so an effect that the ledger cannot see may have happened twice."""
+    """Input came again, and the result differs in a way that no other verdict names."""
     again = run.redelivery
-    if not again or run.fault.spec.is_retried or again.topic not in run.roles.readers:
+    if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
         return None
-    is_retry = run.history.of("refused", "call failed", "call unanswered")
-    if is_retry and (run.roles.targets or any(map(run.may_be_diverted, run.accounts))):
+    if run.service.failures and (run.roles.targets or run.detours):
+        return None
+    if not (run.has_difference or any(_has_other_values(run, account) for account in run.outputs)):
         return None
     groups = run.roles.readers[again.topic]
     return violation(
@@ -242,13 +165,8 @@ def _redelivered(run: Ledger) -> Verdict | None:
         harm=f"The result is wrong when records of {run.name(again.topic)} come again.",
         sentence=f"{run.group_text(min(groups))} was sent {run.partition_text(again)} again from offset "
         f"{again.offset}, committed all of it, and the test failed.",
-        is_from_test=True,
+        basis=Basis.FAILED_TEST,
     )
-
-
-def _has_left(run: Ledger, group: str) -> bool:
-    last = run.history.last_move(group)
-    return last is not None and last.kind == "left"
 
 
 def _one_short(run: Ledger, group: str) -> Event | None:
@@ -257,18 +175,21 @@ def _one_short(run: Ledger, group: str) -> Event | None:
     A service that merely stopped before its last commit made the one before it earlier, or made its first
     commit beyond its first record.
     """
-    starts = {sent.place: sent.number for sent in reversed(run.history.of("delivered"))}
+    own = run.group(group)
+    deliveries = [sent for name in {one.topic for one in own.commits} for sent in run.topic(name).deliveries]
+    starts = {sent.place: sent.number for sent in reversed(deliveries)}
+    ends = {sent.place: sent.end for sent in sorted(deliveries, key=lambda sent: sent.end)}
     commits: dict[tuple[tuple[str, int], int], Event] = {}
-    for commit in run.history.of("committed"):
-        if commit.group == group and commit.number > starts.get(commit.place, commit.number):
+    for commit in own.accepted_commits:
+        if commit.number > starts.get(commit.place, commit.number):
             commits.setdefault((commit.place, commit.offset), commit)
     offsets = dict(commits.keys())
-    if not (commits and _has_left(run, group)):
+    if not (commits and run.group(group).has_left):
         return None
-    if any(offset != run.history.end.ends.get(place, 0) - 1 for place, offset in offsets.items()):
+    if any(offset != ends.get(place, 0) - 1 for place, offset in offsets.items()):
         return None
     last, count = list(commits.values())[-1], run.base.input_count([group])
-    outputs = [pair for pair in run.beside_base() if group in pair[0].groups and not pair[0].is_calls]
+    outputs = [pair for pair in run.beside_base() if group in pair[0].groups]
     if not outputs:
         return last if len(commits) == count > 2 * len(offsets) else None
     for account, expected in outputs:
@@ -285,25 +206,25 @@ def _last_offset(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         "last_offset",
         group,
         commit,
-        run.history.last_move(group),
+        run.group(group).moves[-1],
         harm=f"Each restart processes {run.partition_text(commit)} at {commit.offset} again.",
         sentence=f"{run.group_text(group)} left with the offset of that record committed, and not the next.",
-        is_habit=True,
+        basis=Basis.HABIT,
     )
 
 
 def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     """A group commits after its last effect and leaves, but has never committed one of its partitions."""
     commit, accounts = run.last_commit([group]), [one for one in run.accounts if group in one.groups]
-    if not (commit and _has_left(run, group) and base.is_finished([group])):
+    if not (commit and run.group(group).has_left and base.is_finished([group])):
         return None
     is_busy = any(effect.number > commit.number for account in accounts for effect in account.effects)
-    has_trouble = run.history.of("commit refused", "refused", "call failed", "exited") or run.redelivery
+    has_trouble = run.service.refused_commits or run.service.failures or run.service.exits or run.redelivery
     if is_busy or has_trouble or run.missing or run.is_unread([group]):
         return None
-    if run.has_failed and all(account.is_calls for account in accounts):
+    if run.has_failed and not run.has_all_effects:
         return None  # nothing shows that its work was done
-    committed = {other.place for other in run.history.end.commits if other.group == group}
+    committed = {other.place for other in run.group(group).commits}
     known = {row.record.event.place for row in base.rows[group]}
     is_widened = any(row.record.event.place not in known for row in run.rows[group])
     for row in run.rows[group]:
@@ -315,7 +236,7 @@ def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
                 group,
                 row.deliveries[0],
                 commit,
-                run.history.last_move(group),
+                run.group(group).moves[-1],
                 harm=f"A restart processes all of {partition} again.",
                 sentence=f"{run.group_text(group)} did all its work and left, but never committed that.",
                 record=row.record,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import pairwise
 
+from barnabas.testing.exploration._entries import Nature
 from barnabas.testing.exploration.history import Record
 from barnabas.testing.exploration.ledger import Account, Ledger
 from barnabas.testing.exploration.linking import by_key, rows_by_key
@@ -21,20 +22,18 @@ from barnabas.testing.exploration.properties.result import (
 
 def check(run: Ledger, base: Ledger) -> Result:
     # Which sinks show order differs, so a fault at one of them is not left in doubt by the others.
-    observations = {
-        account.sink: _check_account(run, base, account) for account in run.accounts if not account.is_calls
-    }
-    if run.fault.topic in observations:
+    observations = {account.sink: _check_account(run, base, account) for account in run.outputs}
+    if run.disturbance.topic in observations:
         return combine(
             seen
             for sink, seen in observations.items()
-            if sink == run.fault.topic or not isinstance(seen, Unknown)
+            if sink == run.disturbance.topic or not isinstance(seen, Unknown)
         )
     return combine(observations.values())
 
 
 def _check_account(run: Ledger, base: Ledger, account: Account) -> Observation:
-    if run.fault.spec.changes_input and run.fault.topic == account.sink:
+    if run.disturbance.nature is Nature.INPUT and run.disturbance.topic == account.sink:
         return _across_partitions(run, base, account.sink)
     if not account.has_commits or not any(row.due for row in account.rows):
         return Unknown(f"the records of {run.name(account.sink)} cannot be linked to their input")
@@ -44,7 +43,7 @@ def _check_account(run: Ledger, base: Ledger, account: Account) -> Observation:
 
 
 def _within_keys(run: Ledger, base: Ledger, account: Account) -> Observation:
-    records = run.history.records.get(account.sink, [])
+    records = run.topic(account.sink).records
     last_stored = {(record.key, record.value): _position(record) for record in records}
     for key, rows in rows_by_key(row for row in account.rows if row.effects).items():
         for earlier, later in pairwise(rows):
@@ -69,9 +68,8 @@ def _within_keys(run: Ledger, base: Ledger, account: Account) -> Observation:
                 sentence=f"{capitalised(run.effect_text(account, earlier))} was stored after that for "
                 f"offset {later.record.offset}.",
                 record=earlier.record,
-                broader=("failure",),
             )
-    known = {record.value for record in (*records, *base.history.records.get(account.sink, ()))}
+    known = {record.value for record in (*records, *base.topic(account.sink).records)}
     if any(failure.value not in known for row in account.rows for failure in row.failures):
         return Unknown("the values differ at each attempt, so their order is unknown")
     return Holds()
@@ -83,10 +81,10 @@ def _position(record: Record) -> tuple[int, int]:
 
 def keyed_output(run: Ledger, topic: str) -> dict[str, list[Record]]:
     """Return a topic's records by key. One without a key has that of the input in the same position."""
-    outputs = run.history.records.get(topic, [])
+    outputs = run.topic(topic).records
     sources = run.roles.topics_of(run.roles.outputs.get(topic, ()))
-    inputs = [record for source in sources for record in run.history.records.get(source, ())]
-    expected = [record.value for record in run.base.history.records.get(topic, ())]
+    inputs = [record for source in sources for record in run.topic(source).records]
+    expected = [record.value for record in run.base.topic(topic).records]
     if len({record.event.place for record in inputs}) == 1 and len(inputs) == len(outputs) == len(expected):
         if {record.value for record in outputs} == set(
             expected
@@ -118,6 +116,6 @@ def _across_partitions(run: Ledger, base: Ledger, topic: str) -> Observation:
             )
     if all(len(records) == 1 for records in keyed.values()):
         return Unknown(f"no key is known to be in {name} twice")
-    if not all(record.key for record in run.history.records[topic]):
+    if not all(record.key for record in run.topic(topic).records):
         return Unknown(f"{name} has records without a key, which may be together by chance", is_chance=True)
     return Holds()

@@ -6,9 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from barnabas.testing.events import Event
+from barnabas.testing.exploration._entries import Nature
 from barnabas.testing.exploration.history import NO_GROUP
 from barnabas.testing.exploration.ledger import Ledger
+from barnabas.testing.exploration.properties import _unusual_input
 from barnabas.testing.exploration.properties.result import (
+    Basis,
     Holds,
     Observation,
     Result,
@@ -17,7 +20,6 @@ from barnabas.testing.exploration.properties.result import (
     combine,
     violation,
 )
-from barnabas.testing.kinds import AddAborted, OddInput
 
 _AT_ONCE_MS: Final = 500
 _SOON_MS: Final = 2_000
@@ -26,7 +28,9 @@ _SILENT_MS: Final = 8_000
 
 _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 15_000
-_OF_A_FAILED_TEST: Final = ("missing", "failure", "redelivery")
+
+UNSETTLED: Final = "the service still had lag when the run ended"
+LIFTED: Final = "the service went on only after the permanent refusal was lifted; waiting may be its design"
 
 
 def check(run: Ledger, base: Ledger) -> Result:
@@ -34,22 +38,38 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 
 def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
-    spec = run.fault.spec
+    nature = run.disturbance.nature
     for group in run.roles.groups:
-        if not issubclass(spec, OddInput):
+        if nature is not Nature.INPUT:
             yield _never_returns(run, base, group) or _stuck(run, base, group)
-        if end := run.history.first("stalled", "still working"):
-            commits = [row.commit for row in run.rows[group] if row.commit]
-            is_advancing = any(0 <= end.time_ms - commit.time_ms < _SILENT_MS for commit in commits)
-            yield Holds() if is_advancing else Unknown("the service still had lag when the run ended")
-        elif run.is_finished([group]):
+        if run.service.unsettled:
+            yield Unknown(UNSETTLED)
+        elif _has_waited_for_lift(run, group):
+            yield Unknown(LIFTED)
+        elif run.is_finished([group]) or (run.has_all_effects and not run.service.backlog):
             yield Holds()
-        else:
+        elif group in run.committers or not run.committers:
             yield Unknown("the run ended before all input was committed")
-    if issubclass(spec, OddInput):
-        yield _at_unusual_input(run, base, spec.unusual)
-    elif spec.is_retried and run.hit:
-        yield _at_retriable_error(run, base, run.hit)
+    if nature is Nature.INPUT:
+        yield _unusual_input.stop(run, base) or _unusual_input.failed_test(run, base)
+        yield _without_new_partition(run, base)
+    elif nature is Nature.RETRIED and run.hit:
+        yield _at_retriable_error(run, run.hit)
+
+
+def _has_waited_for_lift(run: Ledger, group: str) -> bool:
+    """Whether the output that was refused for good is stored, once we had ended that."""
+    lifted, batches = run.service.lifted, run.topic(run.disturbance.topic).batches
+    commit = run.last_commit([group])
+    return bool(lifted and batches and commit and commit.number > lifted.number)
+
+
+def _without_new_partition(run: Ledger, base: Ledger) -> Unknown | None:
+    topic = run.disturbance.topic
+    now, usual = ({record.event.partition for record in each.topic(topic).records} for each in (run, base))
+    if not run.topic(topic).inserted and now <= usual:
+        return Unknown(f"no record of {run.name(topic)} went to a new partition")
+    return None
 
 
 def _has_work_left(run: Ledger, group: str) -> bool:
@@ -64,14 +84,19 @@ def _has_work_left(run: Ledger, group: str) -> bool:
 def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     """A consumer gives up at the fault. The end of a test also makes it leave, but at another time."""
     hit = run.hit
-    if not hit or group == NO_GROUP or not base.history.of("joined") or run.history.of("exited", "settled"):
+    if (
+        not hit
+        or group == NO_GROUP
+        or not base.group(group).moves
+        or run.service.exits
+        or run.service.is_settled
+    ):
         return None
-    if hit.group != group and (hit.group or not run.fault.spec.is_retried):
+    if hit.group != group and (hit.group or run.disturbance.nature is not Nature.RETRIED):
         return None
     if run.has_failed and run.after_hit("commit refused", "refused"):
         return None  # to stop at an error is correct
-    test_end = run.history.first("test ended")
-    end_ms = max((event.time_ms for event in run.history.of("ended")), default=0)
+    test_end, end_ms = run.service.test_end, run.service.end_ms
     has_joined = any(event.group == group for event in run.after_hit("joined"))
     if left := run.departure(group):
         is_clear = not has_joined or end_ms - left.time_ms > _SOON_MS
@@ -90,23 +115,22 @@ def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         harm=f"The rest of {', '.join(map(run.name, run.roles.topics_of([group])))} is never processed.",
         sentence=f"{run.group_text(group)} {'left' if left else 'fell silent'} "
         "at the fault and never came back.",
-        broader=_OF_A_FAILED_TEST if run.has_failed else (),
     )
 
 
 def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     """A service that outlives the test's body does not reach a lag of zero, although the fault is over."""
-    end = next((event for event in run.history.of("stalled", "still working") if event.group == group), None)
-    if not (end and run.hit and base.history.of("settled")) or run.waiting_group:
+    end = run.group(group).lag
+    if not (end and run.hit and base.service.is_awaited) or base.group(group).lag or run.waiting_group:
         return None
-    if run.history.of("unreachable"):
+    if run.service.lacks_server:
         return None  # the test has stopped a server that the service needs
     pending = [row for row in run.rows[group] if not row.commit or row.commit.number > end.number]
     if not pending:
         return None
     row = pending[0]
-    troubles = [run.hit, *run.history.of("refused")]
-    troubles += (call for call in run.history.of("call failed") if call.time_ms < end.time_ms - _SILENT_MS)
+    troubles = [run.hit, *run.service.refusals]
+    troubles += (call for call in run.service.failed_calls if call.time_ms < end.time_ms - _SILENT_MS)
     over = max(event.number for event in troubles)
     rereads = [sent for sent in row.deliveries if over < sent.number < end.number]
     commits = [other.commit for other in run.rows[group] if other.commit and other.commit.number < end.number]
@@ -122,7 +146,7 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         run, base, group, end, sum(one.count for one in pending)
     ):
         seconds = (end.time_ms - run.hit.time_ms) // 1000
-        evidence = f"is idle with lag {seconds} s after the fault began, although the service is alive"
+        evidence = f"neither commits nor changes its outcome {seconds} s after the fault began"
         evidence += ". A longer backoff before a retry looks the same"
     else:
         return None
@@ -132,104 +156,91 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         group,
         *row.deliveries[:_REREADS_MIN],
         *commits[-1:],
+        *run.service.exits[:1],
         left,
         end,
         harm=f"The service is stuck at {run.record_text(row.record)}.",
         sentence=f"{run.group_text(group)} {evidence}.",
         record=row.record,
-        broader=("never_returns", *_OF_A_FAILED_TEST),
+        advice=_stuck_advice(run, has_left=left is not None),
     )
 
 
+def _stuck_advice(run: Ledger, *, has_left: bool) -> str:
+    if has_left or (run.service.backlog and not run.service.exits):
+        return "Take fewer records with each poll, and finish them within max.poll.interval.ms."
+    if run.service.exits:
+        return "A restart must cope with what the last process left, such as a lock or a row that is stored."
+    if run.service.failures:
+        return "After an error, reconnect and retry that record, or exit so that the service is restarted."
+    return "After a rebalance or an error from Kafka, poll again, or exit so that the service is restarted."
+
+
+def _activity(run: Ledger, group: str) -> list[Event]:
+    return [event for account in run.accounts if group in account.groups for event in account.effects]
+
+
 def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
-    """Return the event with which a member left during a backlog, if its effects went on without a commit."""
-    moves = run.history.of("joined", "left", "exited")
-    moves = [move for move in moves if since.number < move.number < end.number and move.group in (group, "")]
-    if not (run.history.of("backlog") and moves and moves[0].kind == "left"):
+    """Return the event with which a member left during a backlog, if its work went on without a commit."""
+    moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
+    moves = [move for move in moves if since.number < move.number < end.number]
+    if not (run.service.backlog and moves and moves[0].kind == "left"):
         return None
     left, until = moves[0], moves[1] if len(moves) > 1 else end
-    effects = (effect for account in run.accounts if group in account.groups for effect in account.effects)
-    is_working = any(left.time_ms + _SOON_MS < effect.time_ms <= until.time_ms for effect in effects)
+    is_working = any(
+        left.time_ms + _SOON_MS < work.time_ms <= until.time_ms for work in _activity(run, group)
+    )
     return left if is_working and until.kind != "exited" else None
+
+
+def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
+    """Whether a restarted service has had less than three times as long as it first took to join."""
+    starts = [start for start in run.service.starts if start.number < end.number]
+    joins = [move for move in run.group(group).moves if move.kind == "joined" and move.number < end.number]
+    if not run.service.exits or (joins and joins[-1].number > run.service.exits[-1].number):
+        return False
+    first = next((row.deliveries[0] for row in run.rows[group] if row.deliveries), None)
+    if len(starts) < 2 or not first:
+        return True
+    startup_ms = (joins[0] if joins else first).time_ms - starts[0].time_ms
+    recent = [start for start in starts if end.time_ms - start.time_ms < max(3 * startup_ms, _SILENT_MS)]
+    return 0 < len(recent) < _REREADS_MIN  # more are a crash loop
 
 
 def _may_only_wait(run: Ledger, base: Ledger, group: str, end: Event, pending: int) -> bool:
     """Whether a silent service may be starting, be slow, wait for a transaction, or only owe a commit."""
-    before = [event for event in run.history.events if event.number < end.number]
-    moves = [event.kind for event in before if event.kind in ("exited", "joined")]
-    if moves[-1:] == ["exited"]:
+    if _may_be_starting(run, group, end):
         return True
-    last_of_transaction = {event.transaction: event.kind for event in before if event.transaction}
-    if "exited" in moves and set(last_of_transaction.values()) - {"transaction"}:
+    steps = {step.transaction: step for step in run.service.transaction_steps if step.number < end.number}
+    if run.service.exits and not all(step.ending for step in steps.values()):
         return True
-    if backlog := run.history.first("backlog"):
+    if backlog := run.service.backlog:
         rows = [row for row in base.rows[group] if row.deliveries]
-        effects = [effect for account in base.accounts for effect in account.effects]
         commits = [row.commit for row in rows if row.commit]
-        if not (rows and commits):
+        if not (rows and commits) or any(len(trace.offsets) > backlog.count for trace in run.outcome.traces):
             return True
-        busy_ms = max(event.time_ms for event in effects or commits) - rows[0].deliveries[0].time_ms
-        has_begun = any(
-            effect.number > backlog.number for account in run.accounts for effect in account.effects
-        )
+        work = _activity(base, group) or commits
+        busy_ms = max(event.time_ms for event in work) - rows[0].deliveries[0].time_ms
+        has_begun = any(event.number > backlog.number for event in _activity(run, group))
         return not has_begun and busy_ms / len(rows) * pending > end.time_ms - backlog.time_ms
-    # The commit of the next record makes up for one that failed.
-    is_done = all(account.count >= expected.count for account, expected in run.beside_base())
-    return bool(run.history.of("commit refused")) and is_done and not run.is_unread([group])
+    # The commit of the next record makes up for one that is missing.
+    lacks_effects = run.missing or any(found.lacking for found in run.outcome.differences)
+    if lacks_effects or run.is_unread([group]):
+        return False
+    return run.has_all_effects or bool(run.service.refused_commits)
 
 
-def _at_unusual_input(run: Ledger, base: Ledger, unusual: str) -> Verdict | None:
-    """Blame the consumer of unusual input, unless it dealt with that and another consumer saw it."""
-    topic = run.fault.topic
-    readers = run.roles.readers.get(topic)
-    if not readers or (topic not in run.roles.inputs and not run.history.of("inserted")):
+def _at_retriable_error(run: Ledger, hit: Event) -> Verdict | None:
+    departures = (run.departure(group) for group in run.committers if not run.is_finished([group]))
+    has_quit = any(left and left.time_ms - hit.time_ms < _SOON_MS for left in departures)
+    if not (run.has_difference or has_quit):
         return None
-    workers = {group for account in run.accounts for group in account.groups} & readers
-    has_coped = run.is_finished(workers) and not run.missing
-    if has_coped and (run.surplus or workers != base.history.groups_by_topic[topic]):
-        return None
-    groups = workers or readers
-    harm, evidence = "The result is wrong", "failed the test"
-    if groups.issubset(base.history.committers) and not run.is_finished(groups):
-        harm, evidence = "The service stops", "stopped or got stuck"
-    deliveries, advice = run.history.on_topic(topic, "delivered"), ""
-    if run.fault.spec is AddAborted and all(sent.detail == "read_committed" for sent in deliveries):
-        advice = "It asks for read_committed. Expect gaps, and check that its client drops aborted records."
-    return violation(
-        run,
-        run.fault.kind,
-        topic,
-        run.history.first("inserted"),
-        *deliveries[:1],
-        run.last_commit(groups),
-        run.departure(min(groups)),
-        harm=f"{harm} when {run.name(topic)} has {unusual}.",
-        sentence=f"{run.group_text(min(groups))} {evidence}.",
-        advice=advice,
-        is_from_test=True,
-    )
-
-
-def _at_retriable_error(run: Ledger, base: Ledger, hit: Event) -> Verdict:
-    offsets, expected = (
-        {commit.place: commit.offset for commit in ledger.history.end.commits if commit.group in run.rows}
-        for ledger in (run, base)
-    )
-    has_differences = run.surplus or run.missing or offsets != expected or run.is_unread(run.roles.groups)
-    sentence, advice = (
-        f"The test failed after a fault in the {hit.detail} request of client {hit.client!r}.",
-        "",
-    )
-    if (base.history.end.visible or expected) and not has_differences:
-        sentence += " Output and commits equal those without the fault, so only the test's assertion failed."
-        advice = "Read the test's failure: Kafka's data does not explain it."
     return violation(
         run,
         "failure",
-        hit.detail,
+        hit.api,
         *run.after_hit("refused", "left")[:2],
-        harm=f"One failed {hit.detail} request, which clients normally retry, fails the test.",
-        sentence=sentence,
-        advice=advice,
-        is_from_test=True,
+        harm=f"One failed {hit.api} request, which clients normally retry, fails the test.",
+        sentence=f"The test failed after a fault in the {hit.api} request of client {hit.client!r}.",
+        basis=Basis.FAILED_TEST,
     )

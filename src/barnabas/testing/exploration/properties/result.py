@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Any, Final
 
 from barnabas.testing.events import Event
@@ -14,22 +15,31 @@ from barnabas.testing.exploration.roles import Roles
 NO_EFFECT: Final = "the service has no effect that exploration can see"
 
 
+class Basis(Enum):
+    """What a verdict rests on."""
+
+    FAULT = auto()
+    """The ledger shows harm that the fault brought out."""
+    HABIT = auto()
+    """The service does this without the fault too."""
+    FAILED_TEST = auto()
+    """A correct service may do this too, so it is a finding only if the test fails."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
     """One violation of a property.
 
     Attributes:
         cause: its label, a key of `advice.CAUSES`.
-        subject: the sink, topic, group or API. Findings with the same cause and subject are reported as one.
+        subject: the sink, observer, topic, group or API. One finding is reported for each cause and subject.
         harm: what it does to the user's data, in one sentence.
         sentence: the evidence; empty if the history says nothing.
         events: the decisive ones, with their real names.
         link: the input topics, separated by `|`, and the sink that it takes to be cause and effect.
-        calls: the hashes of the calls that it takes to be effects of that input.
-        is_from_test: a correct service may do this too, so it is a finding only if the test fails.
-        is_habit: the service does this without the fault too.
+        table: of the observer in `subject`, if the harm is there.
         advice: replaces the usual fix of the cause.
-        broader: other causes whose acceptance covers it.
+        merged: the run's other verdicts that it explains, and which are not reported by themselves.
         record: of the row that shows it, if that is known.
         histories: of the run, and of the run without a fault.
     """
@@ -40,11 +50,10 @@ class Verdict:
     sentence: str = ""
     events: Sequence[Event] = ()
     link: tuple[str, str] | None = None
-    calls: frozenset[str] = frozenset()
-    is_from_test: bool = False
-    is_habit: bool = False
+    table: str = ""
+    basis: Basis = Basis.FAULT
     advice: str = ""
-    broader: tuple[str, ...] = ()
+    merged: tuple[Verdict, ...] = ()
     record: Record | None = None
     histories: tuple[History, ...] = ()
     roles: Roles | None = None

@@ -1,4 +1,4 @@
-"""Recognises the logins of a connection pool that opens only at the first record, as HikariCP can.
+"""The released search for the logins of a pool that opens at the first record. Only aliases lead here.
 
 Such a pool goes on to open spare connections, which log in and do nothing more. A connection that worked on
 one record can look alike, so a login must leave a call of its own for each record, and never recur later.

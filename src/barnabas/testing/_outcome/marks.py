@@ -1,0 +1,74 @@
+"""Makes copies of a record that each carry a unique mark, and finds those marks in an outcome.
+
+A mark is a number of nine digits, so it fits a 32-bit column. It keeps the type of what it replaces.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any, Final
+
+from barnabas.testing.seed import Record
+
+MARK_MIN: Final = 10**8
+MARK_MAX: Final = 10**9 - 1
+
+PROBES: Final = 3
+"""So many marked copies without a fault show whether marks reach the outcome."""
+
+OWN_IDS: Final = re.compile(r"(?i)_?id|uuid|(event|message|ce)[_-]?id")
+ALL_IDS: Final = re.compile(r"(?i:(.*[_-])?(uu)?id|idempotency.?key)|.*(Id|ID)")
+"""These may refer to rows that must exist, so they are marked only if OWN_IDS was not enough."""
+
+_UUID: Final = re.compile(r"(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_MARK: Final = re.compile(r"(?<![0-9])[0-9]{9}(?![0-9])")
+
+
+def _marked_text(text: str, mark: int) -> str:
+    if _UUID.fullmatch(text):
+        return f"{text[:-10]}a{mark}"
+    return str(mark) if text.isdecimal() else f"{text.rstrip('0123456789')[:6].rstrip('0123456789')}{mark}"
+
+
+def _marked_bytes(data: bytes | None, mark: int) -> bytes | None:
+    """Only a plain word is marked, because other data has a format that its reader expects."""
+    if data and re.fullmatch(rb"[\w.:@-]+", data):
+        return _marked_text(data.decode(), mark).encode()
+    return data
+
+
+def _marked_json(name: str, value: Any, key: str | None, ids: re.Pattern[str], mark: int) -> Any:
+    if isinstance(value, dict):
+        return {field: _marked_json(field, nested, key, ids, mark) for field, nested in value.items()}
+    if isinstance(value, list):
+        return [_marked_json("", nested, key, ids, mark) for nested in value]
+    if isinstance(value, str) and (value == key or ids.fullmatch(name)):
+        return _marked_text(value, mark)
+    # A quantity may equal a numeric key by chance.
+    if type(value) is int and (ids.fullmatch(name) or (str(value) == key and ALL_IDS.fullmatch(name))):
+        return mark
+    return value
+
+
+def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
+    """Return a copy with a mark in its key, in the fields that equal the key, and in those named `ids`."""
+    key, value = model.key.decode(errors="replace") if model.key else None, model.value
+    try:
+        document = json.loads(value or b"")
+        if isinstance(document, dict):
+            value = json.dumps(_marked_json("", document, key, ids, mark)).encode()
+    except (ValueError, RecursionError):
+        pass
+    if not key or value == model.key or ids is ALL_IDS:
+        value = _marked_bytes(value, mark)
+    headers = [
+        (name, _marked_bytes(data, mark) if ids.fullmatch(name) else data) for name, data in model.headers
+    ]
+    return replace(model, key=_marked_bytes(model.key, mark), value=value, headers=headers)
+
+
+def marks_in(texts: Iterable[str]) -> set[int]:
+    return {int(digits) for text in texts for digits in _MARK.findall(text)}

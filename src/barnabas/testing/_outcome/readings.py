@@ -1,0 +1,76 @@
+"""The readings of a service's outcome during one run, rebuilt from its events."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from barnabas.testing.events import Event, Source
+
+Table = tuple[str, str]
+"""The name of an observer, and that of one of its tables."""
+
+Tables = dict[Table, Counter[str]]
+
+
+@dataclass(slots=True)
+class Reading:
+    """All tables at some time between two events, and why each observer that failed did so."""
+
+    start: Event
+    end: Event
+    tables: Tables
+    errors: dict[str, str] = field(default_factory=dict)
+
+
+class Readings:
+    """Follows the events of a run.
+
+    Attributes:
+        before: the tables before the service got its input.
+        unknown_before: the observers that failed at each reading until then, with the reason.
+    """
+
+    def __init__(self, events: Iterable[Event] = ()) -> None:
+        self.all: list[Reading] = []
+        self.sources: dict[str, Source] = {}
+        self.before: Tables = {}
+        self.unknown_before: dict[str, str] = {}
+        for event in events:
+            self.apply(event)
+
+    def apply(self, event: Event) -> None:
+        if event.kind == "reading":
+            self.all.append(Reading(event, event, dict(self.all[-1].tables) if self.all else {}))
+        if event.kind not in ("observed", "unobserved") or not self.all:
+            return
+        reading, name = self.all[-1], event.target
+        reading.end = event
+        if event.kind == "unobserved":
+            reading.errors[name] = event.error
+            if name not in self.sources:
+                self.unknown_before[name] = event.error
+        self.sources[name] = event.source
+        changes: dict[str, Counter[str]] = {}
+        for step, rows in (1, event.added), (-1, event.removed):
+            for table, row in rows:
+                changes.setdefault(table, Counter())[row] += step
+        for table, change in changes.items():
+            reading.tables[name, table] = reading.tables.get((name, table), Counter()) + change
+        if reading.start.moment == "before" and event.kind == "observed":
+            self.unknown_before.pop(name, None)
+            self.before.update({table: rows for table, rows in reading.tables.items() if table[0] == name})
+
+    @property
+    def final(self) -> Reading | None:
+        """The last reading after the test's body."""
+        return next((reading for reading in reversed(self.all) if reading.start.moment == "after"), None)
+
+    @property
+    def after(self) -> Tables:
+        return self.final.tables if self.final else {}
+
+    def written(self, table: Table) -> Counter[str]:
+        """Return the rows that the run added or changed."""
+        return self.after.get(table, Counter()) - self.before.get(table, Counter())
