@@ -86,7 +86,7 @@ class _Installed:
         if rule.only not in (None, call.digest.hexdigest()):
             return False
         is_of_exploration = "is_kept" in self.state
-        if (is_of_exploration and not call.number) or not rule.fires("", (), ()):
+        if (is_of_exploration and not call.number) or not rule.fires("", (), [rule.group or ""]):
             return False
         if self.kind.duration_ms or rule.seconds is not None:
             self.end_s = now_s() + self.kind.duration_ms / 1000
