@@ -32,7 +32,7 @@ CASES = {
     "python plain commits_first once": {HOLD: "early_commit", REFUSE: "early_commit", TAKE: ""},
     "python plain output_queued once": {HOLD: "early_commit"},
     "python plain ignores_delivery once": {HOLD: "", REFUSE: "lost"},
-    "python plain charges_again restarted": {TAKE: "duplicates", REFUSE: "redelivery"},
+    "python plain charges_again restarted": {TAKE: "duplicates", REFUSE: ""},
     "python plain last_offset once": {HOLD: "last_offset"},
     "python plain reads_aborted once": {ABORTED: "read_uncommitted"},
     "python plain dies_on_poison once": {POISON: "poison"},

@@ -120,9 +120,9 @@ def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_correct_service_that_stops_at_a_refusal_is_safe(tmp_path):
+def test_a_correct_service_that_stops_at_a_refusal_gets_no_finding(tmp_path):
     found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
-    assert (found.code, "safe: nothing is lost (the input of the missing output" in found.output) == (
+    assert (found.code, "not judged: the input of the missing output" in found.output) == (
         0,
         True,
     ), found.output

@@ -147,7 +147,7 @@ def test_a_history_has_no_payload(broker, echo, tmp_path):
     call(broker.proxy(echo.address, "db"), b"a secret")
     trial.finish()
     text = (tmp_path / "history").read_text()
-    event = json.loads(text.splitlines()[0])
+    (event,) = (json.loads(line) for line in text.splitlines() if "target" in line)
     assert (event["kind"], event["target"], event["count"], "secret" in text) == ("called", "db", 8, False)
 
 

@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+import barnabas
 from barnabas.testing import KafkaBroker
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.processes import wait_while
+from harness.releases import release_program
 from harness.wire import Wire
 from tests.support.user_commands import run
 
@@ -289,3 +291,58 @@ call("wait_for_records", broker=1, topic="orders", timeout=1)
     assert done.returncode == 1
     way_out = re.search("unset that variable: (.*KAFKA_BOOTSTRAP_SERVERS) COMMAND", done.stdout)[1]
     assert shell(tmp_path, f"{way_out} python app.py").returncode == 0
+
+
+APPENDS = """
+import os, confluent_kafka as ck
+group = {"group.id": "shop", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+consumer = ck.Consumer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]} | group)
+consumer.subscribe(["orders"])
+while order := consumer.poll():
+    with open("rows", "ab") as rows:
+        rows.write(order.value() + b"\\n")
+    consumer.commit(order, asynchronous=False)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("fault", "code", "text"),
+    [
+        ("crash:1,topic=orders,group=shop", 1, "the row with value 1 is there once too often. [duplicates]"),
+        (
+            "restart_waiting,topic=orders",
+            0,
+            "no finding; the run is safe: nothing is lost, the service goes on",
+        ),
+        ("drop_request:Fetch", 0, "the test passed with the fault"),
+    ],
+)
+def test_a_replay_observes_with_a_command_and_prints_its_verdict(tmp_path, fault, code, text):
+    (tmp_path / "shop.py").write_text(APPENDS)
+    (tmp_path / "rows").touch()
+    options = f"--topic orders --service 'python shop.py' --observe 'cat rows' --fault {fault}"
+    test = "seq 2 | barnabas produce orders; until grep -qx 2 rows; do sleep 0.1; done"
+    done = shell(tmp_path, f"barnabas run {options} -- sh -c '{test}'")
+    assert (done.returncode, text in done.stdout) == (code, True), done.stdout
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("host", "guest", "fault", "is_hit"),
+    [
+        ("", "4ddc44d9", "hold_output:0.1,topic=orders,from_record=1", False),
+        ("", "4ddc44d9", "hold_output:0.1,topic=orders", True),
+        ("", "13dea403", "hold_output:0.1,topic=orders,from_record=1", True),
+        ("", "13dea403", "poison_progress,topic=orders", False),
+        ("13dea403", "", "hold_output:0.1,topic=orders,from_record=1", True),
+    ],
+)
+def test_a_test_broker_of_another_release_gets_only_the_faults_that_it_knows(
+    tmp_path, host, guest, fault, is_hit
+):
+    own = ["env", f"PYTHONPATH={Path(barnabas.__file__).parents[1]}", sys.executable, "-m", "barnabas"]
+    outer, inner = (release_program(commit, tmp_path) if commit else own for commit in (host, guest))
+    program = STARTS_ITS_OWN.replace('["barnabas", "test-server"]', repr([*inner, "test-server"]))
+    done = run(*outer, "run", "--fault", fault, "--", sys.executable, "-c", program, "fixed", cwd=tmp_path)
+    assert (done.returncode, "no request met the fault" not in done.stdout) == (0, is_hit), done.stdout

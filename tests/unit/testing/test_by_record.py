@@ -24,7 +24,7 @@ START = "seed a1 b2 a3, joined, read 0 3"
 SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, left"
 FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
 DEAD_LETTER = "safe: nothing is lost (what is missing went to"
-NOT_COMMITTED = "safe: nothing is lost (the input of the missing"
+NOT_COMMITTED = "not judged: the input of the missing"
 TICKING = f"{SERIAL}, store -x >ticks"
 
 
@@ -87,9 +87,9 @@ CUT = "seed a1 b2 a3, joined, read 0 1, store a1"
         ("commit 1, fault, left, ended", False, "never_returns"),
         ("commit 1, fault, ended +15", True, "never_returns"),
         ("commit 1, fault, joined, left +1, ended +9", True, "never_returns"),
-        ("commit 1, fault, joined, left +1, ended", True, "safe"),
-        ("commit 1, fault, joined, left +5, ended +9", True, "safe"),
-        ("fault, refuse b2, left, ended +9", True, "safe"),
+        ("commit 1, fault, joined, left +1, ended", True, NOT_COMMITTED),
+        ("commit 1, fault, joined, left +5, ended +9", True, NOT_COMMITTED),
+        ("fault, refuse b2, left, ended +9", True, NOT_COMMITTED),
     ],
     ids=[
         "commits",
@@ -141,7 +141,6 @@ KEYLESS = f"{START}, store -1 -2 -3, commit 3"
         (DROP, "fault, store -1 -1 -2 -3 producer=idempotent, commit 3", "the application sent them again"),
         (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Its input came again"),
         (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", "only after its work succeeded"),
-        (DROP, "fault, refuse -1, store -1 -2 -3, commit 3", "only the test's assertion failed"),
         (ABORTED, "fault, store -1 -1 -2 -3, commit 3", "Set isolation.level"),
     ],
 )
@@ -185,10 +184,10 @@ def test_a_watcher_judges_a_quiet_run_each_second_and_ends_it_only_once(tmp_path
 
 def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_failed():
     base = f"{SERIAL}, read 0 3 >invoices @test, commit 3 >invoices @test"
-    (found,) = verdicts("drop_request:FindCoordinator", f"fault, {SERIAL}", base, has_failed=True)
+    found = ending("drop_request:FindCoordinator", f"fault, {SERIAL}", base, has_failed=True)
     own = ending("drop_request:FindCoordinator", f"fault @test, {SERIAL}", base, has_failed=True)
     assert own == "not judged: the fault hit the test's own consumer"
-    assert "only the test's assertion failed" in found.sentence
+    assert found == "not judged: the test failed, but its outcome shows nothing wrong"
 
 
 def test_a_client_that_asks_for_read_committed_and_gets_aborted_records_is_not_told_to_ask():

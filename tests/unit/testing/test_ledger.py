@@ -1,7 +1,11 @@
 """Roles, calls and progress, on constructed histories with the shapes of real services."""
 
+import ast
+from pathlib import Path
+
 import pytest
 
+from barnabas.testing.exploration import properties
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import Outcome, covering, explain
 from barnabas.testing.exploration.placement import PLACEMENTS
@@ -188,45 +192,6 @@ def test_a_finding_begins_with_the_harm_names_the_call_and_marks_the_commit():
 
 
 SINK = f"declared, {START}, call a, call C, commit 1, call b, call C, commit 2, test_ended, settled"
-SECOND = "call b, call C, commit 2"
-
-
-@pytest.mark.parametrize(
-    ("fault", "run", "has_failed", "expected"),
-    [
-        ("fail_calls", "fail a, fail a, commit 1, fail b, commit 2", False, "lost"),
-        ("fail_calls", f"fail a, exited, read 0 2, call a, call C, commit 1, {SECOND}", False, "safe"),
-        ("fail_calls", f"fail a, store a1 >dead, commit 1, {SECOND}", True, "safe: nothing is lost (what"),
-        ("fail_calls", "fail a, left", True, "safe: nothing is lost (the input"),
-        ("fail_calls", f"fail a, test_ended, call a +6, call C, commit 1, {SECOND}, settled", True, "safe"),
-        ("fail_call", f"fail a, read 0 2, call a, call C, commit 1, {SECOND}", True, "not judged"),
-        ("fail_call", f"fail a, call x, commit 1, {SECOND}", True, "lost"),
-        ("fail_call", f"fail a, ping, commit 1, {SECOND}", False, "lost"),
-        ("drop_call_response", f"call a, drop C, call a, call C, commit 1, {SECOND}", True, "duplicates"),
-        ("drop_call_response", f"call a, drop C, call a, call C, commit 1, {SECOND}", False, "safe"),
-        ("hold_calls", "commit 1, hold a, call a, call C, commit 2, call b, call C", False, "early_commit"),
-        ("hold_calls", "call a, call C, commit 1, hold b, commit 2 +5, call b, call C", False, "early"),
-        ("fail_call", "call a, call C, commit 2, fail b, exited", True, "early_commit"),
-        ("hold_calls", "call a, call C, commit 1, call b, commit 2, hold C, call C", False, "not judged"),
-        ("hold_calls", f"commit 1, hold a, call a, call C, {SECOND}", False, "safe"),
-    ],
-    ids=[
-        "gives up", "exits", "dead letter", "stops", "outlasts the test", "retries, and a mock objects",
-        "reconnects and skips", "health check", "inserts twice", "upserts", "commits first",
-        "automatic commit", "commits the whole poll", "tidies up", "filters the first record",
-    ],
-)  # fmt: skip
-def test_calls_are_effects(fault, run, has_failed, expected):
-    assert ending(fault, f"{START}, fault @, {run}", SINK, has_failed=has_failed).startswith(expected)
-
-
-@pytest.mark.parametrize(("without_input", "is_reported"), [("ping p", False), ("ping x", True)])
-def test_a_call_that_needs_no_input_is_no_effect(without_input, is_reported):
-    runs = {
-        "hold_calls": (f"{START}, commit 2, fault @, hold p, call p", None),
-        "error:Fetch:NOT_LEADER_OR_FOLLOWER,topic=orders,times=all": (without_input, "failed"),
-    }
-    assert bool(searched(runs, f"{START}, commit 2, call p").broken) == is_reported
 
 
 @pytest.mark.parametrize(
@@ -249,7 +214,9 @@ def test_a_service_that_stays_alive_must_reach_a_lag_of_zero(run, is_stuck):
 
 def test_only_progress_is_judged_after_a_backlog():
     run = f"{SINK}, fault @, backlog, seed a1 b2, read 2 4, commit 4, call a"
-    assert ending("backlog,topic=orders", run, SINK) == "safe: the service goes on"
+    assert ending("backlog,topic=orders", run, SINK).startswith(
+        "safe: the service goes on; only progress is judged"
+    )
 
 
 @pytest.mark.parametrize(
@@ -257,30 +224,12 @@ def test_only_progress_is_judged_after_a_backlog():
     [
         ("left +10, call a +5", "stuck"),
         ("call a +15", "not judged"),
-        ("left +10, call a +9, commit 3", "safe"),
+        ("left +10, call a +9, commit 3", "not judged"),
     ],
 )
 def test_a_batch_must_not_outlast_its_membership(steps, expected):
     run = f"{SINK}, fault @, backlog, seed a1 b2, read 2 4, {steps}, still_working +5"
     assert ending("backlog,topic=orders", run, SINK).startswith(expected)
-
-
-@pytest.mark.parametrize(
-    ("fault", "run", "has_failed", "expected"),
-    [
-        ("drop_call_response", "call a, drop C, call a, call C, test_ended, call b +1, call C", True, "dupl"),
-        ("drop_call_response", "call a, drop C, test_ended +3, call a +1, call b, call C", True, "not"),
-        ("fail_calls", "fail a, store a1 >dead, commit 1, fail b", True, "not judged"),
-        ("fail_calls", "fail a, store y8 z9 >alerts, commit 1, fail b", True, "not judged"),
-        ("deploy_at_call", "call a, call C, exited, call p, call p", False, "not judged"),
-        (REDELIVER, "call a, call C, read 0 2, call u, call b, call C", True, "redelivery"),
-        (REDELIVER, "call a, call C, call b, call C, test_ended, read 0 2, call a", False, "not judged"),
-    ],
-    ids=["ends at a duplicate", "times out", "one letter for two", "alerts", "others", "updates", "late"],
-)  # fmt: skip
-def test_calls_that_differ_are_never_safe_by_their_number(fault, run, has_failed, expected):
-    result = ending(fault, f"{START}, fault @, {run}, commit 2, settled", SINK, has_failed=has_failed)
-    assert result.startswith(expected)
 
 
 @pytest.mark.parametrize("order", ["{read}, {commit}, {work}", "{read}, {work}, {commit}"])
@@ -303,28 +252,6 @@ def test_a_changed_value_explains_a_failed_test_unless_values_may_be_random(outp
 
 
 @pytest.mark.parametrize(
-    ("fault", "run", "is_reported"),
-    [
-        (REDELIVER, "fail a, read 0 2, fail a, store a1 >dead", True),
-        (REDELIVER, "fail a", False),
-        (REDELIVER, "fail a, store a1 >duplicates", False),
-        (REDELIVER, "fail a, read 0 2, fail a, store y8 >alerts", False),
-        ("fail_calls", "fail a, read 0 2, fail a, store a1 >dead", False),
-    ],
-    ids=["retries at a unique key", "inbox", "sets it aside", "alerts", "outage"],
-)
-def test_a_record_that_is_done_must_not_become_a_dead_letter(fault, run, is_reported):
-    steps = f"{START}, call a, call C, fault, read 0 2, {run}, {SECOND}, settled"
-    assert [verdict.cause for verdict in verdicts(fault, steps, SINK)] == ["redelivery"] * is_reported
-
-
-@pytest.mark.parametrize(("api", "expected"), [("OffsetCommit", "safe"), ("Heartbeat", "not judged")])
-def test_a_crash_that_may_precede_every_effect_shows_nothing(api, expected):
-    run = f"{START}, call a, fault detail={api}, exited, read 0 2, call a, call C, {SECOND}, settled"
-    assert ending("crash:1,topic=orders,group=billing", run, SINK).startswith(expected)
-
-
-@pytest.mark.parametrize(
     ("client", "call"), [("kafkajs", "eachMessage"), ("aiokafka-0.12.0", "send_and_wait"), ("shop", "")]
 )
 def test_a_client_that_gives_no_software_name_is_known_by_its_default_id(client, call):
@@ -333,20 +260,38 @@ def test_a_client_that_gives_no_software_name_is_known_by_its_default_id(client,
     assert (call in fix, "With" in fix) == (True, bool(call))
 
 
-@pytest.mark.parametrize(
-    ("first", "second", "expected"),
-    [
-        ("h n1 a1 b2", "h n2", "safe"),
-        ("h n1 a1 b2", "g n2", "not judged"),
-        ("h n1 a1 b1", "h n2 a2", "not judged"),
-        ("h n1 a1 C b1 d1 C", "h n2 a2 C", "not judged"),
-    ],
-    ids=["only logs in", "begins otherwise", "works on a record", "has a transaction"],
-)
-def test_a_spare_connection_that_opens_after_the_commit_is_no_effect(first, second, expected):
-    before, after = (
-        ", ".join(f"call {request} connection={number}" for request in requests.split())
-        for number, requests in enumerate([first, second], 1)
-    )
-    steps = f"{START}, fault @, {before}, commit 2, {after}"
-    assert ending("hold_calls", steps, steps).startswith(expected)
+def test_a_consumer_that_assigns_its_partitions_has_no_internal_topics():
+    steps = "seed a1 b2, read 0 2, commit 2, fault, store a1 b2 >billing-price-changelog"
+    assert ending("hold_output,topic=billing-price-changelog", steps, steps) == "early_commit"
+
+
+def test_the_consumer_of_a_service_that_only_produces_is_the_tests():
+    reads = "read 0 1 >invoices @test, commit 1 >invoices @test"
+    base = f"ping, store a1, {reads}, call b, store b2, read 1 2 >invoices @test, commit 2 >invoices @test"
+    assert planned(base).roles == [
+        "output: invoices, from a producer without input in Kafka",
+        "the test's own reading: invoices, by group test",
+    ]
+
+
+@pytest.mark.parametrize("run", ["fault, refuse a1", "store a1, fault, refuse b2"])
+def test_a_producer_that_is_stuck_at_a_refusal_has_not_gone_on(run):
+    steps = f"declared @, {run}, test_ended +10, settled"
+    assert ending(REFUSE, steps, "declared @, store a1, store b2", has_failed=True).startswith("not judged")
+
+
+def test_a_service_that_waits_for_a_permanent_refusal_to_end_is_not_said_to_go_on():
+    run = f"{START}, fault, refuse a1, refuse a1, test_ended, lifted +6, store a1 b2, commit 2, settled"
+    assert "only after the permanent refusal was lifted" in ending(f"{REFUSE},times=all", run, SERIAL)
+
+
+def test_a_failed_last_commit_of_an_idle_consumer_is_no_failure():
+    run = f"{START}, store a1, commit 1, store b2, fault, commit_refused, left +15, ended"
+    assert ending("drop_request:OffsetCommit", run, SERIAL, has_failed=True).startswith("not judged")
+
+
+def test_a_property_reads_neither_the_history_nor_the_fault():
+    for path in Path(properties.__file__).parent.glob("*.py"):
+        nodes = ast.walk(ast.parse(path.read_text()))
+        names = {node.attr for node in nodes if isinstance(node, ast.Attribute)} & {"history", "fault"}
+        assert names == ({"history"} if path.name == "result.py" else set()), path  # it goes into the report

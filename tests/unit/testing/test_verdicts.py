@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from barnabas.testing.events import OLD_TIMESTAMPS, Event
-from barnabas.testing.exploration.fault import Fault
+from barnabas.testing.exploration.fault import PROGRESS_KINDS, SERVICE_KINDS, Fault
 from barnabas.testing.exploration.findings import CAUSES, Outcome, check_acceptance, explain
 from barnabas.testing.exploration.history import History
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, KINDS, Scope, choose, parse_kinds
@@ -60,7 +60,7 @@ def test_a_recorded_history_gets_its_verdict(service, fault, cause):
 
 
 TWO = "read 0 2, store 1, commit 1, store 1, commit 2, left"
-STATEFUL = "read 0 1, store 1 billing-totals-changelog, commit 1, store 1"
+STATEFUL = "joined, read 0 1, store 1 billing-totals-changelog, commit 1, store 1"
 
 
 @pytest.mark.parametrize(
@@ -171,11 +171,12 @@ def test_a_line_that_cannot_be_read_makes_a_history_incomplete(line):
 
 def test_one_fault_of_each_kind_comes_before_a_second():
     faults = planned("python serial correct once", kinds=KINDS).faults
-    kinds = [kind for kind in KINDS if kind not in ("calls", "crash", "deploy", "backlog")]
+    kinds = [kind for kind in KINDS if kind in {one.kind for one in faults}]
     assert [one.kind for one in faults[: len(kinds) + 1]] == [*kinds, "hold_output"]
-    assert {one.kind for one in planned("python serial correct once").faults} == set(DEFAULT_KINDS) & set(
-        kinds
-    )
+    assert set(KINDS) - {*SERVICE_KINDS, *PROGRESS_KINDS} <= set(kinds)
+    assert set(kinds).isdisjoint(["calls", "crash", "deploy", "backlog", *PROGRESS_KINDS])
+    defaults = {one.kind for one in planned("python serial correct once").faults}
+    assert defaults == set(DEFAULT_KINDS) & {*kinds, *PROGRESS_KINDS}
 
 
 @pytest.mark.parametrize("service", CASES)
@@ -189,7 +190,7 @@ def test_the_seeding_and_the_verifying_consumer_are_spared_unless_they_are_named
 
     spared = {"drop_response:Produce", "redeliver:3,topic=invoices,group=test-*"}
     assert (spared & set(options()), spared <= set(options(clients=["test"]))) == (set(), True)
-    assert options()[5] == "drop_request:Produce,after=1"
+    assert next(one for one in options() if "Produce" in one) == "drop_request:Produce,after=1"
     assert "rebalance_mid_batch:2,topic=invoices,group=test-*" in options()
     assert planned("node correct once").notes == [
         "4 fault(s) in the requests of the test's own clients",

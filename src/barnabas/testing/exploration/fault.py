@@ -34,7 +34,7 @@ SERVICE_KINDS: Final = tuple(
         if not (kind.explored_as in APPLICATION_KINDS or kind.is_retried or kind.changes_input)
     )
 )
-"""Those that need a proxy or a declared service."""
+"""Those that need a proxy or a declared service, or that only exploration has."""
 
 INPUT_KINDS: Final = {one.explored_as: one.unusual for one in ACTIONS.values() if issubclass(one, OddInput)}
 """Input that a topic's contract may rule out, with its description."""

@@ -158,7 +158,8 @@ def accepted_as(verdict: Verdict) -> list[str]:
     causes = [cause, *_WIDER_CAUSES.get(cause, ())]
     if cause == "lost" and not {"refused", "call failed"}.intersection(kinds) and kinds:
         causes += ["missing", "redelivery"]
-    if cause == "lost" and kinds[-1:] == ["call failed"]:  # it was still trying after its commit
+    attempts = [kind for kind in kinds if kind in ("call failed", "committed")]
+    if cause == "lost" and attempts[-1:] == ["call failed"]:  # it was still trying after its last commit
         causes.append("early_commit")
     if (cause == "duplicates" and verdict.table) or (cause == "missing" and "delivered" in kinds):
         causes.append("redelivery")

@@ -130,6 +130,7 @@ class _Search:
         confirmed: the same, of those that were confirmed.
         stays_stopped: the faults after which a complete run failed, and the application did not restart.
         unshared: the APIs whose faults run alone, because the run of one was not clean.
+        has_passed_again: some rerun has passed, so the test can be repeated.
     """
 
     run_test: Callable[[Fault | None, IsCertain | None], Outcome]
@@ -145,6 +146,7 @@ class _Search:
     stays_stopped: set[str] = field(default_factory=set)
     unshared: set[str] = field(default_factory=set)
     shared_failures: int = 0
+    has_passed_again: bool = False
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def run(self, fault: Fault | None, *, may_end: bool = False) -> Outcome:
@@ -241,11 +243,14 @@ class _Search:
             return _Result(fault)
         first, found = self._sample(fault)
         verdicts, clearance = found.verdicts, found.clearance
+        self.has_passed_again |= first.failure is None
         if not first.is_hit and (fallback := PLACEMENTS[fault.method].fallback):
             return self._attempt(replace(fault, method=fallback))
         if self._hit_seeding(fault, first):
             return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
         if not verdicts:
+            if not (self.has_passed_again or fault.may_stop_application or clearance.has_stopped):
+                self._control()
             if clearance.has_stopped and first.failure is not None and all(map(_has_waited, first.histories)):
                 self.stays_stopped |= {_stopper(fault)}
             return _Result(fault, first, clearance)
@@ -291,13 +296,18 @@ class _Search:
             and all(any(self.scope.spares(hit, base) for base in self.baselines) for hit in hits)
         )
 
+    def _control(self) -> Outcome:
+        if (control := self.run(None)).failure is not None:
+            raise _NotRepeatableError(control.details)
+        self.has_passed_again = True
+        return control
+
     def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
         """Return the verdicts that a second run repeats, also when compared with a new run without faults."""
         last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
         if not (again := _identities(verdicts) & _identities(found.verdicts)):
             return []
-        if (control := self.run(None)).failure is not None:
-            raise _NotRepeatableError(control.details)
+        control = self._control()
         again &= _identities(
             self._assess(fault, last, with_repeats(control.histories, self.baselines)).verdicts
         )
