@@ -15,7 +15,7 @@ _LICENCE_FILE = re.compile(r"(LICEN[CS]E|COPYING|COPYRIGHT|NOTICE)(?!.*\.pyc?$).
 _INTRODUCTION = """\
 Barnabas is under the Apache License 2.0. Its bundle also contains these packages, from conda-forge and PyPI,
 where their source is available. Each has a folder here with its licence. A folder `sboms` lists the libraries
-that are compiled into a package, with their licences.
+that are compiled into a package, with their licences. SQLite is in the public domain, and has no folder.
 
 The packages are unchanged, except that Python lacks unused modules and debug information, and on Linux and
 macOS its ssl.py ends with an addition that finds the system's certificates. To replace a package, such as one
@@ -37,7 +37,8 @@ def collect(folder: Path, conda_packages: list[Path], site: Path) -> None:
     packages = [*map(_from_conda, conda_packages), *_from_pypi(site)]
     lines = []
     for name, version, licence, files in sorted(packages, key=lambda package: package.name.lower()):
-        if not any(_LICENCE_FILE.fullmatch(file.name) for file in files):
+        is_public_domain = licence == "blessing"  # SPDX's name for the notice of SQLite
+        if not is_public_domain and not any(_LICENCE_FILE.fullmatch(file.name) for file in files):
             raise ReleaseError(f"{name} {version} has no licence file")
         for inside, source in files.items():
             (folder / name / inside).parent.mkdir(parents=True, exist_ok=True)

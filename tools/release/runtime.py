@@ -19,13 +19,15 @@ _STDLIB = f"lib/python{conda.BUNDLED_PYTHON}"
 
 _UNUSED_STDLIB = shutil.ignore_patterns(
     "__pycache__", "site-packages", "config-*", "test", "ensurepip", "venv", "pydoc_data", "idlelib",
-    "turtle*", "tkinter", "_tkinter.*", "sqlite3", "_sqlite3.*", "curses", "_curses*", "readline.*",
+    "turtle*", "tkinter", "_tkinter.*", "curses", "_curses*", "readline.*",
     "_pyrepl", "dbm", "_dbm.*", "_uuid.*", "_test*", "_ctypes_test.*", "xx*", "_xx*",
     "_wmi.pyd", "winsound.pyd", "*.ico", "*.pdb",
 )  # fmt: skip
 """`platform` has a fallback for `_wmi`, whose queries can hang, and abort under Wine."""
 
-_LINKED_NAME = re.compile(r"lib[a-z0-9]+(\.so\.\d+|\.\d+\.dylib)|libbz2\.(so\.1\.0|dylib)")
+_LINKED_NAME = re.compile(
+    r"lib(?!sqlite)[a-z0-9]+(\.so\.\d+|\.\d+\.dylib)|libbz2\.(so\.1\.0|dylib)|libsqlite3\.(so\.0|dylib)"
+)
 """The one name of a library by which modules link to it. A bundle has no symbolic links for the others."""
 
 _UNUSED_DLL = re.compile(r"(concrt|vcamp|vccorlib)140\.dll|msvcp140_.*|vcruntime140_threads\.dll")
