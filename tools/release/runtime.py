@@ -26,9 +26,12 @@ _UNUSED_STDLIB = shutil.ignore_patterns(
 """`platform` has a fallback for `_wmi`, whose queries can hang, and abort under Wine."""
 
 _LINKED_NAME = re.compile(
-    r"lib(?!sqlite)[a-z0-9]+(\.so\.\d+|\.\d+\.dylib)|libbz2\.(so\.1\.0|dylib)|libsqlite3\.(so\.0|dylib)"
+    r"lib(?!sqlite|python)[a-z0-9]+(\.so\.\d+|\.\d+\.dylib)|libbz2\.(so\.1\.0|dylib)|libsqlite3\.(so\.0|dylib)"
 )
-"""The one name of a library by which modules link to it. A bundle has no symbolic links for the others."""
+"""The one name of a library by which modules link to it. A bundle has no symbolic links for the others.
+
+The interpreter is linked statically, so nothing needs libpython.
+"""
 
 _UNUSED_DLL = re.compile(r"(concrt|vcamp|vccorlib)140\.dll|msvcp140_.*|vcruntime140_threads\.dll")
 
