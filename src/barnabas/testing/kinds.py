@@ -303,6 +303,9 @@ class DeliverOne(_Withholds):
     def withholding(self) -> Withholding:
         return Withholding(self.rule, None, _DELIVER_ONE_MS_MAX)
 
+    def fires(self, _incoming: Incoming) -> bool:
+        return not self.withholding.is_over
+
 
 class RebalanceMidBatch(_Withholds):
     """Deliver some records of a topic, and withhold the rest until a group has rebalanced."""

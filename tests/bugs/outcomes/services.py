@@ -69,7 +69,7 @@ TWINS = {
     "only_produces": Case("none", "test_publishes", "default", 6),
 }
 
-SERVICES = BUGS | TWINS | {"resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 1)}
+SERVICES = BUGS | TWINS | {"resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 2)}
 """Waiting at a permanent refusal may be a design, so the last is neither a bug nor a twin."""
 
 

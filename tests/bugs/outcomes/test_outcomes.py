@@ -51,16 +51,16 @@ def test_a_bug_is_found_by_its_kind_with_its_cause(name, found):
 @each(TWINS)
 def test_a_twin_is_judged_and_gets_no_finding(name, found):
     assert (found.code, found.findings) == (0, []), found.output
-    if name == "only_produces":
-        assert "group=test-" not in found.output, found.output
-    if name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
+    if name == "only_produces":  # without calls, nothing shows which side is the service
+        assert ("uncertain: the service may be" in found.output, ": safe" in found.output) == (True, False)
+    elif name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
         assert ": safe" in found.output, found.output
 
 
 @each(["resends_for_ever"])
 def test_waiting_at_a_permanent_refusal_is_not_called_going_on(name, found):
-    assert "the service goes on" not in found.output.lower(), found.output
-    assert "lifted" in found.output, found.output
+    line = next(line for line in found.output.splitlines() if "times=all" in line)
+    assert ("the service goes on" in line, "lifted" in line) == (False, True), found.output
 
 
 @pytest.mark.exhaustive

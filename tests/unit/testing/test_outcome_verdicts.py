@@ -209,7 +209,11 @@ def test_the_summary_says_once_how_to_supply_an_outcome():
 def test_a_loss_after_an_early_commit_keeps_its_released_acceptance_and_flags():
     (found,) = verdicts("fail_call", f"{START}, {A}, commit 2, fault @, fail b, exited, settled", SINK)
     assert covering(["early_commit", "redelivery"], Fault.parse("fail_call"), found) == {"early_commit"}
-    assert (found.is_from_test, found.broader, found.calls) == (False, ("early_commit",), {"a", "b", "C"})
+    assert (found.is_from_test, found.broader, found.calls) == (
+        False,
+        ("lost", "early_commit"),
+        {"a", "b", "C"},
+    )
     other = replace(found, is_habit=True, calls=frozenset("x"))
     assert (other.is_habit, other.calls, replace(other, is_habit=False).is_habit) == (True, {"x"}, False)
 

@@ -81,8 +81,9 @@ class Observers:
         """Read at the test's first write, by when it has usually emptied its database."""
         if self._journal and not self._has_input:
             self._has_input = True
-            if not self._journal.has_delivery():
-                self.read("before")
+            for observer in [] if self._journal.has_delivery() else list(self.all):
+                if observer.source == "function":  # a proxy's server is read at its first call
+                    self.read("before", observer.name)
 
     def before_call(self, target: str) -> None:
         """Read before a target gets its first call after a delivery."""

@@ -112,6 +112,7 @@ class ServiceEntry:
     Attributes:
         calls: its work calls that a server handled. They show activity, and no effect.
         failures: each attempt at an effect that it saw fail.
+        end_ms: until when it may have been running.
         is_awaited: it outlived the test's body, and was waited for.
         unsettled: the end of that wait, if it still had lag.
         lifted: the end of a refusal that it could not have outlasted.
@@ -129,6 +130,9 @@ class ServiceEntry:
         self.test_end = history.first("test ended")
         self.end_ms = max((event.time_ms for event in history.of("ended")), default=0)
         self.is_awaited = bool(history.of("settled", "stalled", "still working"))
+        last_readings = [reading for reading in history.of("reading") if reading.moment == "after"]
+        if last_readings and not self.is_awaited:
+            self.end_ms = last_readings[0].time_ms
         self.unsettled = history.first("stalled", "still working")
         self.is_settled = self.is_awaited and not self.unsettled
         self.lifted, self.backlog = history.first("lifted"), history.first("backlog")

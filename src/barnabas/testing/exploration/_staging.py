@@ -172,7 +172,11 @@ class _Copies:
 
     def _showing(self) -> list[Event]:
         probes = tuple(islice(self._offsets.values(), PROBES))
-        return [trace for trace in self._traces() if trace.offsets[:PROBES] == probes]
+        # A topic that only the copies reach is one for dead letters.
+        usual = {"", *(event.topic for event in self._stage.events[: self._start] if event.kind == "stored")}
+        return [
+            trace for trace in self._traces() if trace.offsets[:PROBES] == probes and trace.topic in usual
+        ]
 
     def _patience_ms(self) -> int:
         is_complete = all(len(trace.offsets) == len(self._offsets) for trace in self._showing())

@@ -262,7 +262,7 @@ class Ledger:
         inputs = {*self.roles.inputs, *self.roles.unsure}
         own = [sent for sent in self.base.history.redeliveries if sent.topic in inputs]
         again = [sent for sent in self.history.redeliveries if sent.topic in inputs]
-        if len(again) <= len(own):
+        if sum(sent.count for sent in again) <= sum(sent.count for sent in own):
             return None
         later = [sent for sent in again if not self.hit or sent.number > self.hit.number]
         return min(later, key=lambda sent: sent.number, default=None)

@@ -25,6 +25,7 @@ GivenRoles = tuple[tuple[str, str], ...]
 
 _SYSTEM_TOPICS: Final = ("_schemas", "__consumer_offsets", "__transaction_state")
 _CLOSING_MS: Final = 500
+_CAUSED_MS: Final = 2_000
 
 
 def parse_roles(texts: Iterable[str]) -> GivenRoles:
@@ -282,16 +283,20 @@ def _commits_while_running(history: History, topic: str) -> bool:
 
 
 def _is_written_by_caller(history: History, topic: str) -> bool:
-    """Whether a call comes right before each write to a topic, and no work follows its last write.
+    """Whether calls come shortly before each write to a topic, and none follows its last delivery.
 
-    A consumer's last record may cause no call either, so the first write must follow one too.
+    A consumer's last record may cause no call either. So rows must also have come before any work call.
     """
     calls, batches = history.of("called"), history.on_topic(topic, "stored")
     for batch in batches:
         earlier = bisect_left(calls, batch.number, key=lambda call: call.number)
-        if not earlier or batch.time_ms - calls[earlier - 1].time_ms > _CLOSING_MS:
+        if not earlier or batch.time_ms - calls[earlier - 1].time_ms > _CAUSED_MS:
             return False
-    return bool(batches) and not any(call.sequence and call.number > batches[-1].number for call in calls)
+    last, work = history.on_topic(topic, "delivered")[-1], [call for call in calls if call.sequence]
+    if not batches or (work and work[-1].number > last.number):
+        return False
+    readings = history.of("observed")
+    return not (work and readings) or any(one.added and one.number < work[0].number for one in readings[1:])
 
 
 def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[str, frozenset[str]]:

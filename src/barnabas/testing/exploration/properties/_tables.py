@@ -100,7 +100,7 @@ def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
     # Requests that cannot be told apart may have been sent in larger batches.
     is_rebatched = norm.is_requests and bool(found.changed or len(set(norm.rows)) < len(norm.rows))
     for row in found.missing[:1]:
-        others = f", and so are {len(found.missing) - 1} more" if found.missing[1:] else ""
+        others = f", with {len(found.missing) - 1} more" if found.missing[1:] else ""
         text = f"{norm.name}: {row_text(run, norm, row)} is missing{others}"
         yield Harm(norm, row, text, Basis.FAILED_TEST if is_rebatched else Basis.FAULT)
     for row in found.remaining[:1]:

@@ -68,7 +68,9 @@ def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | Non
     # Without a commit, a restart would begin there too. A test may have its own reader at the end.
     seeks = [] if base.topic(topic).seeks else run.after_hit("sought")
     positions = {seek.place: seek for seek in sorted(seeks, key=lambda seek: seek.offset)}
-    positions |= {commit.place: commit for commit in run.group(group).commits}
+    commits = {commit.place: commit for commit in run.group(group).commits}
+    has_restarted = bool(run.service.exits and run.group(group).lag)
+    positions = commits | positions if has_restarted else positions | commits
     rows, twins = (
         [row for row in each.rows[group] if row.record.event.topic == topic] for each in (run, base)
     )

@@ -103,7 +103,8 @@ def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         is_gone = left.time_ms - hit.time_ms <= (_SOON_MS if is_clear else _AT_ONCE_MS)
         is_gone = is_gone and not (test_end and test_end.number < left.number)
     else:
-        is_gone = not has_joined and hit.group == group and end_ms - hit.time_ms > _SILENT_MS
+        active_ms = max(event.time_ms for event in (hit, *_activity(run, group)))
+        is_gone = not has_joined and hit.group == group and end_ms - active_ms > _SILENT_MS
     if not (is_gone and _has_work_left(run, group)):
         return None
     return violation(
@@ -162,11 +163,13 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
         harm=f"The service is stuck at {run.record_text(row.record)}.",
         sentence=f"{run.group_text(group)} {evidence}.",
         record=row.record,
-        advice=_stuck_advice(run, has_left=left is not None),
+        advice=_stuck_advice(run, has_left=left is not None, is_rereading=is_rereading),
     )
 
 
-def _stuck_advice(run: Ledger, *, has_left: bool) -> str:
+def _stuck_advice(run: Ledger, *, has_left: bool, is_rereading: bool) -> str:
+    if is_rereading and not has_left:
+        return "Skip a record that is already done, and send one that always fails to a dead letter topic."
     if has_left or (run.service.backlog and not run.service.exits):
         return "Take fewer records with each poll, and finish them within max.poll.interval.ms."
     if run.service.exits:
