@@ -1,5 +1,6 @@
 """The readers of outcomes, against real PostgreSQL, MariaDB or MySQL, and SQLite."""
 
+import os
 import secrets
 import socket
 import sqlite3
@@ -8,18 +9,20 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
+from pathlib import Path
 from urllib.parse import quote, urlsplit
 
 import psycopg2
 import pymysql
 import pytest
+import trustme
 
 from barnabas.testing._outcome import databases, tables
 from barnabas.testing._outcome.databases import read_sqlite, reader_for
 from barnabas.testing._outcome.tables import UnreadableError
 from harness.mariadb import running_mariadb
 from harness.postgres import create_database, running_postgres
-from harness.waiting import wait_until
+from harness.waiting import retry, wait_until
 
 PASSWORD = "p@ss/w+rd&é"
 REAL = [pytest.mark.slow, pytest.mark.interop]
@@ -212,3 +215,22 @@ def test_a_sqlite_writer_without_a_busy_timeout_is_not_disturbed(tmp_path, mode)
         rival = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=0).execute('BEGIN IMMEDIATE')"
         done = subprocess.run([sys.executable, "-c", rival, path], capture_output=True, check=False)
         assert b"is locked" in done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.interop
+def test_a_server_that_requires_tls_is_read():
+    with running_postgres() as url, closing(psycopg2.connect(url)) as connection:
+        connection.autocommit = True
+        sql = connection.cursor()
+        sql.execute("CREATE TABLE orders AS SELECT 1 AS id; SHOW data_directory")
+        folder, certificate = Path(sql.fetchone()[0]), trustme.CA().issue_cert("localhost")
+        for path in (folder / "server.crt", folder / "server.key"):
+            certificate.private_key_and_cert_chain_pem.write_to_path(path)
+            path.chmod(0o600)
+            os.chown(path, folder.stat().st_uid, -1)
+        (folder / "pg_hba.conf").write_text("hostssl all all 127.0.0.1/32 scram-sha-256\n")
+        sql.execute("ALTER SYSTEM SET ssl = on")
+        sql.execute("SELECT pg_reload_conf()")
+        required = retry(reader_for(f"{url}?sslmode=require"), UnreadableError)
+        assert reader_for(url)() == required == {"orders": [{"id": 1}]}

@@ -7,6 +7,8 @@ for a lock, so it cannot be part of a deadlock: it rolls back and tries again.
 import getpass
 import os
 import socket
+import ssl
+import struct
 from contextlib import suppress
 from typing import Final
 
@@ -17,6 +19,7 @@ from barnabas.testing._outcome.login import Login
 from barnabas.testing._outcome.tables import TIMEOUT_S, Catalog, Query, Tables, UnreadableError
 from barnabas.testing.processes import sleep
 
+_SSL_REQUEST: Final = struct.pack(">ii", 8, 80877103)
 _RETRIABLE: Final = ("55P03", "42P01", "42703", "3F000")
 """A table is locked, or a table, column or schema was dropped."""
 
@@ -64,6 +67,9 @@ _REFERENCES: Final = """
 
 def read(login: Login, server: socket.socket) -> Tables:
     """Log in and read. Locked tables are retried until the caller shuts the socket down."""
+    tls = login.tls(os.environ.get("PGSSLMODE") or "prefer")
+    if tls is None:
+        server, tls = _with_tls_if_offered(server, login.host), False
     try:
         connection = Connection(
             login.user or os.environ.get("PGUSER") or getpass.getuser(),
@@ -71,7 +77,7 @@ def read(login: Login, server: socket.socket) -> Tables:
             database=login.database or os.environ.get("PGDATABASE"),
             host=login.host,
             sock=server,
-            ssl_context=login.tls(os.environ.get("PGSSLMODE") or "prefer"),
+            ssl_context=tls,
             application_name="barnabas",
         )
         try:
@@ -83,6 +89,16 @@ def read(login: Login, server: socket.socket) -> Tables:
                 connection.close()
     except DatabaseError as error:
         raise UnreadableError(error.args[0]["M"]) from None
+
+
+def _with_tls_if_offered(server: socket.socket, host: str) -> socket.socket:
+    """For `sslmode=prefer`, the driver would spend most of a reading on loading CAs that it does not use."""
+    server.sendall(_SSL_REQUEST)
+    if server.recv(1) != b"S":
+        return server
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context.wrap_socket(server, server_hostname=host)
 
 
 def _snapshot(query: Query) -> Tables | None:
