@@ -180,6 +180,17 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
    * broker's report includes its output.
    */
   service(command: string[], options?: ServiceOptions): Promise<Service>;
+  /**
+   * Tells an exploration how to read what the service leaves behind. `source` is the path of a SQLite file, or
+   * returns an array of rows or an object in which each array is a table. Only an exploration calls it, with a
+   * limit of 10 seconds. With the name of a proxy, it is that proxy's outcome. The same name again replaces it.
+   */
+  observe(name: string, source: string | (() => object | Promise<object>)): Promise<void>;
+  /**
+   * Ends the test's body: an exploration waits for the service and reads its outcome. `close` implies it. Call
+   * it before the test closes what the service or an observer needs.
+   */
+  settle(): Promise<void>;
   /** Returns to the topics, records and users of the startup, with no groups or faults. */
   reset(): Promise<void>;
   /** Resumes and restarts all nodes, removes all faults and undoes changed settings. Data stays. */

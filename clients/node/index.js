@@ -1,6 +1,7 @@
 // Test brokers for Node.js. index.d.ts documents the API; here it is translated for the test server.
 "use strict";
 
+const { isUtf8 } = require("node:buffer");
 const { readFileSync } = require("node:fs");
 const { resolve } = require("node:path");
 const { inspect } = require("node:util");
@@ -187,6 +188,47 @@ async function startService(callBroker, command, options) {
   };
 }
 
+/** Keeps what JSON would refuse or turn into {}. @param {string} _key @param {any} value */
+function observedJson(_key, value) {
+  switch (kindOf(value)) {
+    case "BigInt":
+      return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
+    case "Map":
+      return Object.fromEntries(value);
+    case "Set":
+      return [...value];
+    case "Promise":
+      return refuse("an observer's result contains a promise; await it");
+  }
+  if (value?.type !== "Buffer" || !Array.isArray(value.data)) return value;
+  const bytes = Buffer.from(value.data);
+  return bytes.toString(isUtf8(bytes) ? "utf8" : "hex");
+}
+
+/** Returns when the observer is replaced or its broker closes. @param {Call} call @param {Function} read */
+async function serveReadings(call, read) {
+  let reading = {};
+  while (await call("observer.next", reading).catch(() => false)) {
+    try {
+      reading = { value: JSON.parse(JSON.stringify((await read()) ?? null, observedJson)) };
+    } catch (error) {
+      reading = { error: String(error) };
+    }
+  }
+}
+
+/** @param {Call} callBroker @param {string} name @param {string | Function} source */
+async function observe(callBroker, name, source) {
+  if (typeof source === "string") return callBroker("observe", { name, source: resolve(source) });
+  if (typeof source !== "function") {
+    refuse(`source must be a function or the path of a SQLite file, not ${inspect(source)}`);
+  }
+  const opened = await callBroker("observer.open", { name });
+  if (!opened) return;
+  void serveReadings(bind(callBroker, opened), source);
+  await callBroker("observer.start", opened);
+}
+
 /** @param {Record<string, string>} config @returns {api.ClientSettings} */
 function clientSettings(config) {
   const { "ssl.ca.location": ca, "sasl.username": username, "sasl.password": password } = config;
@@ -244,13 +286,14 @@ async function closeLast(test, broker) {
   test.after(broker.close);
   // That hook is skipped if an earlier one throws, and by Node.js 20.12. The signal follows all hooks.
   test.signal.addEventListener("abort", () => broker.close().catch(() => {}));
+  await broker.settle();
 }
 
 /** @param {any} value */
 const isTestContext = (value) => typeof (value?.onTestFinished ?? value?.after) === "function";
 
-/** @param {api.BrokerOptions} options @returns {Promise<api.Broker>} */
-async function start(options) {
+/** @param {api.BrokerOptions} options @param {any} [test] @returns {Promise<api.Broker>} */
+async function start(options, test) {
   const { topics, seed, ...rest } = object(options);
   const declared =
     typeof topics !== "object" || Array.isArray(topics)
@@ -305,6 +348,11 @@ async function start(options) {
     },
     proxy: async (address, options) => call("proxy", toParams(options, { address })),
     service: (command, options) => startService(call, command, options),
+    async observe(name, source) {
+      await observe(call, name, source);
+      test?.onTestFinished?.(broker.settle); // Vitest runs the latest hook first
+    },
+    settle: () => closing ?? call("settle"),
     reset: () => call("reset"),
     recover: () => call("recover"),
     report: () => call("report"),
@@ -349,7 +397,7 @@ const startBroker = async (/** @type {any} */ first = {}, /** @type {any} */ opt
     if (options !== undefined) refuse("with two arguments, the first must be a test of node:test or Vitest");
     return start(first);
   }
-  const broker = await start(options);
+  const broker = await start(options, first);
   afterTest(first, broker, first.onTestFinished ? broker.close : () => closeLast(first, broker));
   return broker;
 };

@@ -27,6 +27,8 @@ class Server {
   failure;
   /** @type {Map<number, (line?: string) => void>} */
   #pending = new Map();
+  /** The pending calls that only wait until an observer is needed. @type {Set<number>} */
+  #idle = new Set();
   #lastId = 0;
   #child;
 
@@ -58,6 +60,7 @@ class Server {
       throw new RangeError(`${method}: a request must be under ${LINE_BYTES_MAX} bytes`);
     }
     this.#pending.set(id, done);
+    if (method === "observer.next") this.#idle.add(id);
     this.#keepAlive();
     this.#child.stdin.write(line);
   }
@@ -72,6 +75,7 @@ class Server {
     }
     this.#pending.get(id)?.(line);
     this.#pending.delete(id);
+    this.#idle.delete(id);
     this.#keepAlive();
   }
 
@@ -86,7 +90,7 @@ class Server {
   #keepAlive() {
     /** @type {any[]} */
     const handles = [this.#child, this.#child.stdin, this.#child.stdout, this.#child.stderr];
-    for (const handle of handles) handle[this.#pending.size ? "ref" : "unref"]();
+    for (const handle of handles) handle[this.#pending.size > this.#idle.size ? "ref" : "unref"]();
   }
 }
 

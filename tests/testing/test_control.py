@@ -12,6 +12,7 @@ import socket
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from pathlib import Path
 
@@ -19,6 +20,7 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, Service, json_rpc
+from barnabas.testing._remote_observer import RemoteObserver
 from barnabas.testing.control import Control, error_type
 from barnabas.testing.exploration.fault import APPLICATION_KINDS, INPUT_KINDS
 from barnabas.testing.schemas import Schemas
@@ -152,6 +154,7 @@ def check_the_methods_for_services(call):
     call("declare_service", groups=["g"])
     assert (begun["action"], call("settle"), call("is_explored")) == ("drop_response", None, False)
     assert call("proxy", address=f"http://localhost:{call('port')}/a").startswith("http://127.0.0.1:")
+    assert (call("observe", name="file", source="shop.db"), call("is_down", target="other")) == (None, False)
     service = call("service", command=["sleep", "100"])
     for name in ("kill", "restart", "stop"):
         call(f"service.{name}", **service)
@@ -333,3 +336,40 @@ def test_a_corrupt_request_never_gets_an_internal_error():
         if b'"id"' in changed:  # a notification gets no response
             error = exchange(b"".join(changed), Control().call).get(timeout=60)["error"]
             assert error["code"] in (-32700, -32600, -32601, -32602), changed
+
+
+def test_a_remote_observer_passes_on_values_and_errors_until_it_closes():
+    observer = RemoteObserver("rows")
+    with ThreadPoolExecutor(1) as library:
+        polls = [library.submit(observer.next, **sent) for sent in ({}, {"value": [1]}, {"error": "down"})]
+        assert observer.read() == [1]
+        with pytest.raises(RuntimeError, match="down"):
+            observer.read()
+        observer.close()
+    assert [poll.result() for poll in polls] == [True, True, False]
+    with pytest.raises(RuntimeError, match="rows is closed"):
+        observer.read()
+
+
+@pytest.mark.extended
+def test_an_observer_is_read_until_it_is_replaced_or_its_broker_has_closed():
+    def count_readings(handles):
+        readings = 0
+        while control.call("observer.next", handles | {"value": []}):
+            readings += 1
+        return readings
+
+    control, counts = Control(), []
+    control.call("explore.start", {"test": "observes"})
+    broker = {"broker": control.call("start", {})["broker"]}
+    with ThreadPoolExecutor(2) as library:
+        try:
+            for _ in range(2):
+                handles = broker | control.call("observer.open", broker | {"name": "rows"})
+                counts.append(library.submit(count_readings, handles))
+                control.call("observer.start", dict(handles))
+            assert counts[0].result(60) == 1
+        finally:
+            control.call("close", broker)
+            control.finish()
+    assert counts[1].result() > 1

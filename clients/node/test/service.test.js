@@ -1,11 +1,13 @@
 "use strict";
 
 const assert = require("node:assert/strict");
+const { execFileSync } = require("node:child_process");
 const { once } = require("node:events");
 const { createServer, get } = require("node:http");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { startBroker } = require("barnabas-testing");
+const { connect } = require("../server.js");
 
 const succeeds = (url) =>
   once(get(url, { agent: false }), "response").then(
@@ -59,4 +61,37 @@ test("a service is started, killed and restarted", { timeout: 120_000 }, async (
   assert.ok((await kafka.report()).includes(` in ${__dirname}`));
   await assert.rejects(kafka.service(["./no-such-service"]), /no-such-service/);
   await assert.rejects(kafka.service(["sh"], { environment: {} }), /environment/);
+});
+
+test("an observer is read only while exploring, and before the test's own hooks", async (t) => {
+  let [readings, atHook] = [0, 0];
+  async function read() {
+    readings++;
+    return new Map([["rows", new Set([1n])]]);
+  }
+  const plain = await startBroker(t);
+  await plain.observe("rows", read);
+  await plain.observe("file", "shop.db");
+  await plain.settle();
+  assert.equal(readings, 0);
+  await assert.rejects(plain.observe("rows", []), /a function or the path/);
+
+  await connect()("explore.start", { test: "observes" });
+  t.after(() => connect()("explore.cancel"));
+  await t.test("explored", async (t) => {
+    const kafka = await startBroker(t);
+    t.after(() => (atHook = readings));
+    await kafka.observe("rows", read);
+    assert.equal(readings, 1);
+  });
+  assert.ok(atHook > 1);
+  assert.equal(readings, atHook);
+});
+
+test("an observer does not keep the process alive", () => {
+  const script = `require("../server.js").connect()("explore.start", { test: "exits" })
+    .then(() => require("../index.js").startBroker())
+    .then((kafka) => kafka.observe("rows", () => [console.log("read")]))`;
+  const options = { cwd: __dirname, timeout: 60_000, encoding: "utf8" };
+  assert.equal(execFileSync(process.execPath, ["-e", script], options), "read\n");
 });

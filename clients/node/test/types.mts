@@ -32,6 +32,12 @@ test("types", async (t) => {
   await kafka.faults.addPartitions("orders");
   await kafka.faults.addPartitions("orders", 3);
 
+  await kafka.observe("orders", async () => [{ id: 1 }]);
+  await kafka.observe("shop", "shop.db");
+  await kafka.settle();
+
+  // @ts-expect-error: an observer returns rows
+  await kafka.observe("orders", () => {});
   // @ts-expect-error: a call has no topic
   await kafka.faults.failCall({ topic: "orders" });
   // @ts-expect-error: no such option

@@ -10,12 +10,14 @@ from collections.abc import Mapping
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from difflib import get_close_matches
+from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
 from barnabas.testing import arguments
+from barnabas.testing._remote_observer import RemoteObserver
 from barnabas.testing.exploration.shared_trial import SharedTrial
 from barnabas.testing.faults import Faults, Rule
 from barnabas.testing.json_rpc import UnknownMethodError
@@ -37,6 +39,7 @@ _OPTIONAL_ADDRESSES: Final = (
 )
 _NODE_FIELDS: Final = ("node_id", "port", "data_dir", "log_dirs")
 _EXPLORE: Final = ("explore.start", "explore.next", "explore.poll", "explore.cancel")
+_OBSERVER: Final = ("observe", "observer.open", "observer.start", "observer.next")
 _PYTHON_ONLY: Final = ("aiokafka_config", "schemas", "wait_for_records_async", "wait_until_consumed_async")
 
 
@@ -47,9 +50,8 @@ def _public(kind: type, prefix: str = "") -> set[str]:
 def _methods(name: str) -> set[str]:
     """Return all JSON-RPC method names; the slow-to-import `schemas.*` only if `name` is none of the rest."""
     known = _public(KafkaBroker) | _public(KafkaCluster) | _public(Node) | set(_NODE_FIELDS)
-    known |= (
-        _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.") | set(_EXPLORE)
-    )
+    known |= _public(Faults, "faults.") | _public(Rule, "rule.") | _public(Service, "service.")
+    known |= {*_EXPLORE, *_OBSERVER}
     if name not in known:
         from barnabas.testing.schemas import Schemas  # noqa: PLC0415
 
@@ -102,6 +104,32 @@ class _Started:
     kafka: KafkaBroker | KafkaCluster
     rules: dict[int, Rule] = field(default_factory=dict)
     services: dict[int, Service] = field(default_factory=dict)
+    observers: dict[int, RemoteObserver] = field(default_factory=dict)
+
+    def observe_file(self, name: str, source: str) -> None:
+        self.kafka.observe(name, arguments.text("source", source))
+
+    def open_observer(self, name: str) -> RemoteObserver | None:
+        arguments.text("name", name)
+        return RemoteObserver(name) if self.kafka.is_explored else None
+
+    def start_observer(self, observer: RemoteObserver) -> None:
+        """Observe through `observer`, and close the one that it replaces."""
+        self.kafka.observe(observer.name, observer.read)
+        for handle, other in list(self.observers.items()):
+            if other.name == observer.name and other is not observer:
+                self.observers.pop(handle, None)
+                other.close()
+
+    def call_observer(self, method: str, params: dict[str, Any]) -> object:
+        if method == "observe":
+            return _invoke(method, self.observe_file, params)
+        if method == "observer.open":
+            return _invoke(method, self.open_observer, params)
+        observer = _take("observer", params, self.observers)
+        if method == "observer.start":
+            return _invoke(method, partial(self.start_observer, observer), params)
+        return _invoke(method, observer.next, params)
 
     def owner(self, method: str, params: dict[str, Any]) -> object:
         """Return the object that a JSON-RPC method belongs to, and pop the parameters that select it."""
@@ -151,7 +179,8 @@ class Control:
         if method not in (known := _methods(method)):
             hints = (f"; did you mean {near}?" for near in get_close_matches(method[:100], known, 1))
             raise UnknownMethodError(f"unknown method {method!r}{''.join(hints)}")
-        params = {name: _from_json(name, value) for name, value in params.items()}
+        if method not in _OBSERVER:  # a reading stays plain JSON
+            params = {name: _from_json(name, value) for name, value in params.items()}
         if method == "start":
             return self._start(params)
         if method in _EXPLORE:
@@ -159,7 +188,10 @@ class Control:
         handle = params.get("broker", 0)
         started: _Started = _take("broker", params, self._started)
         if method == "close" and not params:
-            self._started.pop(handle, None)
+            self._close(handle, started)
+            return None
+        if method in _OBSERVER:
+            return self._to_json(started.call_observer(method, params), started)
         owner: Any = started.owner(method, params)
         changes_settings = method == "restart" and params.get("config") is not None
         result = _invoke(method, getattr(owner, method.rpartition(".")[2]), params)
@@ -178,6 +210,14 @@ class Control:
             with suppress(RuntimeError, AttributeError):  # it is not enabled, or needs a cluster
                 result[name] = getattr(kafka, name)
         return self._to_json(result, started)
+
+    def _close(self, handle: int, started: _Started) -> None:
+        try:
+            started.kafka.close()  # it settles, so observers and calls still need the handle
+        finally:
+            self._started.pop(handle, None)
+            for observer in list(started.observers.values()):
+                observer.close()
 
     def _explore(self, method: str, params: dict[str, Any]) -> object:
         from barnabas.testing.exploration.remote import Explorations  # noqa: PLC0415 - slow to import
@@ -203,6 +243,9 @@ class Control:
             case Service():
                 started.services[handle := next(self._handles)] = value
                 return {"service": handle}
+            case RemoteObserver():
+                started.observers[handle := next(self._handles)] = value
+                return {"observer": handle}
             case ConsumedRecord():
                 return self._to_json(value._asdict(), started)
             case Node() | Login():
