@@ -17,6 +17,11 @@ IN_PARALLEL = """<build><plugins><plugin><artifactId>maven-surefire-plugin</arti
 junit.jupiter.execution.parallel.enabled=true
 junit.jupiter.execution.parallel.mode.default=concurrent
 </configurationParameters></properties></configuration></plugin></plugins></build></project>"""
+FAILSAFE = """<build><plugins><plugin><artifactId>maven-surefire-plugin</artifactId>
+<configuration><excludedGroups>kafka</excludedGroups></configuration></plugin></plugins></build>
+<profiles><profile><id>it</id><build><plugins><plugin><artifactId>maven-failsafe-plugin</artifactId>
+<configuration><groups>kafka</groups><includes><include>Duplicates</include></includes></configuration>
+</plugin></plugins></build></profile></profiles></project>"""
 MODULES = """<project><modelVersion>4.0.0</modelVersion>
 <groupId>example</groupId><artifactId>all</artifactId><version>1</version><packaging>pom</packaging>
 <modules><module>other</module><module>project</module></modules></project>"""
@@ -64,6 +69,22 @@ def test_a_finding_fails_a_parallel_build_with_modules_and_its_replay_works(clon
     )
     assert output.count("2 fault(s) injected") == 4, output
     assert "[order, order]" in clone.shell(replay_command(output), tmp_path, code=1)
+
+
+@pytest.mark.parametrize("boot", ["2.5.15", "3.5.6"])
+def test_a_replay_with_failsafe_a_tag_and_a_profile_runs_its_test_or_fails(clone, version, tmp_path, boot):
+    project = containers(tmp_path, version, boot)
+    (project / "pom.xml").write_text((project / "pom.xml").read_text().replace("</project>", FAILSAFE))
+    for other in project.glob("src/test/java/*Test.java"):
+        other.unlink()
+    source = project / "src/test/java/Duplicates.java"
+    source.write_text(source.read_text().replace("@Test", '@Test @org.junit.jupiter.api.Tag("kafka")'))
+    replay = replay_command(clone.shell(f"mvn -B verify -P it {TWO_FAULTS}", project, code=1))
+    assert "[order, order]" in clone.shell(replay, project, code=1)
+    assert "no finding; the run is" in clone.shell(replay.replace("drop_response", "drop_request"), project)
+    excluded = "mvn test -Dtest=Duplicates#placesAnOrder -Dsurefire.failIfNoSpecifiedTests=false"
+    output = clone.shell(f"{excluded} -Dbarnabas.fault=drop_response:Produce", project, code=1)
+    assert "its test did not run" in output, output
 
 
 def test_gradle_forks_reruns_and_replays_in_a_build_with_modules(clone, version, tmp_path):

@@ -14,7 +14,9 @@ public final class ExplorationListener implements TestExecutionListener {
   static final String AUTODETECTION = "junit.jupiter.extensions.autodetection.";
 
   /** JUnit calls this constructor. */
-  public ExplorationListener() {}
+  public ExplorationListener() {
+    ExplorationResult.guardReplay(); // no test plan starts if tags exclude the test
+  }
 
   @Override
   public void testPlanExecutionStarted(TestPlan plan) {

@@ -10,9 +10,13 @@ final class ExplorationResult {
           + "Jupiter. Where the build turns off the autodetection of extensions, a test also needs @Explore. "
           + "For JUnit 4, TestNG and other runners, put `barnabas run --explore --` before the test command, "
           + "in place of the property.";
+  private static final String NOT_REPLAYED =
+      "The replay fails because its test did not run with a broker. Use the goal, profiles, tags and environment "
+          + "of the build that explored it.";
 
   private static final Set<String> TESTS_WITHOUT_HITS = new LinkedHashSet<>();
   private static boolean isGuarded;
+  private static boolean hasStartedBroker;
   private static boolean hasSeenTest;
   private static boolean hasResult;
   private static boolean hasIgnoredFailure;
@@ -21,6 +25,18 @@ final class ExplorationResult {
 
   /** Called when a broker starts. Without JUnit Jupiter, the exit code is the only way to fail a build. */
   static synchronized void guardExit() {
+    hasStartedBroker = true;
+    addExitHook();
+  }
+
+  /** Maven succeeds if a tag or a condition excludes the test that its command names. */
+  static synchronized void guardReplay() {
+    if (System.getProperty(ExploreProperties.FAULT) != null && Relay.UPSTREAM == null && MavenRun.isForNamedMethod()) {
+      addExitHook();
+    }
+  }
+
+  private static void addExitHook() {
     if (!isGuarded && ExploreProperties.isRequested(System::getProperty)) {
       isGuarded = true;
       Runtime.getRuntime().addShutdownHook(new Thread(ExplorationResult::setExitCode));
@@ -29,7 +45,7 @@ final class ExplorationResult {
 
   private static synchronized void setExitCode() {
     if (!hasSeenTest) {
-      Output.showAtExit(UNSEEN);
+      Output.showAtExit(hasStartedBroker ? UNSEEN : NOT_REPLAYED);
     }
     if (!hasSeenTest || hasIgnoredFailure) {
       Runtime.getRuntime().halt(1);
@@ -44,7 +60,7 @@ final class ExplorationResult {
   /** Says why the JVM will fail, while the build tool still shows its output. */
   static synchronized void announce() {
     if (isGuarded && !hasSeenTest && isInOldSurefire()) {
-      Output.show(UNSEEN);
+      Output.show(hasStartedBroker ? UNSEEN : NOT_REPLAYED);
     }
   }
 
