@@ -8,7 +8,9 @@ import signal
 import socket
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import psycopg2
@@ -30,9 +32,36 @@ def _programs(folder: Path) -> Path:
     return toolchain.conda_program("postgresql", "initdb", folder if os.geteuid() == 0 else None).parent
 
 
+@dataclass
+class PostgresServer:
+    """A server that keeps its port and data from `stop` to `start`."""
+
+    url: str
+    log: Path
+    spawn: Callable[..., subprocess.Popen[bytes]]
+    process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            self.process = self.spawn(stderr=log)
+        _wait_for_startup(self.url, self.log)
+
+    def stop(self) -> None:
+        if self.process:
+            self.process.send_signal(signal.SIGINT)  # SIGTERM would wait for its clients
+            self.process.wait()
+
+
 @contextlib.contextmanager
 def running_postgres() -> Iterator[str]:
     """Start a server and yield its URL. Raises ToolchainMissingError."""
+    with postgres_server() as server:
+        yield server.url
+
+
+@contextlib.contextmanager
+def postgres_server() -> Iterator[PostgresServer]:
+    """Start a server. Raises ToolchainMissingError."""
     with tempfile.TemporaryDirectory(prefix="barnabas-postgres-") as name:
         folder = Path(name)
         programs, password = _programs(folder), secrets.token_hex(8)
@@ -50,12 +79,12 @@ def running_postgres() -> Iterator[str]:
             port = probe.getsockname()[1]
         url = f"postgresql://tests:{password}@127.0.0.1:{port}/postgres"
         command = [programs / "postgres", "-D", "data", "-p", str(port), *(f"--{one}" for one in SETTINGS)]
-        with (folder / "log").open("w") as log, subprocess.Popen(command, stderr=log, **options) as server:
-            try:
-                _wait_for_startup(url, folder / "log")
-                yield url
-            finally:
-                server.send_signal(signal.SIGINT)  # SIGTERM would wait for its clients
+        server = PostgresServer(url, folder / "log", partial(subprocess.Popen, command, **options))
+        try:
+            server.start()
+            yield server
+        finally:
+            server.stop()
 
 
 def _wait_for_startup(url: str, log: Path) -> None:

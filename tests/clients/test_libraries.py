@@ -49,7 +49,7 @@ def node(clone, tmp_path_factory):
 
 def test_ci_java_library_and_example_pass_their_tests(clone, java):
     strict = "rm -r target/classes target/test-classes; mvn -B test -Dmaven.compiler.failOnWarning"
-    assert "Tests run: 24, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
+    assert "Tests run: 29, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
     assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in clone.shell("mvn -B test", java)
 
 
@@ -60,7 +60,7 @@ def test_ci_go_library_and_example_pass_lint_and_their_tests(clone, go):
 
 
 def test_ci_node_library_and_example_pass_their_tests(clone, node):
-    assert " pass 16\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
+    assert " pass 19\n" in clone.shell("npm install; npm run lint; npm test", "clients/node")
     assert " pass 2\n" in clone.shell("node --test node.test.mjs", node)
 
 

@@ -263,8 +263,8 @@ final class BarnabasExtension
   public void afterTestExecution(ExtensionContext context) {
     Rerun.endBody();
     TestBroker own = own(context);
-    if (Rerun.number() == 0 && own != null && own.hasService && !own.isClosed()) {
-      own.send("settle", Map.of()); // for `barnabas run --explore`, while the test's other servers are up
+    if (Rerun.number() == 0 && own != null && (own.hasService || own.hasObserver) && !own.isClosed()) {
+      own.settle(); // for `barnabas run --explore`, while the test's other servers are up
     }
     shared(context).forEach(TestBroker::recover);
   }

@@ -7,7 +7,6 @@ import java.lang.reflect.Modifier;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.SQLTransientConnectionException;
 import java.sql.Statement;
 import java.util.Arrays;
 import java.util.Map;
@@ -57,7 +56,7 @@ final class JdbcWrites {
     return sql != null && WRITE.matcher(TEXT_OR_COMMENT.matcher(sql).replaceAll(" ")).find();
   }
 
-  private static Object proxy(Object original, InvocationHandler handler) {
+  static Object proxy(Object original, InvocationHandler handler) {
     Class<?>[] types =
         Arrays.stream(ClassUtils.getAllInterfaces(original))
             .filter(type -> Modifier.isPublic(type.getModifiers()) && !type.isSealed())
@@ -141,11 +140,11 @@ final class JdbcWrites {
     try {
       begun = broker.send("begin_call", Map.of("target", target, "request", sql)).getAsJsonObject();
     } catch (BarnabasException e) {
-      throw new SQLTransientConnectionException(e.getMessage(), CONNECTION_FAILURE, e);
+      throw new SQLException(e.getMessage(), CONNECTION_FAILURE, e);
     }
     String action = begun.get("action").getAsString();
     if (action.equals("fail")) {
-      throw new SQLTransientConnectionException("Barnabas failed this write to " + target, CONNECTION_FAILURE);
+      fail(broker);
     }
     call = new Call(broker, begun.get("call").getAsLong(), action.equals("drop_response"));
     hasWritten = false;
@@ -163,7 +162,21 @@ final class JdbcWrites {
       return; // the run is over, and the write has its real result
     }
     if (hasSucceeded && ended.dropsResponse) {
-      throw new SQLTransientConnectionException("Barnabas dropped the response of " + target, CONNECTION_FAILURE);
+      fail(ended.broker);
+    }
+  }
+
+  /** Breaks the connection and uses it, so that the exception passes the pool, which then evicts it. */
+  private void fail(Node broker) throws SQLException {
+    connection.unwrap(JdbcNetwork.Link.class).cut(() -> isDown(broker));
+    connection.createStatement().close();
+  }
+
+  private boolean isDown(Node broker) {
+    try {
+      return broker.send("is_down", Map.of("target", target)).getAsBoolean();
+    } catch (BarnabasException e) {
+      return false; // the run is over
     }
   }
 }

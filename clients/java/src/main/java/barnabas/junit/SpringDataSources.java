@@ -3,20 +3,63 @@ package barnabas.junit;
 import java.lang.reflect.Modifier;
 import java.sql.Connection;
 import java.util.Arrays;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.framework.ProxyFactory;
-import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.config.DestructionAwareBeanPostProcessor;
 
-/** Makes each DataSource bean return connections with {@link JdbcWrites}, through a subclass that keeps its type. */
-record SpringDataSources(ConfigurableListableBeanFactory beans, Supplier<Node> brokerOfWrite)
-    implements BeanPostProcessor {
+/** Makes each DataSource bean connect as a {@link JdbcDatabase}, through a subclass that keeps its type. */
+final class SpringDataSources implements DestructionAwareBeanPostProcessor {
+  private final ConfigurableListableBeanFactory beans;
+  private final Supplier<Node> brokerOfWrite;
+
+  /** By the bean's name. One that has never connected may have no database in this test. */
+  private final Map<String, JdbcDatabase> connected = new ConcurrentHashMap<>();
+
+  private final Set<String> observed = new HashSet<>();
+  private Node observingBroker;
+
+  SpringDataSources(ConfigurableListableBeanFactory beans, Supplier<Node> brokerOfWrite) {
+    this.beans = beans;
+    this.brokerOfWrite = brokerOfWrite;
+  }
+
+  /** Observes the tables of each bean, from now or from its first connection. */
+  synchronized void observeWith(Node broker) {
+    observingBroker = broker;
+    observeConnected();
+  }
+
+  private synchronized void observeConnected() {
+    connected.forEach(
+        (name, database) -> {
+          if (observingBroker != null && Rerun.brokers().contains(observingBroker) && observed.add(name)) {
+            Observer.register(observingBroker, name, database::readTables);
+          }
+        });
+  }
+
+  @Override
+  public boolean requiresDestruction(Object bean) {
+    return bean instanceof DataSource;
+  }
+
+  @Override
+  public void postProcessBeforeDestruction(Object bean, String name) {
+    if (connected.containsKey(name)) {
+      connected.get(name).close();
+    }
+  }
 
   @Override
   public Object postProcessAfterInitialization(Object bean, String name) {
-    if (!(bean instanceof DataSource)) {
+    if (!(bean instanceof DataSource source)) {
       return bean;
     }
     boolean canSubclass = canSubclass(bean.getClass());
@@ -24,16 +67,20 @@ record SpringDataSources(ConfigurableListableBeanFactory beans, Supplier<Node> b
       Output.warn("the writes of %s are not explored: %s cannot be subclassed".formatted(name, bean.getClass()));
       return bean;
     }
+    JdbcDatabase database = new JdbcDatabase(name, source, brokerOfWrite);
     ProxyFactory factory = new ProxyFactory(bean);
     factory.setProxyTargetClass(canSubclass);
     factory.addAdvice(
         (MethodInterceptor)
             call -> {
-              Object result = call.proceed();
-              if (result instanceof Connection connection && call.getMethod().getReturnType().isInterface()) {
-                return JdbcWrites.watch(connection, name, brokerOfWrite);
+              if (call.getMethod().getReturnType() != Connection.class) {
+                return call.proceed();
               }
-              return result;
+              Connection connection = database.connect(() -> (Connection) call.proceed());
+              if (!Observer.isCurrentThread() && connected.put(name, database) == null) {
+                observeConnected();
+              }
+              return connection;
             });
     return factory.getProxy(beans.getBeanClassLoader());
   }

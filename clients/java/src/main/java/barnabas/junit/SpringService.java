@@ -7,6 +7,7 @@ import java.util.Map;
 import org.springframework.context.ApplicationEvent;
 import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.context.event.ContextRefreshedEvent;
 import org.springframework.util.ClassUtils;
 
@@ -14,6 +15,7 @@ import org.springframework.util.ClassUtils;
 final class SpringService implements ApplicationListener<ApplicationEvent> {
   private final ConfigurableApplicationContext context;
   private final SpringTestCode testCode;
+  private final SpringDataSources dataSources;
   private final boolean hasSpringKafka = ClassUtils.isPresent("org.springframework.kafka.event.KafkaEvent", null);
 
   /** On the thread of a listener container, whether its listener is the service's. */
@@ -25,6 +27,7 @@ final class SpringService implements ApplicationListener<ApplicationEvent> {
   SpringService(ConfigurableApplicationContext context, SpringTestCode testCode) {
     this.context = context;
     this.testCode = testCode;
+    dataSources = new SpringDataSources(context.getBeanFactory(), this::brokerOfWrite);
   }
 
   /** Returns whether `barnabas run` records histories. A context must know that before it has a broker to ask. */
@@ -35,7 +38,7 @@ final class SpringService implements ApplicationListener<ApplicationEvent> {
 
   void install() {
     context.addApplicationListener(this);
-    context.getBeanFactory().addBeanPostProcessor(new SpringDataSources(context.getBeanFactory(), this::brokerOfWrite));
+    context.getBeanFactory().addBeanPostProcessor(dataSources);
   }
 
   @Override
@@ -43,6 +46,10 @@ final class SpringService implements ApplicationListener<ApplicationEvent> {
     if (event instanceof ContextRefreshedEvent refreshed) {
       declare(hasSpringKafka ? SpringGroups.ofStreams(refreshed.getApplicationContext()) : List.of());
       isRefreshed |= refreshed.getApplicationContext() == context;
+    } else if (event instanceof ContextClosedEvent closed && closed.getApplicationContext() == context) {
+      if (Rerun.number() == 0) { // under `barnabas run`, the last moment with listeners and a database
+        brokers().forEach(broker -> broker.send("settle", Map.of()));
+      }
     } else if (hasSpringKafka) {
       SpringGroups.startingListener(event).ifPresent(this::noteListener);
     }
@@ -57,7 +64,11 @@ final class SpringService implements ApplicationListener<ApplicationEvent> {
   }
 
   private void declare(List<String> groups) {
-    brokers().forEach(broker -> broker.send("declare_service", Map.of("groups", groups)));
+    List<Node> candidates = brokers();
+    candidates.forEach(broker -> broker.send("declare_service", Map.of("groups", groups)));
+    if (candidates.size() == 1) {
+      dataSources.observeWith(candidates.get(0));
+    }
   }
 
   /** Returns the broker that records a write on this thread, or null if the write is not the service's. */

@@ -11,6 +11,8 @@ import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 
@@ -33,6 +35,7 @@ public final class TestBroker extends Node implements AutoCloseable {
   final AtomicInteger classesInProgress = new AtomicInteger();
   volatile boolean isOwnedByATest;
   volatile boolean hasService;
+  volatile boolean hasObserver;
 
   private TestBroker(TestServer server, JsonObject started, Builder builder, Options options) {
     super(server, started.get("broker").getAsInt(), null);
@@ -205,6 +208,32 @@ public final class TestBroker extends Node implements AutoCloseable {
     Service service = new Service(this, send("service", params).getAsJsonObject().get("service").getAsInt());
     hasService = true;
     return service;
+  }
+
+  /**
+   * Tells an exploration how to read what the service leaves behind. The same name again replaces the function.
+   *
+   * @param name for reports. With the name of a proxy or a DataSource bean, this is its outcome.
+   * @param function returns a collection of rows, or a map in which each collection is a table. Only an exploration
+   *     calls it, on another thread and with a limit of 10 seconds.
+   */
+  public void observe(String name, Callable<?> function) {
+    Observer.register(this, name, Objects.requireNonNull(function, "function"));
+    hasObserver = true;
+  }
+
+  /** Has an exploration {@link #observe(String, Callable)} the tables of a SQLite file. */
+  public void observe(String name, Path sqliteFile) {
+    send("observe", Map.of("name", name, "source", sqliteFile.toAbsolutePath().toString()));
+    hasObserver = true;
+  }
+
+  /**
+   * Ends the test's body: an exploration waits for the service and reads its outcome. Call it if the test's method
+   * itself closes what the service or an observer needs.
+   */
+  public void settle() {
+    send("settle", Map.of());
   }
 
   /** Returns the nodes in the order of their ids, which count from 1. */

@@ -9,8 +9,11 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.net.URI;
+import java.nio.file.Path;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -45,6 +48,24 @@ class CallsTest {
     assertTrue(service.isRunning());
     service.stop();
     assertFalse(service.isRunning());
+  }
+
+  @Test
+  void anObserverIsReadOnlyWhileExploring(TestBroker plain) {
+    AtomicInteger readings = new AtomicInteger();
+    Callable<?> read = () -> List.of(readings.incrementAndGet() > 0);
+    plain.observe("rows", read);
+    plain.observe("file", Path.of("shop.db"));
+    plain.settle();
+    assertEquals(0, readings.get());
+    plain.server.call("explore.start", Map.of("test", "observes"));
+    try (TestBroker explored = TestBroker.builder().start()) {
+      explored.observe("rows", read);
+      assertEquals(1, readings.get());
+    } finally {
+      plain.server.call("explore.cancel", Map.of());
+    }
+    assertTrue(readings.get() > 1);
   }
 
   @Test

@@ -6,7 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.sql.Connection;
 import java.sql.SQLException;
-import java.sql.SQLTransientConnectionException;
+import java.sql.SQLNonTransientConnectionException;
 import java.sql.Statement;
 import java.util.Map;
 import javax.sql.DataSource;
@@ -26,11 +26,13 @@ class DataSourceTest {
   private final JdbcDataSource h2 = new JdbcDataSource();
   private TestBroker kafka;
   private Connection connection;
+  private Connection direct;
   private Statement statement;
 
   @BeforeEach
   void connectThroughTwoBeans() throws SQLException {
-    h2.setURL("jdbc:h2:mem:");
+    h2.setURL("jdbc:h2:mem:calls");
+    direct = h2.getConnection();
     Object inner = sources.postProcessAfterInitialization(h2, "inner");
     connection = ((DataSource) sources.postProcessAfterInitialization(inner, "outer")).getConnection();
     statement = connection.createStatement();
@@ -40,10 +42,11 @@ class DataSourceTest {
   @AfterEach
   void close() throws SQLException {
     connection.close();
+    direct.close();
   }
 
   private int rows() throws SQLException {
-    try (var found = statement.executeQuery("select count(*) from a")) {
+    try (var found = direct.createStatement().executeQuery("select count(*) from a")) {
       found.next();
       return found.getInt(1);
     }
@@ -55,7 +58,7 @@ class DataSourceTest {
     statement.execute(INSERT);
     assertEquals(1, rows());
     statement.addBatch(INSERT);
-    assertThrows(SQLTransientConnectionException.class, statement::executeBatch);
+    assertThrows(SQLNonTransientConnectionException.class, statement::executeBatch);
     assertEquals(1, rows());
   }
 
@@ -65,8 +68,8 @@ class DataSourceTest {
     connection.setAutoCommit(false);
     connection.prepareStatement(INSERT).executeUpdate();
     statement.execute(INSERT);
-    assertThrows(SQLTransientConnectionException.class, statement.getConnection()::commit);
-    connection.rollback();
+    assertThrows(SQLNonTransientConnectionException.class, statement.getConnection()::commit);
+    assertThrows(SQLNonTransientConnectionException.class, connection::rollback);
     assertEquals(2, rows());
   }
 

@@ -9,7 +9,7 @@ import org.springframework.kafka.listener.DefaultErrorHandler;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.util.backoff.FixedBackOff;
 
-/** Stores each payment. Unless it is patient, Spring's default error handler gives one up after ten attempts. */
+/** Stores each payment. Unless it is patient, it gives one up at the first failure. */
 @SpringBootApplication
 public class Payments {
   private final JdbcTemplate database;
@@ -22,6 +22,12 @@ public class Payments {
   @Profile("patient")
   static DefaultErrorHandler retryForever() {
     return new DefaultErrorHandler(new FixedBackOff(200, FixedBackOff.UNLIMITED_ATTEMPTS));
+  }
+
+  @Bean
+  @Profile("!patient")
+  static DefaultErrorHandler neverRetry() {
+    return new DefaultErrorHandler(new FixedBackOff(0, 0));
   }
 
   @Transactional
