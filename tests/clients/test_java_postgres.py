@@ -14,7 +14,7 @@ from tests.clients.java_projects import dependency, spring_project
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
 
-OUTAGE_S = 6
+OUTAGE_S = 6  # as long as `fail_calls`
 # The first insert sleeps, so that the real outage begins during a write, as ours does.
 PAYMENTS = """create sequence attempts;
 create table payments (
@@ -69,7 +69,7 @@ def test_our_outage_has_the_result_of_a_real_one(clone, version, server, tmp_pat
         build.result()
     assert query(url, "select id from payments") == expected
 
-    replay = f"{command} -Dbarnabas.fault=fail_calls,seconds={OUTAGE_S}"
+    replay = f"{command} -Dbarnabas.fault=fail_calls"
     output = clone.shell(replay, project, code=0 if is_stored else 1)
     assert query(url, "select id from payments") == expected
     assert ("the run is safe" if is_stored else "[lost]") in output, output
