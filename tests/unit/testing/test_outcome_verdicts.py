@@ -42,6 +42,7 @@ CASES = {
     "repeats late": (REDELIVER, f"{A}, {B}, test_ended, read 0 2, {A}", False, "duplicates"),
     "notes a status": (REDELIVER, f"{A}, read 0 2, update ax, {B}", False, "not judged: rows: the row for a"),
     "sets a duplicate aside": (REDELIVER, f"{A}, read 0 2, store a1 >dead, {B}", False, "not judged"),
+    "fails at a unique key": (REDELIVER, f"{A}, read 0 2, fail a, store a1 >dead, {B}", True, "redelivery"),
     "spare connection": (REDELIVER, f"{A}, read 0 2, {B}, commit 2, call h, call n", False, "safe"),
     "commits in the hold": (
         "hold_calls",
@@ -60,7 +61,8 @@ CASES = {
 def test_the_outcome_decides_and_calls_alone_never_do(fault, run, has_failed, expected):
     steps = f"{READ}, fault @, {run}, commit 2, settled"
     assert ending(fault, f"observe, {steps}", SINK, has_failed=has_failed).startswith(expected)
-    assert ending(fault, steps, f"{READ}, {WORK}", has_failed=has_failed).startswith("not judged")
+    if expected != "redelivery":  # its dead letter is a difference in Kafka
+        assert ending(fault, steps, f"{READ}, {WORK}", has_failed=has_failed).startswith("not judged")
 
 
 def test_one_record_alone_shows_a_commit_before_its_write():
@@ -191,6 +193,18 @@ def test_a_row_that_needs_no_input_is_no_effect(without_input, is_reported):
         "error": f"observe, {without_input}",
     }
     assert bool(searched(["hold_calls"], runs, f"{START}, commit 2, call p, insert p1").broken) == is_reported
+
+
+def test_a_table_that_grows_with_time_neither_is_blamed_nor_hides_a_loss():
+    polls = "insert p1 p1 p1 >polls"
+    runs = {
+        "fail_call": f"{START}, fault @, fail a, {polls}, {WORK}",
+        "fail_calls": f"{START}, fault @, fail a, {polls}, {B}, commit 2, settled",
+        "error": f"observe, {polls}",
+    }
+    found = searched(["fail_call", "fail_calls"], runs, f"{START}, insert p1 >polls, {WORK}")
+    assert [one.method for one in found.safe] == ["fail_call"]
+    assert [one.harm for one in found.verdicts.values()] == ["rows: the row for a is missing."]
 
 
 def test_a_service_that_cannot_take_marked_copies_gets_plain_ones():

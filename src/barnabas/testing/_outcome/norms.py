@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -138,9 +138,14 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
     )
 
 
-def norms_of(runs: Sequence[Readings]) -> list[Norm]:
+def norms_of(runs: Sequence[Readings], unrelated: Collection[Table] = ()) -> list[Norm]:
     """Return the norm of each table, given two or more runs without a fault."""
-    return [_norm_of(table, runs) for table in dict.fromkeys(table for run in runs for table in run.after)]
+    return [
+        Norm(observer=table[0], name=table[1], is_steady=False)
+        if table in unrelated
+        else _norm_of(table, runs)
+        for table in dict.fromkeys(table for run in runs for table in run.after)
+    ]
 
 
 def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:

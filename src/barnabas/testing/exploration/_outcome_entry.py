@@ -76,7 +76,7 @@ class OutcomeEntry:
         differing = {found.norm.table for found in self.differences}
         for norm in self.written:
             if norm.table not in differing and not norm.changes_by(readings):
-                return f"{norm.name} had its rows before the run; empty it at the start of the test"
+                return f"{norm.name} had its rows before the run; if the service writes it, empty it first"
         return ""
 
     @cached_property

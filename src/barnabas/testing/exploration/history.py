@@ -11,7 +11,7 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 from barnabas.testing._outcome.norms import Norm, norms_of
-from barnabas.testing._outcome.readings import Readings
+from barnabas.testing._outcome.readings import Readings, Table
 from barnabas.testing.events import Event, Kind, parse_event
 from barnabas.testing.name_patterns import pattern_of
 
@@ -135,6 +135,7 @@ class History:
         recorded: the same events with their real names.
         names: the real name of each topic and group.
         repeats: of a run without a fault, further such runs, which show what varies in its outcome.
+        unrelated: the tables that are written without the input too.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
@@ -159,6 +160,7 @@ class History:
         self.names = {general: name for name, general in (*groups.items(), *topics.items())}
         self.fixture = fixture
         self.repeats: Sequence[History] = ()
+        self.unrelated: Collection[Table] = ()
         self._of: dict[tuple[Kind, ...], list[Event]] = {}
 
     @classmethod
@@ -192,7 +194,8 @@ class History:
     @cached_property
     def norms(self) -> list[Norm]:
         """What this run and its repeats leave in each table."""
-        return norms_of([self.readings, *(other.readings for other in self.repeats)]) if self.repeats else []
+        runs = [self.readings, *(other.readings for other in self.repeats)]
+        return norms_of(runs, self.unrelated) if self.repeats else []
 
     @cached_property
     def groups_by_topic(self) -> dict[str, set[str]]:

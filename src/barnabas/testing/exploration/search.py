@@ -14,8 +14,7 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from barnabas.testing._outcome.norms import compare
-from barnabas.testing.exploration._expectation import with_repeats
+from barnabas.testing.exploration._expectation import with_repeats, without_unrelated
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import (
     ENDED_EARLY,
@@ -242,6 +241,10 @@ class _Search:
         if self._would_repeat(fault):
             return _Result(fault)
         first, found = self._sample(fault)
+        # A row without the key of any input may be a heartbeat's, or the test's own.
+        if links := [one.link for one in found.verdicts if one.link and one.table and not one.record]:
+            self._starve(fault, links[0][0])
+            found = self._assess(fault, first)
         verdicts, clearance = found.verdicts, found.clearance
         self.has_passed_again |= first.failure is None
         if not first.is_hit and (fallback := PLACEMENTS[fault.method].fallback):
@@ -262,10 +265,9 @@ class _Search:
             why = "a second run did not repeat this" if first.is_hit else "the fault met no request"
             doubt = Clearance(False, f"{why}: {headline(verdicts[0], first)}")
             return _Result(fault, first, doubt, is_unconfirmed=True)
-        if not (caused := [one for one in confirmed if self._is_caused(fault, first, one)]):
+        if not (caused := [one for one in confirmed if self._is_caused(fault, one)]):
             self.seen &= self.confirmed
-            what = f"{confirmed[0].table or 'that topic'} is written"
-            return _Result(fault, first, Clearance(False, f"{what} without the input too"))
+            return _Result(fault, first, Clearance(False, "that topic is written without the input too"))
         self.confirmed |= {(one.cause, one.subject) for one in caused}
         return _Result(fault, first, verdicts=caused)
 
@@ -313,32 +315,24 @@ class _Search:
         )
         return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
 
-    def _is_caused(self, fault: Fault, outcome: Outcome, verdict: Verdict) -> bool:
-        """Whether an effect needs the input. It may be another test's output, or a heartbeat's row."""
-        if not verdict.link:
+    def _is_caused(self, fault: Fault, verdict: Verdict) -> bool:
+        """Whether output needs the input. It may be another test's."""
+        if not verdict.link or verdict.table:
             return True
         sources, sink = verdict.link
         expected = _count(self.baselines, sink)
         received = sum(one.end.received[source] for one in self.baselines for source in sources.split("|"))
-        if verdict.table:
-            if verdict.record or (outcome.failure is not None and self.is_one_test):
-                return True
-        elif self.is_one_test and expected == received:
+        if self.is_one_test and expected == received:
             return True
+        return _count(self._starve(fault, sources), sink) < expected
+
+    def _starve(self, fault: Fault, sources: str) -> Sequence[History]:
         if sources not in self.starved:
             error = ("Fetch", "NOT_LEADER_OR_FOLLOWER")
-            self.starved[sources] = self.run(
-                Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True)
-            )
-        histories = self.starved[sources].histories
-        if verdict.table:
-            return not histories or any(
-                found.lacking and found.norm.table == (sink, verdict.table)
-                for base in self.baselines
-                for history in histories
-                for found in compare(base.norms, history.readings)
-            )
-        return _count(histories, sink) < expected
+            run = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
+            self.baselines = [without_unrelated(base, run.histories) for base in self.baselines]
+            self.starved[sources] = run
+        return self.starved[sources].histories
 
     def record(self, result: _Result) -> str:
         """Add a result to the findings, and describe it."""

@@ -156,7 +156,11 @@ def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -
     if run.fault.may_stop_application:
         return found
     merged = (*found[0].merged, *explanations[:1])
-    return [replace(found[0], basis=Basis.FAILED_TEST, link=None, merged=merged)]
+    return [
+        replace(
+            found[0], basis=Basis.FAILED_TEST, link=found[0].link if found[0].table else None, merged=merged
+        )
+    ]
 
 
 def _why_replay_shows_nothing(run: Ledger) -> str:
@@ -189,6 +193,8 @@ def _why_not_safe(run: Ledger, note: str) -> str:
         return run.outcome.doubt or "the result differs with this input, which may be by design"
     if not run.fault.spec.changes_input and (difference := other_difference(run)):
         return difference
+    if run.dead_letters and run.has_all_effects and run.outcome.written:
+        return f"a record was handled, and also went to {', '.join(run.dead_letters)}"
     if run.has_failed and not note and not _is_spread(run):
         if run.fault.spec.changes_input:
             return "the application dealt with the input, and the test's own check failed"

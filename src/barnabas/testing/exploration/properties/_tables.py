@@ -188,8 +188,8 @@ def loss(run: Ledger) -> Iterator[Observation]:
     has_call_fault = run.service.failed_calls or run.service.lost_responses or run.service.exits
     if outcome.unchanged and not outcome.written and (has_call_fault or not run.outputs):
         yield Unknown(
-            f"{outcome.unchanged[0]} shows no change that is the same in each run without a fault; observe "
-            "it before the input is sent, and empty it before that"
+            f"{outcome.unchanged[0]} shows no change that is the same in each run without a fault; empty it "
+            "before the input is sent, or use observe for what the service does write"
         )
     if not (harm := _worst(harm for found in outcome.differences for harm in _losses(run, found))):
         yield Holds() if outcome.written else None

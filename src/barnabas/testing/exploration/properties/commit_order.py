@@ -84,12 +84,12 @@ def _check_account(run: Ledger, base: Ledger, account: Account, expected: Accoun
     found = early_commit(run, account, expected)
     if not found and early_commit(base, expected, expected):
         found = _stopped_ahead(run, account, expected)
+    is_disturbed = account.holds or account.failures or account.sink == run.disturbance.topic
     if found:
-        is_disturbed = account.holds or account.failures or account.sink == run.disturbance.topic
         return found if is_disturbed else replace(found, basis=Basis.HABIT)
     if any(row.lacks_effect for row, _ in account.consumed):
         return Unknown(f"a committed record has no output of its own in {run.name(account.sink)}")
-    return Holds()
+    return Holds() if is_disturbed else Unknown("output that is not delayed may win a race", applies=False)
 
 
 def early_commit(run: Ledger, account: Account, expected: Account) -> Verdict | None:

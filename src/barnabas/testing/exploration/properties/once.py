@@ -151,11 +151,13 @@ def _redelivered(run: Ledger) -> Verdict | None:
     again = run.redelivery
     if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
         return None
-    if run.service.failures and (run.roles.targets or run.detours):
+    is_retry = run.service.failures and run.service.failures[0].number < again.number
+    if is_retry and (run.roles.targets or run.detours):
         return None
     if not (run.has_difference or any(_has_other_values(run, account) for account in run.outputs)):
         return None
-    groups = run.roles.readers[again.topic]
+    groups, places = run.roles.readers[again.topic], ", ".join(run.dead_letters)
+    letters = f" A record that was done went to {places}." if places and run.has_all_effects else ""
     return violation(
         run,
         "redelivery",
@@ -164,7 +166,7 @@ def _redelivered(run: Ledger) -> Verdict | None:
         run.last_commit(groups),
         harm=f"The result is wrong when records of {run.name(again.topic)} come again.",
         sentence=f"{run.group_text(min(groups))} was sent {run.partition_text(again)} again from offset "
-        f"{again.offset}, committed all of it, and the test failed.",
+        f"{again.offset}, committed all of it, and the test failed.{letters}",
         basis=Basis.FAILED_TEST,
     )
 

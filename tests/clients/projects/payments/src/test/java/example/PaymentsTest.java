@@ -53,7 +53,7 @@ abstract class PaymentsTest {
   }
 
   private List<String> stored() {
-    database.update("update notes set text = 'waiting' where text = 'sending'"); // one row, however long it waits
+    database.update("insert into notes values ('waiting')");
     return database.queryForList("select id from payments", String.class);
   }
 }
