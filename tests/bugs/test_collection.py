@@ -5,6 +5,7 @@ import shlex
 
 import pytest
 
+from barnabas.testing.exploration.fault import PROGRESS_KINDS
 from barnabas.testing.exploration.planning import DEFAULT_KINDS, parse_kinds
 from harness.bug_collection import FOLDER
 from tests.bugs.programs import MISSED, cases, explore, explored, pytest_on
@@ -103,9 +104,6 @@ def test_the_guide_lists_what_the_collection_finds_and_misses():
         ["Reads with kafka-go, which does not drop aborted records", "aborted", "read_uncommitted", "Go"],
         *([title, "Not found", "", "Python"] for title in MISSED),
     ]
-    by_default = sum(row[1] in (*DEFAULT_KINDS, "none") for row in rows[1:])
-    claim = f"finds {by_default} of {len(rows) - 1} bugs by default"
-    assert claim in " ".join((ROOT / "README.md").read_text().split())
 
 
 @pytest.mark.extended
@@ -132,7 +130,8 @@ def check_found(directory, language, service, kinds):
     """Explore until the fault that shows the bug has had its turn, and return the number of reruns."""
     bug = service.split()[-2]
     unplanned = ("refuse_alone", "calls", "crash", "deploy", "backlog")  # no keys, and no declared service
-    order = [one for one in parse_kinds(kinds) if one not in unplanned]
+    chosen = parse_kinds(kinds)
+    order = [one for one in chosen if one not in unplanned and PROGRESS_KINDS.get(one) not in chosen]
     position = order.index(FOUND_BY[bug][0]) + 1 + len(order) * (bug in BY_A_SECOND_FAULT)
     found = explored(directory, language, service, kinds, position)
     assert (found.code, FOUND_BY[bug] in found.findings) == (1, True), found.output

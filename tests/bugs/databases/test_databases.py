@@ -23,9 +23,10 @@ FOUND = {
     "container_stops": ("calls", "stuck", 1),
     "reads_on": ("calls", "stuck", 1),
     "clears_buffer": ("calls", "lost", 1),
-    "retries_in_memory": ("calls", "early_commit", 1),
+    "retries_in_memory": ("calls", "lost", 1),
     "polls_too_much": ("backlog", "stuck", 1),
     "commits_whole_poll": ("calls", "early_commit", 4),
+    "dies_on_empty": ("poison_progress", "poison", 1),
 }
 """A bug -> a default kind that finds it, the cause, and how many faults of that kind it takes."""
 
@@ -71,6 +72,8 @@ def test_the_manual_lists_every_report_with_its_result():
     assert re.findall(r"(?m)^\| \[`(\w+)`\]\(https://github.com/(\S+)\) .*\| (.*) \|$", section) == [
         (name, bug.report, results.get(name, "Missed")) for name, bug in BUGS.items()
     ]
+    claim = f"finds {len(FOUND)} of {len(BUGS)} publicly reported bugs"
+    assert claim in " ".join((TESTS.parent / "README.md").read_text().split())
 
 
 @each(FOUND)
@@ -130,4 +133,4 @@ def test_the_example_of_the_guide_finds_a_second_row(tmp_path, postgres):
     (tmp_path / "test_shop.py").write_text(re.sub('"postgresql://.*"', repr(url), example))
     (tmp_path / "shop.py").write_text(SHOP)
     done = run_pytest(tmp_path, *exploring("crash", 1))
-    assert "takes effect twice. [duplicates]" in done.stdout, done.stdout
+    assert re.search(r"```text\n(.*)", page)[1] in done.stdout, done.stdout

@@ -52,7 +52,8 @@ def test_a_bug_is_found_by_its_kind_with_its_cause(name, found):
 def test_a_twin_is_judged_and_gets_no_finding(name, found):
     assert (found.code, found.findings) == (0, []), found.output
     if name == "only_produces":  # without calls, nothing shows which side is the service
-        assert ("uncertain: the service may be" in found.output, ": safe" in found.output) == (True, False)
+        assert "uncertain: the service may be" in found.output, found.output
+        assert (": safe" in found.output) == ("output: payments" in found.output), found.output
     elif name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
         assert ": safe" in found.output, found.output
 

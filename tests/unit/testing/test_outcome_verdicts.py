@@ -51,6 +51,8 @@ CASES = {
         "early_commit",
     ),
     "commits the whole poll": ("hold_calls", f"{A}, commit 2, hold b, held, {B}", False, "early_commit"),
+    "fails after its commit": ("fail_call", f"{A}, commit 2, fail b, exited", True, "early_commit"),
+    "commits in an outage": ("fail_calls", f"fail a, commit 2, held, {A}, {B}", False, "early_commit"),
     "tidies up": ("hold_calls", f"{A}, {B}, commit 2, hold C, held, call C", False, "not judged"),
     "waits": ("hold_calls", f"{A}, commit 1, hold b, held, {B}", False, "safe: nothing is lost, no commit"),
     "may be either": ("hold_calls", f"commit 1, hold a, held, {A}, {B}", False, "not judged"),
@@ -221,7 +223,7 @@ def test_the_summary_says_once_how_to_supply_an_outcome():
 
 
 def test_a_loss_after_an_early_commit_keeps_its_released_acceptance_and_flags():
-    (found,) = verdicts("fail_call", f"{START}, {A}, commit 2, fault @, fail b, exited, settled", SINK)
+    (found,) = verdicts("fail_call", f"{START}, {A}, fault @, fail b, commit 2, fail b, settled", SINK)
     assert covering(["early_commit", "redelivery"], Fault.parse("fail_call"), found) == {"early_commit"}
     assert (found.is_from_test, found.broader, found.calls) == (
         False,

@@ -83,6 +83,17 @@ def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Cal
     return run
 
 
+def _outage(stage: Stage, fault: Fault, outage: Rule, rules: ExitStack) -> Callable[[], None]:
+    """Read the outcome at the end of an outage, which keeps writes back as a hold does."""
+    rules.enter_context(outage)._mark("is_prolonged")
+
+    def run() -> None:
+        if stage.wait_for(lambda: outage.hits) and not stage.is_over.wait(_number(fault)):
+            stage.observers.read("held")
+
+    return run
+
+
 def _rebalance_held(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Callable[[], None]:
     def run() -> None:
         if not stage.wait_for(lambda: hold.hits):
@@ -213,6 +224,7 @@ def _restart_waiting(stage: Stage, fault: Fault, waiting: Waiting) -> None:
 SCRIPTS: Final[Mapping[str, Script]] = {
     **{action: Script(during=_signal) for action, kind in ALL_KINDS.items() if kind.signal},
     "hold_calls": Script(during=_hold_calls),
+    "fail_calls": Script(during=_outage),
     "rebalance_held": Script(during=_rebalance_held),
     "backlog": Script(after=_backlog),
     "marked_backlog": Script(after=_marked_backlog),

@@ -50,7 +50,7 @@ _EVENT_TEXTS: Final = {
     "called": "a call to {target} succeeded",
     "call failed": "a call to {target} failed",
     "call unanswered": "{target} handled a call, and its response was lost",
-    "reading": "the outcome was read while the calls were held",
+    "reading": "the outcome was read while no call got through",
     "observed": "the outcome had changed",
     "exited": "the service exited with {detail}",
     "stalled": "group {group} still had lag",

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from barnabas.testing._outcome.norms import Change, Difference, Norm, Row
@@ -25,6 +26,8 @@ from barnabas.testing.exploration.properties.result import (
     Verdict,
     violation,
 )
+
+COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
 
 _COLUMNS_MAX: Final = 5
 _VALUE_CHARS_MAX: Final = 40
@@ -194,7 +197,8 @@ def loss(run: Ledger) -> Iterator[Observation]:
     if not (harm := _worst(harm for found in outcome.differences for harm in _losses(run, found))):
         yield Holds() if outcome.written else None
         return
-    commit = run.last_commit(run.committers)
+    commits = [row.commit for group in run.committers for row in run.rows[group] if row.commit]
+    commit = max(commits, key=lambda event: event.number, default=None)
     if not (commit and outcome.final and run.is_finished(run.committers, before=outcome.final)):
         yield Unknown(f"{harm.text}, and no commit shows that the service was done")
     elif run.dead_letters and all(_is_set_aside(run, found) for found in outcome.differences):
@@ -210,7 +214,12 @@ def loss(run: Ledger) -> Iterator[Observation]:
             harm = harm._replace(basis=Basis.FAILED_TEST)
         trouble, advice = _loss_advice(run)
         sentence = f"{run.commit_text(commit)}, and had no input left after {trouble}."
-        yield _verdict(run, "lost", harm, sentence, advice)
+        lost = _verdict(run, "lost", harm, sentence, advice)
+        if run.service.failed_calls and commit.number < run.service.failed_calls[0].number:
+            sentence = f"{run.commit_text(commit)} before the call that failed."
+            yield replace(lost, cause="early_commit", sentence=sentence, advice=COMMIT_LAST, merged=(lost,))
+        else:
+            yield lost
 
 
 def repetition(run: Ledger) -> Iterator[Observation]:

@@ -9,7 +9,7 @@ from itertools import accumulate
 
 from barnabas.testing.events import Event
 from barnabas.testing.exploration.ledger import Account, Ledger
-from barnabas.testing.exploration.properties._tables import input_of, keys_in, row_text
+from barnabas.testing.exploration.properties._tables import COMMIT_LAST, input_of, keys_in, row_text
 from barnabas.testing.exploration.properties.result import (
     Basis,
     Holds,
@@ -65,9 +65,9 @@ def _check_outcome(run: Ledger) -> Observation:
         late.held,
         late.seen,
         harm=f"A crash here loses {row_text(run, late.norm, late.rows[0])} in {late.norm.name}.",
-        sentence=f"{run.commit_text(commit)} before the held calls went on, and that was written "
+        sentence=f"{run.commit_text(commit)} before its calls got through, and that was written "
         "only afterwards.",
-        advice="Commit an offset only after the calls for its records have succeeded.",
+        advice=COMMIT_LAST,
         link=("|".join(run.roles.topics_of(run.committers)), late.norm.observer),
         table=late.norm.name,
         record=row.record if row and keys else None,

@@ -61,7 +61,10 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | None:
     """A consumer moves past records that it was never sent, but was sent without the fault."""
-    if not (run.topic(topic).is_itemised and base.topic(topic).is_itemised and run.is_unread([group])):
+    has_restarted = bool(run.service.exits and run.group(group).lag)
+    if not (has_restarted or run.is_unread([group])):
+        return None
+    if not (run.topic(topic).is_itemised and base.topic(topic).is_itemised):
         return None
     if topic in run.roles.internal or run.roles.outputs.get(topic):
         return None
@@ -69,7 +72,6 @@ def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | Non
     seeks = [] if base.topic(topic).seeks else run.after_hit("sought")
     positions = {seek.place: seek for seek in sorted(seeks, key=lambda seek: seek.offset)}
     commits = {commit.place: commit for commit in run.group(group).commits}
-    has_restarted = bool(run.service.exits and run.group(group).lag)
     positions = commits | positions if has_restarted else positions | commits
     rows, twins = (
         [row for row in each.rows[group] if row.record.event.topic == topic] for each in (run, base)
@@ -77,7 +79,10 @@ def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | Non
     unsent = []
     for row, twin in zip(rows, twins, strict=False):
         position = positions.get(row.record.event.place)
-        if twin.deliveries and not row.deliveries and position and row.record.offset < position.offset:
+        is_sent = bool(row.deliveries)
+        if has_restarted and not (row.commit or run.has_all_effects):  # the new process needs it again
+            is_sent = any(sent.number > run.service.exits[-1].number for sent in row.deliveries)
+        if twin.deliveries and not is_sent and position and row.record.offset < position.offset:
             unsent.append(row.record)
     if not unsent:
         return None
