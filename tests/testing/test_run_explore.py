@@ -315,6 +315,7 @@ while order := consumer.poll():
             0,
             "no finding; the run is safe: nothing is lost, the service goes on",
         ),
+        ("drop_request:Fetch,compare=yes", 0, "the run is safe: nothing is lost, each effect happens once"),
         ("drop_request:Fetch", 0, "the test passed with the fault"),
     ],
 )
@@ -322,7 +323,7 @@ def test_a_replay_observes_with_a_command_and_prints_its_verdict(tmp_path, fault
     (tmp_path / "shop.py").write_text(APPENDS)
     (tmp_path / "rows").touch()
     options = f"--topic orders --service 'python shop.py' --observe 'cat rows' --fault {fault}"
-    test = "seq 2 | barnabas produce orders; until grep -qx 2 rows; do sleep 0.1; done"
+    test = ": > rows; seq 2 | barnabas produce orders; until grep -qx 2 rows; do sleep 0.1; done"
     done = shell(tmp_path, f"barnabas run {options} -- sh -c '{test}'")
     assert (done.returncode, text in done.stdout) == (code, True), done.stdout
 

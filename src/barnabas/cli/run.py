@@ -2,6 +2,7 @@
 
 import math
 import os
+import re
 import shlex
 import threading
 import warnings
@@ -36,6 +37,7 @@ from barnabas.testing.exploration.summary import Summary, totals
 from barnabas.testing.exploration.trial import Seen
 from barnabas.testing.exploration.watching import watcher
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
+from barnabas.testing.kinds import DeliverOne
 from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS
 from barnabas.testing.processes import StartupError, now_s
 from barnabas.testing.proxy import split_address
@@ -322,6 +324,8 @@ def _words(option: str, text: str) -> list[str]:
         raise click.UsageError(f"{option}: {error}") from None
     if not words:
         raise click.UsageError(f"{option} needs a command")
+    if re.match(r"\w+=", words[0]) and not os.path.exists(words[0]):
+        raise click.UsageError(f"{option} runs no shell; put env before the variables")
     return words
 
 
@@ -385,8 +389,13 @@ class _Runs:
     @contextmanager
     def one(self, fault: Fault | None) -> Iterator[tuple[Kafka, dict[str, str]]]:
         """Start a broker for one run of the command; yield it and the command's environment variables."""
+        withholding = None
 
         def begin_trial(started: Any) -> AbstractContextManager[None]:
+            nonlocal withholding
+            # The command may empty its store first, and without a proxy no call shows when it has.
+            if self.observers and self.wants_histories and not self.proxies:
+                withholding = started.faults._add(DeliverOne.action, count=0)
             self.trial = shared_trial.SharedTrial.create(
                 started.brokers[0].data_dir.parent,
                 fault,
@@ -412,6 +421,8 @@ class _Runs:
             proxied = variables | {name: kafka.proxy(os.environ[name], name) for name in self.proxies}
             for number, words in enumerate(self.observers, 1):
                 kafka.observe(f"observer-{number}", partial(read_command, words, os.environ | variables))
+            if withholding and kafka._recording and kafka._recording._settling:
+                kafka._recording._settling.read_at_first_write(withholding)
             try:
                 for service in self.services:
                     kafka.service(service, proxied)

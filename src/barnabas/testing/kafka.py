@@ -673,6 +673,8 @@ class _Kafka:
         if not arguments.text("name", name):
             raise ValueError("name must not be empty")
         if isinstance(function, str | os.PathLike):
+            if "://" in str(function):
+                raise ValueError("observe takes the path of a SQLite file; give a server's URL to proxy")
             function = partial(read_sqlite, os.path.abspath(function))
         elif not callable(function) or inspect.iscoroutinefunction(function):
             arguments.wrong_type("function", "a function that is not async, or a SQLite file", function)

@@ -67,6 +67,18 @@ def test_a_table_that_is_never_emptied_is_compared_by_what_each_run_wrote():
     assert [row["order"] for row in compare(norms, run(rows[:5], rows[:4]))[0].missing] == [2]
 
 
+def test_a_balance_that_carries_over_is_compared_by_its_change():
+    norms = norms_of([run({"north": start + 30}, {"north": start}) for start in (0, 30)])
+    assert compare(norms, run({"north": 90}, {"north": 60})) == []
+    (change,) = compare(norms, run({"north": 100}, {"north": 60}))[0].changed
+    assert change[:2] == ({"change of value": 30}, {"change of value": 40})
+
+
+def test_secrets_are_hidden():
+    ((_, row),) = rows_of("api", [{"path": "/a?api_key=abc&b=1", "body": {"client_secret": "abc"}}], NOW)
+    assert ("abc" in row, "&b=1" in row) == (False, True)
+
+
 def test_a_table_with_another_number_of_rows_in_each_run_is_not_compared():
     (norm,) = norms_of([run([1]), run([1, 1])])
     assert (norm.is_steady, compare([norm], run([]))) == (False, [])

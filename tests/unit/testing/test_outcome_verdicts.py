@@ -153,6 +153,28 @@ def test_each_marked_copy_must_show(run, expected):
     assert ending("marked_backlog,topic=orders", steps, SINK).startswith(expected)
 
 
+def test_rows_that_a_restart_erases_are_not_safe():
+    probes = "seed c1 d1 e1, read 2 5, commit 5, traced 2 3 4 >rows"
+    steps = f"{SINK}, {probes}, exited, fault @, backlog 1, seed f1, read 5 6, commit 6, traced 5 >rows"
+    assert ending("restart_waiting,topic=orders", steps, SINK).startswith("not judged: rows no longer has")
+
+
+def test_a_run_that_never_settled_is_not_safe():
+    assert ending("fail_call", f"{START}, fault @, {A}, {B}, commit 2", SINK).startswith("not judged")
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_a_log_of_batches_is_neither_lost_nor_repeated(count):
+    run = f"{START}, fault, read 0 2, insert {'n1 ' * count} >batches, {WORK}"
+    assert verdicts(REDELIVER, run, f"{START}, insert n1 n1 >batches, {WORK}") == []
+
+
+def test_a_dead_letter_does_not_excuse_another_record_of_its_key():
+    start = START.replace("b2", "a2")
+    run = f"{start}, fault @, fail a, {A}, store a1 >dead, commit 2, settled"
+    assert ending("fail_call", run, f"{start}, {A}, insert a2, commit 2, settled").startswith("not judged")
+
+
 def test_a_group_that_never_commits_does_not_turn_off_the_backlog():
     base = baseline(f"declared @audit, {START}, read 0 2 @audit, {A}, {B}, commit 2, stalled @audit")
     assert [one.method for one in choose({}, [base], Scope(kinds=["backlog"])).faults] == ["marked_backlog"]
@@ -205,7 +227,7 @@ def test_a_table_that_grows_with_time_neither_is_blamed_nor_hides_a_loss():
         "error": f"observe, {polls}",
     }
     found = searched(["fail_call", "fail_calls"], runs, f"{START}, insert p1 >polls, {WORK}")
-    assert [one.method for one in found.safe] == ["fail_call"]
+    assert [one.method for one in found.broken] == ["fail_calls"]
     assert [one.harm for one in found.verdicts.values()] == ["rows: the row for a is missing."]
 
 
@@ -272,6 +294,7 @@ def test_the_verdict_follows_the_rows_whatever_calls_and_restarts_led_there(desi
         chance = random.Random(seed)
         (base, due), (run, stored) = (generated_run(chance, design, trouble) for trouble in (0, 0.3))
         expected = "safe" if sorted(stored) == due else "lost" if len(stored) < len(due) else "duplicates"
-        assert ending("fail_call", f"fault @, {run}", base).startswith(expected), seed
+        allowed = ("lost", "early_commit") if (design, expected) == ("commits first", "lost") else expected
+        assert ending("fail_call", f"fault @, {run}", base).startswith(allowed), seed
         results.add(expected)
     assert len(results) == (1 if design == "upserts" else 2)

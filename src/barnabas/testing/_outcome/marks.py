@@ -62,7 +62,7 @@ def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
             value = json.dumps(_marked_json("", document, key, ids, mark)).encode()
     except (ValueError, RecursionError):
         pass
-    if not key or value == model.key or ids is ALL_IDS:
+    if not key or value == model.key:
         value = _marked_bytes(value, mark)
     headers = [
         (name, _marked_bytes(data, mark) if ids.fullmatch(name) else data) for name, data in model.headers

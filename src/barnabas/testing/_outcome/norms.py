@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from barnabas.testing._outcome.readings import Readings, Table
@@ -30,7 +30,9 @@ class Norm:
         rows: what it ends with, or gains if it `grows`, with only the `columns` that are the same each time.
         replaced: the rows that the service updates or deletes.
         written_count: how many rows the service was seen to change.
-        is_steady: the runs agree on it. Otherwise nothing is compared.
+        gains: for each number that carries over from run to run, how much a run adds to its total.
+        is_steady: the runs agree on it. Otherwise only `fewest` is compared.
+        fewest: the least number of rows that a run wrote to a table that is not steady.
         is_requests: its rows are HTTP requests.
     """
 
@@ -41,7 +43,9 @@ class Norm:
     replaced: Sequence[str] = ()
     grows: bool = False
     written_count: int = 0
+    gains: Mapping[str, float] = field(default_factory=dict)
     is_steady: bool = True
+    fewest: int = 0
     is_requests: bool = False
 
     @property
@@ -68,7 +72,14 @@ class Norm:
         if not after or before == after:
             return 0
         old, new = self.project(before), self.project(after)
-        return max((new - old).total(), (old - new).total())
+        return max((new - old).total(), (old - new).total(), 1 if self.gains else 0)
+
+    def gain(self, run: Readings, column: str) -> float:
+        def total(rows: Counter[str] | None) -> float:
+            values = (row.get(column) for row in _decoded(rows.elements() if rows else ()))
+            return sum(value for value in values if isinstance(value, int | float))
+
+        return round(total(run.after.get(self.table)) - total(run.before.get(self.table)), 6)
 
 
 class Change(NamedTuple):
@@ -120,15 +131,17 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
     is_requests = runs[0].sources.get(table[0]) == "requests"
     norm = Norm(observer=table[0], name=table[1], grows=len(sizes) > 1, is_requests=is_requests)
     first, *others = (_decoded(norm.content(run).elements()) for run in runs)
-    columns = []
+    columns, gains = [], {}
     for column in dict.fromkeys(column for row in first for column in row):
         values = Counter(row.get(column) for row in first)
         if all(Counter(row.get(column) for row in rows) == values for rows in others):
             columns.append(column)
-    norm = replace(norm, columns=columns)
+        elif not norm.grows and len(found := {norm.gain(run, column) for run in runs}) == 1 and any(found):
+            gains[column] = found.pop()
+    norm = replace(norm, columns=columns, gains=gains)
     expected = norm.project(norm.content(runs[0]))
     if any(norm.project(norm.content(run)) != expected for run in runs[1:]):
-        return replace(norm, is_steady=False)
+        return replace(norm, is_steady=False, fewest=min(run.written(table).total() for run in runs))
     replaced = norm.project(runs[0].before.get(table)) - norm.project(runs[0].after.get(table))
     return replace(
         norm,
@@ -162,7 +175,9 @@ def _difference(norm: Norm, run: Readings) -> Difference:
     expected, actual = Counter(norm.rows), norm.project(norm.content(run))
     absent, surplus = _decoded((expected - actual).elements()), list((actual - expected).elements())
     if not (absent or surplus):
-        return Difference(norm)
+        due = {f"change of {column}": gain for column, gain in norm.gains.items()}
+        seen = {f"change of {column}": norm.gain(run, column) for column in norm.gains}
+        return Difference(norm, changed=[] if seen == due else [Change({**due}, {**seen}, None)])
     if not norm.is_written:  # an earlier run with a fault may have left some
         new = _decoded(run.written(norm.table).elements()) if surplus else []
         return Difference(norm, missing=absent, new=new)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import math
 import re
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Set
 from contextlib import suppress
@@ -17,6 +18,7 @@ from datetime import datetime, timedelta
 from decimal import Decimal
 from typing import Any, Final
 
+from barnabas.testing._outcome.tables import ROWS_MAX
 from barnabas.testing.name_patterns import pattern_of
 
 Scalar = str | int | float | bool | None
@@ -24,10 +26,16 @@ Scalar = str | int | float | bool | None
 NOW: Final = "the current time"
 """Replaces a timestamp within a day of the run, in whatever time zone."""
 
-ROWS_MAX: Final = 50_000
 BYTES_MAX: Final = 8 * 1024 * 1024
 
 _TIMESTAMP: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d)[\d:.,Z+ -]*")
+_SECRET_NAME: Final = re.compile(r"passw(?:or)?d|secret|token|api.?key|authorization", re.IGNORECASE)
+_SECRET_PARAMETER: Final = re.compile(rf"((?:{_SECRET_NAME.pattern})=)([^&\s]+)", re.IGNORECASE)
+
+
+def _hidden(secret: str) -> str:
+    """Return a hash that shows a change, and is too short to find the secret by."""
+    return f"<hidden {zlib.crc32(secret.encode(errors='replace')) & 0xFFFF:04x}>"
 
 
 def text_of(data: bytes) -> str:
@@ -74,6 +82,10 @@ def _columns(name: str, value: Any) -> Iterator[tuple[str, Scalar]]:
             yield from _columns(f"column {position}", nested)
     elif isinstance(value, list):
         yield name, json.dumps(value, sort_keys=True, ensure_ascii=False)
+    elif isinstance(value, str) and _SECRET_NAME.search(name):
+        yield name, _hidden(value)
+    elif isinstance(value, str):
+        yield name or "value", _SECRET_PARAMETER.sub(lambda found: found[1] + _hidden(found[2]), value)
     else:
         yield name or "value", value
 

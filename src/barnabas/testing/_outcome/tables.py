@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from barnabas.testing._outcome.marks import MARK_MAX, MARK_MIN
+
 Tables = dict[str, list[dict[str, object]]]
 Query = Callable[[str], Sequence[Sequence[Any]]]
 Column = tuple[str, str]
@@ -17,6 +19,11 @@ class UnreadableError(Exception):
     """An outcome could not be read in full. The message is for the user, and has no password."""
 
 
+def _may_be_mark(value: object) -> bool:
+    """A service may supply the value of a key that could be generated."""
+    return isinstance(value, int) and MARK_MIN <= value <= MARK_MAX
+
+
 def quoted(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
@@ -27,7 +34,7 @@ class Catalog:
 
     Attributes:
         sources: a table -> how a FROM clause names it.
-        generated: the keys that come from a counter. A rollback skips their values, so they are not read.
+        generated: the keys that come from a counter. A rollback skips their values, so they are left out.
         references: each column of a foreign key, with the column that it refers to.
     """
 
@@ -50,11 +57,18 @@ class Catalog:
         tables: Tables = {}
         rows_left = ROWS_MAX
         for table, source in self.sources.items():
-            names = [name for name in self.columns[table] if (table, name) not in left_out]
+            names = self.columns[table]
             selected = ", ".join(map(quoted, names)) or "1"
             rows = query(f"SELECT {selected} FROM {source} LIMIT {rows_left + 1}")
             rows_left -= len(rows)
             if rows_left < 0:
                 raise UnreadableError(f"its tables have more than {ROWS_MAX:,} rows")
-            tables[table] = [dict(zip(names, row, strict=False)) for row in rows]
+            tables[table] = [
+                {
+                    name: value
+                    for name, value in zip(names, row, strict=False)
+                    if (table, name) not in left_out or _may_be_mark(value)
+                }
+                for row in rows
+            ]
         return tables

@@ -36,7 +36,7 @@ class OutcomeEntry:
     Attributes:
         written: the tables that the service changes without a fault.
         final: the start of the reading that is compared.
-        traces: for each topic and table, the marked copies that it shows.
+        traces: for each topic and table, the marked copies that it shows, and `probes`, before the fault.
         quotes: for each one that was written after a failure, the input that it holds.
     """
 
@@ -44,7 +44,9 @@ class OutcomeEntry:
         self._run, self._base, self._roles = run, base, roles
         self.written = [norm for norm in base.norms if norm.is_written]
         self.final = run.readings.final.start if run.readings.final else None
-        self.traces, self.quotes = run.of("traced"), run.of("quoted")
+        backlog, self.quotes = run.first("backlog"), run.of("quoted")
+        self.probes = [trace for trace in run.of("traced") if backlog and trace.number < backlog.number]
+        self.traces = run.of("traced")[len(self.probes) :]
 
     @cached_property
     def unreadable(self) -> str:
@@ -67,12 +69,15 @@ class OutcomeEntry:
         readings, sources = self._run.readings, self._base.readings.sources
         if self.unreadable:
             return self.unreadable
-        # The test's own function may read any server.
+        # Each of the test's own functions may read any one server.
         own = [name for name in sources if sources[name] == "function" and name not in self._roles.targets]
-        if self._roles.targets.keys() - sources.keys() and not own:
+        if len(self._roles.targets.keys() - sources.keys()) > len(own):
             return NO_OUTCOME
         for name, error in readings.unknown_before.items():
             return f"{name} could not be read before the service got its input ({error})"
+        for norm in self._base.norms:
+            if norm.fewest and readings.written(norm.table).total() < norm.fewest:
+                return f"{norm.name} differs in each run, and got fewer rows than without a fault"
         differing = {found.norm.table for found in self.differences}
         for norm in self.written:
             if norm.table not in differing and not norm.changes_by(readings):

@@ -139,6 +139,8 @@ class _Copies:
             return
         largest = max(len(model.value or b"") for model in self._models)
         number = max(1, min(self._count, _BACKLOG_BYTES_MAX // (largest + 1)))
+        for trace in self._showing():
+            self._stage.note(trace)
         detail = f"{self._topic} with {number} more records{when}"
         self._stage.note(Event(kind="fault", topic=self._topic, detail=detail))
         self._stage.note(Event(kind="backlog", topic=self._topic, count=number))

@@ -155,7 +155,7 @@ class Waiting:
             idle_ms = now_ms - max(self._progress_ms, self._hit_ms + _FAULT_MS)
             is_stalled = idle_ms > (_PATIENCE_MS if self._hit_ms else _NO_FAULT_PATIENCE_MS)
             is_late = waited_s > _WAIT_S_MAX
-            if is_idle and now_ms > read_ms + _READING_MS:
+            if is_idle and not is_late and now_ms > read_ms + _READING_MS:
                 self._read()
                 read_ms, needed_ms = now_ms, max(patience_ms(), SHORT_WAIT_MS if self._may_lag else 0)
                 # Something else may keep changing the outcome, as a heartbeat does.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from datetime import datetime
 from itertools import islice
@@ -61,27 +61,38 @@ class Settling:
         # A lasting error in requests withholds the input on purpose.
         self._waits = waits_for_lag and not (fault and fault.is_lasting and fault.spec.is_retried)
         self._has_run = self.has_backlog = False
-        self._thread: threading.Thread | None = None
+        self._threads: list[threading.Thread] = []
 
     def begin(self) -> None:
         """Start the part of the fault's script that runs during the test."""
-
-        def play(steps: Callable[[], None]) -> None:
-            with suppress(*_BROKER_IS_DOWN), rules:
-                steps()
-
         rules, during = ExitStack(), self._script.during
         if not (during and self._fault and self._rule):
             return
         if steps := during(self._stage, self._fault, self._rule, rules):
-            self._thread = threading.Thread(target=play, args=[steps], daemon=True)
-            self._thread.start()
+            self._play(steps, rules)
+
+    def read_at_first_write(self, withholding: Rule) -> None:
+        """Read the outcome when the test has written its first record, and then let that be delivered."""
+
+        def steps() -> None:
+            if self._stage.wait_for(lambda: self._stage.of("seeded", "stored")):
+                self._stage.observers.read("before")
+
+        self._play(steps, withholding)
+
+    def _play(self, steps: Callable[[], None], rules: AbstractContextManager[object]) -> None:
+        def run() -> None:
+            with suppress(*_BROKER_IS_DOWN), rules:
+                steps()
+
+        self._threads.append(threading.Thread(target=run, daemon=True))
+        self._threads[-1].start()
 
     def end(self) -> bool:
         """End the fault's script, and return whether that has noted a hit."""
         self._stage.is_over.set()
-        if self._thread:
-            self._thread.join()
+        for thread in self._threads:
+            thread.join()
         return self._script != Script() and bool(self._stage.of("fault"))
 
     def run(self) -> None:

@@ -187,6 +187,8 @@ def _why_not_safe(run: Ledger, note: str) -> str:
     placement = PLACEMENTS[run.fault.method]
     if run.service.unsettled:
         return UNSETTLED
+    if run.base.service.is_awaited and not run.service.is_awaited:
+        return "the run ended before the service had settled"
     if run.service.backlog:
         return ""
     if run.fault.spec.changes_input and not run.has_all_effects and not note:

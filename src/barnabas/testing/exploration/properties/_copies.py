@@ -21,6 +21,12 @@ def loss(run: Ledger, backlog: Event) -> Observation:
     showing = [one for one in run.outcome.traces if set(range(first - PROBES, first)) <= set(one.offsets)]
     if skipped := _skipped(run, backlog, copies):
         return skipped
+    remaining = {(trace.topic, trace.target, trace.table) for trace in showing}
+    for probe in run.outcome.probes:
+        if (probe.topic, probe.target, probe.table) not in remaining:
+            return Unknown(
+                f"{probe.table or run.name(probe.topic)} no longer has rows that it had before the fault"
+            )
     if not showing:
         return Unknown(ONLY_PROGRESS, applies=False)
     if run.outcome.unreadable:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -98,6 +99,13 @@ def _is_excess(change: Change) -> bool:
     return bool(shares) and min(shares) > 1
 
 
+def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
+    """Beside other effects, a table that has no row of its own for each record may be a log of batches."""
+    is_only_effect = len(run.outcome.written) <= 1 and not run.outputs
+    has_row_for_each = min(norm.written_count, len(set(norm.rows))) >= len(run.base.inputs)
+    return Basis.FAULT if is_only_effect or has_row_for_each or keys_in(run, [row]) else Basis.FAILED_TEST
+
+
 def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
     norm = found.norm
     # Requests that cannot be told apart may have been sent in larger batches.
@@ -105,7 +113,7 @@ def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
     for row in found.missing[:1]:
         others = f", with {len(found.missing) - 1} more" if found.missing[1:] else ""
         text = f"{norm.name}: {row_text(run, norm, row)} is missing{others}"
-        yield Harm(norm, row, text, Basis.FAILED_TEST if is_rebatched else Basis.FAULT)
+        yield Harm(norm, row, text, Basis.FAILED_TEST if is_rebatched else _basis(run, norm, row))
     for row in found.remaining[:1]:
         yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} is not deleted", Basis.FAULT)
     for change in found.changed:
@@ -116,15 +124,18 @@ def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
 
 def repetitions(run: Ledger, found: Difference) -> Iterator[Harm]:
     norm = found.norm
-    basis = Basis.FAILED_TEST if norm.is_requests else Basis.FAULT
     for row in found.repeated[:1]:
+        basis = Basis.FAILED_TEST if norm.is_requests else _basis(run, norm, row)
         verb = "succeeded" if norm.is_requests else "is there"
         times = found.repeated.count(row)
         often = "once too often" if times == 1 else f"{times} times too often"
         yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} {verb} {often}", basis)
     for change in filter(_is_excess, found.changed):
         may_count_attempts = all(change.expected[column] in (None, 0, 1) for column in change.columns)
-        yield _change_harm(run, norm, change, Basis.FAILED_TEST if may_count_attempts else basis)
+        basis = Basis.FAULT if change.earlier or norm.gains else _basis(run, norm, change.expected)
+        yield _change_harm(
+            run, norm, change, Basis.FAILED_TEST if may_count_attempts or norm.is_requests else basis
+        )
     for row in found.new[:1]:
         yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} is unexpected", Basis.FAILED_TEST)
 
@@ -178,8 +189,13 @@ def _loss_advice(run: Ledger) -> tuple[str, str]:
 def _is_set_aside(run: Ledger, found: Difference) -> bool:
     """Whether the dead letters account for all that a table lacks."""
     keys = max(run.dead_letters.values(), key=len, default=[])
-    if all(keys) and any((own := keys_in(run, [row])) and own.isdisjoint(keys) for row in found.lacking):
-        return False
+    others = Counter(row.record.key for row in run.inputs) - Counter(keys)
+    for row in found.lacking if others else ():
+        if own := keys_in(run, [row]):
+            if own <= others.keys():  # it may be the row of a record that is no dead letter
+                return False
+        elif row not in found.missing or run.service.lost_responses:
+            return False
     rows_per_record = math.ceil(found.norm.written_count / max(1, len(run.base.inputs)))
     return len(found.lacking) <= len(keys) * rows_per_record
 

@@ -48,6 +48,11 @@ final class JdbcDatabase {
   }
 
   Object readTables() throws SQLException {
+    for (Class<?> type = source.getClass(); type != null; type = type.getSuperclass()) {
+      if (type.getSimpleName().equals("SingleConnectionDataSource")) {
+        throw new SQLException("its only connection is the service's, and a reading would end its transaction");
+      }
+    }
     boolean canBypass = HAS_HIKARI && HikariPools.hasPool(source);
     try (Connection connection = canBypass ? HikariPools.bypass(source) : source.getConnection()) {
       return JdbcTables.read(connection);
