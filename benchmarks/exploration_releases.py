@@ -3,22 +3,26 @@
     python -m benchmarks.exploration_releases [--release COMMIT] [--jobs 4] [--mode restarted] [LANGUAGE ...]
 
 Each language has a correct service and one with a bug. An exploration mostly waits, so several run at once.
-Neither side uses the C extension.
+`postgres` is Python with a database. Neither side uses the C extension.
 """
 
 import argparse
+import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.tables import table, verdict
 from harness import bug_collection, toolchain
+from harness.postgres import running_postgres
 from harness.releases import release_program
 
 SERVICES = {
@@ -26,8 +30,10 @@ SERVICES = {
     "node": ("correct", "output_queued"),
     "python": ("plain correct", "plain ignores_delivery"),
     "go": ("correct", "commits_first"),
+    "postgres": ("upsert", "credits_again"),
 }
-TARGET = 1.0
+DATABASE_TESTS = {"upsert": "test_stores", "credits_again": "test_credits"}
+TARGET = 1.2
 
 
 class Result(NamedTuple):
@@ -38,10 +44,18 @@ class Result(NamedTuple):
 
 def explore(source: Path, language: str, service: str) -> Result:
     variables = {"PYTHONPATH": str(source), "BARNABAS_PURE": "1", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    with tempfile.TemporaryDirectory() as folder:
+    command = ["pytest", "-p", "barnabas.testing.pytest_plugin", "--basetemp=tmp", "--kafka-explore"]
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as servers:
         if language == "python":
             bug_collection.write_python_test(Path(folder), service)
-            command = ["pytest", "-p", "barnabas.testing.pytest_plugin", "--basetemp=tmp", "--kafka-explore"]
+        elif language == "postgres":
+            name, collection = service.split(maxsplit=1)[0], bug_collection.FOLDER / "databases"
+            shutil.copy(collection / "ordinary.py", Path(folder, "test_payments.py"))
+            variables["SERVICE_COMMAND"] = json.dumps(
+                [sys.executable, str(collection / "python/sinks.py"), name]
+            )
+            variables["TEST_DATABASE_URL"] = servers.enter_context(running_postgres())
+            command.append(f"test_payments.py::{DATABASE_TESTS[name]}")
         else:
             program = [*bug_collection.command(language), *service.split()]
             command = ["barnabas", "run", "--explore", *bug_collection.TOPICS, "--", *program]
@@ -58,13 +72,13 @@ def explore(source: Path, language: str, service: str) -> Result:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", default="4ddc44d9")
+    parser.add_argument("--release", default="13dea403")
     parser.add_argument("--jobs", type=int, default=4)
     parser.add_argument("--mode", choices=bug_collection.MODES, default="restarted")
     parser.add_argument("languages", nargs="*", default=list(SERVICES))
     given = parser.parse_args()
     cases = [(one, f"{service} {given.mode}") for one in given.languages for service in SERVICES[one]]
-    for language in set(given.languages) - {"python"}:
+    for language in set(given.languages) - {"python", "postgres"}:
         bug_collection.command(language)
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(given.jobs) as pool:
         release_program(given.release, Path(folder))
