@@ -29,6 +29,22 @@ class Cause(StrEnum):
     FALLING_BEHIND = auto()
 
 
+class Severity(StrEnum):
+    """Only a problem makes a group stuck or behind."""
+
+    PROBLEM = auto()
+    NOTE = auto()
+
+
+class Status(StrEnum):
+    """The verdict on a group, the most urgent first."""
+
+    STUCK = auto()
+    BEHIND = auto()
+    UNKNOWN = auto()
+    HEALTHY = auto()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
     """One problem.
@@ -50,6 +66,7 @@ class Finding:
     member: str | None = None
     client_id: str | None = None
     record: ConsumedRecord | None = None
+    severity: Severity = Severity.PROBLEM
 
     @property
     def details(self) -> list[str]:
@@ -80,6 +97,13 @@ class Diagnosis:
     group_id: str
     findings: Sequence[Finding]
     unseen: Sequence[str]
+    status: Status = Status.UNKNOWN
+    summary: str = ""
+    has_waiting_records: bool = False
+
+    @property
+    def problems(self) -> list[Finding]:
+        return [finding for finding in self.findings if finding.severity is Severity.PROBLEM]
 
     def abridged(self) -> tuple[list[Finding], list[str]]:
         """Return the first few findings of each cause, and sentences that count the others."""
