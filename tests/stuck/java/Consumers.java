@@ -18,6 +18,8 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.kstream.Consumed;
+import org.apache.kafka.streams.kstream.Materialized;
+import org.apache.kafka.streams.state.Stores;
 
 /** Consumers with a chosen fault; see ../consumers.py. The protocol may also be share or streams. */
 public record Consumers(String bootstrap, String protocol, String name, String group, String topic, String behaviour,
@@ -48,7 +50,7 @@ public record Consumers(String bootstrap, String protocol, String name, String g
         try {
             while (stopped.getCount() > 0) {
                 var config = new HashMap<String, Object>(Map.of("bootstrap.servers", bootstrap, "client.id", name));
-                switch (protocol) {
+                switch (is("standby") ? "streams" : protocol) {
                     case "share" -> share(config);
                     case "streams" -> stream(config);
                     default -> consume(config);
@@ -110,7 +112,12 @@ public record Consumers(String bootstrap, String protocol, String name, String g
         String state = Files.createTempDirectory(Path.of(""), "state").toAbsolutePath().toString();
         config.putAll(Map.of("application.id", group, "group.protocol", protocol, "state.dir", state));
         var builder = new StreamsBuilder();
-        builder.stream(topic, Consumed.with(Serdes.String(), Serdes.String())).foreach((key, value) -> process(value));
+        var records = builder.stream(topic, Consumed.with(Serdes.String(), Serdes.String()));
+        records.foreach((key, value) -> process(value));
+        if (is("standby")) {
+            config.put("num.standby.replicas", 1);
+            records.groupByKey().count(Materialized.as(Stores.inMemoryKeyValueStore("counts")));
+        }
         try (var streams = new KafkaStreams(builder.build(), new StreamsConfig(config))) {
             streams.start();
             stopped.await();
