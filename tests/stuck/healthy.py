@@ -16,7 +16,7 @@ from harness import toolchain
 from harness.bug_collection import spring_classpath
 from tests.stuck.stage import HERE, Stage, run
 
-CONNECT_VERSION = "4.3.2"
+CONNECT_VERSION = "4.1.0"
 
 GROUPS = {
     "connect-sink": "Kafka Connect's file sink, which commits once a minute",

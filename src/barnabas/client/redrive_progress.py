@@ -183,6 +183,16 @@ def default_group(topic: str) -> str:
     return f"barnabas-redrive-{topic}"
 
 
+def is_progress(metadata: str) -> bool:
+    """Return whether the metadata of a committed offset begins as a redrive writes it."""
+    try:
+        if not metadata.startswith("{"):
+            metadata = zlib.decompressobj().decompress(base64.b85decode(metadata), _PLAIN_CHARS_MAX).decode()
+    except (ValueError, zlib.error):
+        return False
+    return all(f'"{name}":' in metadata for name in ("writer", "topic_id", "sent"))
+
+
 class ProgressStore:
     """Loads and saves the progress of one dead letter topic. Methods raise ClientError."""
 

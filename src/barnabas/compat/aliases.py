@@ -151,6 +151,7 @@ NAMES: dict[str, dict[str, str]] = {
     "cli.doctor": {},
     "cli.dump": {},
     "cli.main": {".cli.exit_codes": "EXIT_OK EXIT_FAILURE EXIT_USAGE"},
+    "client.diagnosis.case": {".client.diagnosis._thresholds": "MIN_DURATION_MS RECENT_MS WATCH_MS"},
     "config.broker_table": {
         ".compat.config_tables": "BROKER_ROWS NO_TOKENS",
         ".config.status": "NO_GROUP_TYPE",

@@ -76,8 +76,11 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     for source in services.refusals.lookups:
         if not asked_for_group.get(source.connection):
             asked_for_group[source.connection] = source.group == kept_key(group_id)
+    key = kept_key(group_id)
+    others = {(source.client_id, source.host) for source in services.refusals.lookups if source.group != key}
+    shared = clients.intersection((client_id, _host(host)) for client_id, host in others)
     yield from _document(
-        {"is_complete": is_complete},
+        {"is_complete": is_complete, "shared_clients": sorted(shared)},
         namesakes=([*key, count] for key, count in namesakes.items()),
         readers=_reader_rows(services, clients, topics, asked_for_group),
         refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Callable, Hashable, Iterator
-from itertools import islice
+from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
 from barnabas.timing.steps import Steps
@@ -56,7 +56,7 @@ class ProgressSampler:
 
     Attributes:
         ends: by topic id and partition, for the partitions that consumers have fetched.
-        commits: by group, topic and partition, for the groups that have members.
+        commits: by group, topic and partition, first for the groups that have members.
     """
 
     def __init__(self, services: Services, call_later: Callable[[int, Callable[[], None]], object]) -> None:
@@ -86,8 +86,9 @@ class ProgressSampler:
                 yield (partition.topic_id, key[1]), services.clock.wall_ms(), partition.high_watermark
 
     def _commits(self) -> Iterator[tuple[Hashable, int, int]]:
-        for shard in list(self._services.groups.active_shards()):
-            for group_id in [name for name, group in shard.groups.items() if not group.is_empty]:
+        # The group of a consumer that assigns partitions itself is empty.
+        for is_empty, shard in product((False, True), self._services.groups.active_shards()):
+            for group_id in [name for name, group in shard.groups.items() if group.is_empty == is_empty]:
                 for topic, offsets in list(shard.offsets.committed.by_group.get(group_id, {}).items()):
                     for number, offset in list(offsets.items()):
                         yield (group_id, topic, number), offset.moved_ms, offset.committed_offset

@@ -12,9 +12,10 @@ from barnabas.cli.output import counted, print_json, print_line
 from barnabas.cli.root import CommandFailed
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
-from barnabas.client.diagnosis.case import MIN_DURATION_MS, WATCH_MS
+from barnabas.client.diagnosis._thresholds import MIN_DURATION_MS, WATCH_MS
 from barnabas.client.diagnosis.collect import Collector
 from barnabas.client.diagnosis.evidence import Evidence
+from barnabas.client.diagnosis.findings import Status, some
 from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.client.errors import ClientError
 from barnabas.client.visibility import Visibility
@@ -27,9 +28,10 @@ _INTERVAL_S = 0.5
 class _Watch(threading.Thread):
     """Collects evidence on a thread, so that brokers which do not respond cannot delay the result."""
 
-    def __init__(self, cluster: Cluster, group_id: str, watch_ms: int) -> None:
+    def __init__(self, cluster: Cluster, group_id: str, watch_ms: int, *, always: bool) -> None:
         super().__init__(daemon=True)
         self._cluster, self._group_id, self._watch_ms = cluster, group_id, watch_ms
+        self._always = always
         self.evidence: Evidence | None = None
         self.error: Exception | None = None
         self.near_names: list[str] = []
@@ -49,20 +51,23 @@ class _Watch(threading.Thread):
             with suppress(ClientError):
                 names = [group.group_id for group in groups.list_groups(self._cluster)]
                 self.near_names = difflib.get_close_matches(self._group_id, names, 1)
-            return
-        if (
+        elif (
             not evidence.group.members
         ):  # then only its offsets name its topics, and ACLs filter those silently
             self.gaps = [
                 f"Offsets may be missing: {gap}."
                 for gap in Visibility(self._cluster).topics(with_names=False)
             ]
-        while _needs_watching(evidence) and evidence.now_ms - evidence.watched_since_ms < self._watch_ms:
+        while (
+            self._always or _needs_watching(evidence)
+        ) and evidence.now_ms - evidence.watched_since_ms < self._watch_ms:
             time.sleep(_INTERVAL_S)
             evidence = self.evidence = collector.collect(self._group_id, evidence)
 
 
 def _needs_watching(evidence: Evidence) -> bool:
+    if evidence.group is None:
+        return False
     return not evidence.sees_coordinator or any(
         partition.lag and not partition.is_drained and (evidence.is_share or not partition.sees_fetches)
         for partition in evidence.partitions.values()
@@ -73,29 +78,44 @@ def _needs_watching(evidence: Evidence) -> bool:
 @click.argument("group", type=GroupName())
 @click.option(
     "--min-duration", type=click.IntRange(0, 86_400), default=MIN_DURATION_MS // 1000, show_default=True,
-    metavar="SECONDS", help="Report what has lasted this long. Keep it above the group's commit interval.",
+    metavar="SECONDS", help="Report what has lasted this long. 0 explains every waiting record at once.",
+)  # fmt: skip
+@click.option(
+    "--watch", "watch_s", type=click.IntRange(0, 86_400), metavar="SECONDS",
+    help="Observe the group for this long first.  [default: 10 if the broker's history is out of reach]",
 )  # fmt: skip
 @bootstrap_option
 @output_option
 def explain_group(
-    *, group: str, min_duration: int, bootstrap_server: Bootstrap, timeout: float, output: str
+    *,
+    group: str,
+    min_duration: int,
+    bootstrap_server: Bootstrap,
+    timeout: float,
+    output: str,
+    watch_s: int | None = None,
 ) -> None:
     """Explain why GROUP gets no records or makes no progress.
 
-    Each problem comes with its evidence and a next step. Brokers on this machine also report the group's
-    fetches, rebalances and errors. With any other broker, including Apache Kafka, the command watches the
-    group for 10 seconds and names what it could not see. It ends within 15 seconds, whatever --timeout is.
+    The status is stuck, behind, healthy or unknown, and the exit code is 0 for all four. Each problem comes
+    with its evidence and a next step. Brokers on this machine also report the group's fetches, rebalances and
+    errors. With any other broker, including Apache Kafka, the command watches the group for 10 seconds and
+    names what it could not see. It ends within 15 seconds plus --watch, whatever --timeout is.
 
     \b
     Examples:
       barnabas explain group billing
+      barnabas explain group billing --watch 150
       barnabas explain group billing --min-duration 10 --output json
     """
     cluster = connect(bootstrap_server, min(timeout, _DEADLINE_S - _REQUEST_TIMEOUT_S))
     cluster.timeout_s = min(timeout, _REQUEST_TIMEOUT_S)
-    watch = _Watch(cluster, group, min(WATCH_MS, min_duration * 1000))
+    watch_ms = min(WATCH_MS, min_duration * 1000) if watch_s is None else watch_s * 1000
+    watch = _Watch(cluster, group, watch_ms, always=watch_s is not None)
     watch.start()
     watch.join(_DEADLINE_S)
+    if watch_s and watch.evidence:
+        watch.join(watch_s)
     evidence, error = watch.evidence, watch.error
     if evidence is None or (error and not isinstance(error, ClientError)):
         raise error or CommandFailed(f"the cluster did not describe {group} within {_DEADLINE_S:g} s")
@@ -103,6 +123,8 @@ def explain_group(
     unseen = [*diagnosis.unseen, *watch.gaps, *([f"Watching ended early: {error}."] if error else [])]
     if evidence.group is None and not diagnosis.findings:
         hints = [f"Did you mean {name}?" for name in watch.near_names]
+        if addresses := [address for listed in evidence.advertised.values() for address in listed]:
+            hints.append(f"To join, a client must reach the advertised address: {some(addresses)}.")
         raise CommandFailed(
             " ".join([f"there is no group {group}: nobody has joined it or committed.", *hints, *unseen])
         )
@@ -112,14 +134,17 @@ def explain_group(
                 "group": group,
                 "type": evidence.group and evidence.group.kind,
                 "state": evidence.group and evidence.group.state,
+                "status": diagnosis.status,
+                "summary": diagnosis.summary,
                 "findings": [finding.as_json() for finding in diagnosis.findings],
                 "unseen": unseen,
             }
         )
         return
+    print_line(f"Status: {diagnosis.status}. {diagnosis.summary}", bold=True)
     for line in diagnosis.lines():
         print_line(line, bold=not line.startswith(" "))
-    if evidence.group and not diagnosis.findings:
+    if evidence.group and diagnosis.status is Status.HEALTHY and not diagnosis.findings:
         lag = sum(
             partition.lag
             for partition in evidence.partitions.values()

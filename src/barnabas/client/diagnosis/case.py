@@ -6,17 +6,10 @@ from collections import defaultdict
 from typing import Any, Final
 
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
+from barnabas.client.diagnosis import _thresholds as limits
 from barnabas.client.diagnosis.evidence import Change, Client, Evidence, PartitionEvidence, Reader, Requests
 from barnabas.client.diagnosis.findings import duration
 from barnabas.client.groups import GroupMember, TopicPartition
-
-MIN_DURATION_MS: Final = 40_000
-"""Shorter situations are not reported. Kafka Streams, the slowest client by default, commits every 30 s."""
-
-WATCH_MS: Final = 10_000
-"""Without the coordinator's history, a group is watched for two default auto.commit.interval.ms."""
-
-RECENT_MS: Final = 15_000
 
 _REBALANCING_STATES: Final = ("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling")
 
@@ -48,6 +41,12 @@ class Case:
 
     Attributes:
         doubts: what the rules could not decide -> the partitions that it applies to.
+        on_time: the partitions whose records the rules found to wait no longer than usual.
+        finished: those in which they found that nothing waits, although there is a lag.
+        is_immediate: the caller has already waited for too long, so what is usual does not matter.
+        grace_ms: the time that a client gets to react to a record or an error.
+        settle_ms: the time that it gets after a change of members.
+        trend_ms: the period over which a lag must grow.
     """
 
     def __init__(self, evidence: Evidence, min_duration_ms: int) -> None:
@@ -64,6 +63,12 @@ class Case:
         self.knows_commits = evidence.sees_coordinator and not evidence.is_share
         self.has_commits = any(partition.committed is not None for partition in self.partitions)
         self.doubts: dict[str, list[str]] = defaultdict(list)
+        self.on_time: set[TopicPartition] = set()
+        self.finished: set[TopicPartition] = set()
+        self.is_immediate = min_duration_ms == 0
+        self.grace_ms = min_duration_ms // 2
+        self.settle_ms = min_duration_ms // 4
+        self.trend_ms = max(limits.WATCH_MS, min_duration_ms + self.grace_ms)
 
     def since(self, at_ms: int) -> int:
         return max(0, self.evidence.now_ms - at_ms)
@@ -77,7 +82,7 @@ class Case:
     @property
     def unchanged_ms(self) -> float:
         """How long something counts as unchanged if it stayed the same while it was watched."""
-        return math.inf if self.watched_ms >= min(WATCH_MS, self.min_duration_ms) else 0
+        return math.inf if self.watched_ms >= min(limits.WATCH_MS, self.min_duration_ms) else 0
 
     @property
     def settled_ms(self) -> float:
@@ -120,6 +125,9 @@ class Case:
             return -1
         return min(self.idle_ms(partition), self.waiting_ms(partition))
 
+    def waits(self, partition: PartitionEvidence) -> bool:
+        return partition.key not in self.finished and self.stuck_ms(partition) >= 0
+
     def is_stuck(self, partition: PartitionEvidence) -> bool:
         return self.lasted(self.stuck_ms(partition))
 
@@ -148,7 +156,7 @@ class Case:
         return self.evidence.namesakes.get((*client_of(sender), topic), 0)
 
     def is_fetching(self, reader: Reader) -> bool:
-        pause_ms = max(2000, min(RECENT_MS, self.min_duration_ms))
+        pause_ms = max(limits.SAME_MOMENT_MS, min(limits.RECENT_MS, self.min_duration_ms))
         return reader.is_open and self.since(reader.last_ms) <= reader.max_wait_ms + pause_ms
 
     def progress(self, partition: PartitionEvidence) -> str:
@@ -166,6 +174,6 @@ class Case:
         """Return whether a client with this id and host asked for the group at about that time."""
         return any(
             client_of(lookup) == client_of(requests)
-            and (lookup.is_open or abs(lookup.last_ms - requests.first_ms) <= 5000)
+            and (lookup.is_open or abs(lookup.last_ms - requests.first_ms) <= limits.SAMPLE_MS)
             for lookup in self.evidence.lookups
         )

@@ -16,6 +16,7 @@ from typing import Any, Final
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, groups, share_groups, transactions
 from barnabas.client.cluster import Cluster, PartitionInfo, _metadata_request, _topic_info
+from barnabas.client.diagnosis import _thresholds as limits
 from barnabas.client.diagnosis.case import client_of
 from barnabas.client.diagnosis.evidence import (
     Change,
@@ -32,6 +33,7 @@ from barnabas.client.diagnosis.evidence import (
 from barnabas.client.diagnosis.findings import some
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.groups import GroupInfo, TopicPartition
+from barnabas.client.redrive_progress import is_progress
 from barnabas.client.waiting_records import waiting_records
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages as m
@@ -43,7 +45,7 @@ _NAMED_MAX: Final = 10
 """Transactions that are looked up, and missing topics that get a suggestion."""
 
 _FINISHED: Final = 2**63
-_OLD_RECORD_MS: Final = 45_000
+_OLD_RECORD_MS: Final = limits.MIN_DURATION_MS + limits.SAMPLE_MS
 _OWN_CLIENTS: Final = "barnabas-"
 _MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION)
 _NEEDS: Final = (
@@ -114,6 +116,9 @@ class Collector:
         now_ms = max((history["now_ms"] for history in histories.values()), default=int(time.time() * 1000))
         since_ms = earlier.watched_since_ms if earlier else now_ms
         evidence = Evidence(group_id=group_id, group=group, now_ms=now_ms, watched_since_ms=since_ms)
+        if group and offsets and not group.protocol_type:
+            stored = groups.committed_with_metadata(self._cluster, group_id)
+            evidence.is_redrive = any(is_progress(metadata) for _, metadata in stored.values())
         coordinator = histories.get(group.coordinator, {}) if group else {}
         _add_membership(evidence, coordinator, earlier)
         former = [*coordinator.get("topics", ()), *(earlier.topics if earlier else ()), *topics]
@@ -206,6 +211,7 @@ class Collector:
                 committed=ends[key] if offsets.get(key) == _FINISHED else offsets.get(key),
             )
         if silent:
+            evidence.is_partial = True
             evidence.unseen.append(
                 "The leader did not respond at its advertised address, where consumers may fail too: "
                 f"{some(silent)}."
@@ -299,6 +305,7 @@ def _hide(evidence: Evidence, hidden: set[str]) -> None:
     evidence.refusals = [refusal for refusal in evidence.refusals if refusal.topic not in hidden]
     if evidence.group and hidden & evidence.topics:
         evidence.topics -= hidden
+        evidence.is_partial = True
         evidence.unseen.append("ACLs hide some of the group's topics from this user.")
         members = [
             replace(member, topics=tuple(topic for topic in member.topics if topic not in hidden))
@@ -359,6 +366,7 @@ def _add_commits(evidence: Evidence, coordinator: Mapping[str, Any]) -> None:
 
 def _add_traffic(evidence: Evidence, traffic: Histories, clients: set[Client]) -> None:
     for seen in traffic.values():
+        evidence.shared_clients.update(map(tuple, seen.get("shared_clients", ())))
         for client_id, host, topic, count in seen["namesakes"]:
             evidence.namesakes[client_id, host, topic] = (
                 evidence.namesakes.get((client_id, host, topic), 0) + count
@@ -380,6 +388,8 @@ def _extend_trails(evidence: Evidence, earlier: Evidence | None) -> None:
     def extended(trail: Trail, offset: int | None) -> Trail:
         if offset is None or (trail and trail[-1][1] == offset):
             return trail
+        if len(trail) > 2 and evidence.now_ms - trail[-2][0] < limits.SAME_MOMENT_MS:
+            trail = trail[:-1]  # so that the points of a long watch cover a minute
         return [*trail[-_POINTS_MAX:], (evidence.now_ms, offset)]
 
     for key, partition in evidence.partitions.items():

@@ -2,13 +2,14 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
-from barnabas.client.diagnosis.case import RECENT_MS, Case, about, at, client_of
+from barnabas.client.diagnosis import _thresholds as limits
+from barnabas.client.diagnosis.case import Case, about, at, client_of
 from barnabas.client.diagnosis.evidence import PartitionEvidence, Refusal
-from barnabas.client.diagnosis.findings import Cause, Finding, duration, plural, some
+from barnabas.client.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
 
-_SKIP_REPORTED_MS: Final = 600_000
 _COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit", "ShareAcknowledge")
 _ACL_ADVICE: Final = "Give its user Read on the group and the topic, with `barnabas acls add --consumer`."
 
@@ -23,7 +24,8 @@ _FINAL_ERRORS: Final = {
     "GROUP_MAX_SIZE_REACHED": "Run fewer members, or raise the broker's limit on the size of a group.",
     "UNSUPPORTED_ASSIGNOR": "Set group.remote.assignor to one of group.consumer.assignors.",
     "OFFSET_METADATA_TOO_LARGE": "Commit less metadata, or raise offset.metadata.max.bytes.",
-    "OFFSET_OUT_OF_RANGE": "Set auto.offset.reset, or choose an offset with `barnabas groups reset-offsets`.",
+    "OFFSET_OUT_OF_RANGE": "Set auto.offset.reset, or choose an offset with `barnabas groups reset-offsets`. "
+    "The group never gets the records before that offset, and repeats those after it that it has read.",
     "CORRUPT_MESSAGE": "Check the partition with `barnabas doctor`.",
 }
 """Errors after which a client may give up, so that one is enough, each with the next step."""
@@ -48,14 +50,14 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
             alike[client_of(refusal), refusal.api, refusal.error, refusal.topic].append(refusal)
     for refusals in alike.values():
         last = max(refusals, key=lambda refusal: refusal.last_ms)
-        streak = [refusal for refusal in refusals if last.last_ms - refusal.last_ms <= 60_000]
+        streak = [refusal for refusal in refusals if last.last_ms - refusal.last_ms <= limits.EPISODE_MS]
         count, first_ms = (
             sum(refusal.count for refusal in streak),
             min(refusal.first_ms for refusal in streak),
         )
-        is_repeated = count >= 2 and case.since(last.last_ms) <= RECENT_MS
+        is_repeated = count >= 2 and case.since(last.last_ms) <= limits.RECENT_MS
         if last.error in _FINAL_ERRORS:
-            is_current = last.is_open or case.since(last.last_ms) <= 120_000
+            is_current = last.is_open or case.since(last.last_ms) <= limits.OVERDUE_FACTOR * limits.EPISODE_MS
         else:
             is_current = is_repeated or last.last_ms >= case.evidence.now_ms
         member = next((member for member in case.members if client_of(member) == client_of(last)), None)
@@ -66,7 +68,7 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
             affected or _keeps_out(case, last, is_member=bool(member), is_repeated=is_repeated)
         ):
             continue
-        if last.error not in _FINAL_ERRORS and case.since(first_ms) < case.min_duration_ms // 2:
+        if last.error not in _FINAL_ERRORS and case.since(first_ms) < case.grace_ms:
             continue
         result = "are throttled" if last.error == "THROTTLED" else f"get {last.error}"
         topic = f" for {last.topic}" if last.topic else ""
@@ -74,7 +76,9 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
             f"That happened {plural(count, 'time')} in {duration(case.since(first_ms))}, last "
             f"{case.ago(last.last_ms)}."
         ]
+        is_shared = False
         if not last.is_of_group and (not affected or case.namesakes(affected[0].topic, last)):
+            is_shared = bool(affected) or (not member and client_of(last) in case.evidence.shared_clients)
             evidence.append(
                 "These requests name no group, so they may be from another client with the same id and host."
             )
@@ -92,7 +96,11 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
             ),
             **fields,
         )
-        yield finding, affected
+        if is_shared and not case.is_immediate:
+            summary = f"The {last.api} requests of a client named {last.client_id}{topic} {result}."
+            yield replace(finding, severity=Severity.NOTE, summary=summary), []
+        else:
+            yield finding, affected
 
 
 def _holds_back(case: Case, refusal: Refusal, partition: PartitionEvidence) -> bool:
@@ -104,14 +112,14 @@ def _holds_back(case: Case, refusal: Refusal, partition: PartitionEvidence) -> b
     if owner and not case.evidence.is_share and client_of(owner) != client_of(refusal):
         return False
     if refusal.error == "THROTTLED":
-        return case.stuck_ms(partition) >= 0 and case.lasted(2 * case.waiting_ms(partition))
+        return case.stuck_ms(partition) >= 0 and case.waiting_ms(partition) >= case.grace_ms
     if refusal.api in _COMMITS:
         return case.is_stuck(partition) and (partition.last_commit_ms or 0) < refusal.last_ms
     # A later fetch, on that connection or on one that replaced it, shows that the error has passed.
     has_passed = any(
         client_of(reader) == client_of(refusal)
         and (reader.connection == refusal.connection or not refusal.is_open or refusal.api != "Fetch")
-        and reader.last_ms > refusal.last_ms + 2000
+        and reader.last_ms > refusal.last_ms + limits.SAME_MOMENT_MS
         for reader in partition.readers
     )
     if refusal.error == "OFFSET_OUT_OF_RANGE":
@@ -161,7 +169,7 @@ def expired(case: Case) -> Iterator[Finding]:
     out_of_range = [
         refusal
         for refusal in case.evidence.refusals
-        if refusal.error == "OFFSET_OUT_OF_RANGE" and case.since(refusal.last_ms) <= _SKIP_REPORTED_MS
+        if refusal.error == "OFFSET_OUT_OF_RANGE" and case.since(refusal.last_ms) <= limits.REMEMBERED_MS
     ]
     for partition in case.partitions:
         owner = case.owners.get(partition.key)

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from barnabas.base._removals import Removal
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
 
@@ -11,6 +12,9 @@ Trail = list[tuple[int, int]]
 
 Client = tuple[str, str]
 """A client id and host."""
+
+_JAVA_POLL_TIMEOUT = "consumer poll timeout has expired"
+"""The protocol has only free text for the reason of a client (KIP-800)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,6 +29,14 @@ class Change:
     rebalance_timeout_ms: int = -1
     reason: str = ""
     client_reason: str = ""
+
+    @property
+    def is_session_expiry(self) -> bool:
+        return self.reason == Removal.SESSION_EXPIRED
+
+    @property
+    def is_timeout(self) -> bool:
+        return self.kind == "removed" or self.client_reason.startswith(_JAVA_POLL_TIMEOUT)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -182,6 +194,9 @@ class Evidence:
         missing_topics: each with the existing topic whose name is nearest, if any.
         lookups: requests for its coordinator.
         namesakes: by client id, host and topic, the number of other groups with such a member.
+        shared_clients: those of its clients whose id and host have also asked for another group.
+        is_redrive: its offsets hold the progress of a redrive.
+        is_partial: some of its partitions are missing from `partitions`.
         advertised: each visible broker's addresses.
         unseen: a sentence for each gap in all this.
     """
@@ -201,6 +216,9 @@ class Evidence:
     lookups: list[Requests] = field(default_factory=list)
     refusals: list[Refusal] = field(default_factory=list)
     namesakes: dict[tuple[str, str, str], int] = field(default_factory=dict)
+    shared_clients: set[Client] = field(default_factory=set)
+    is_redrive: bool = False
+    is_partial: bool = False
     advertised: dict[int, Sequence[str]] = field(default_factory=dict)
     unseen: list[str] = field(default_factory=list)
 

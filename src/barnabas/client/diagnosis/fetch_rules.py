@@ -8,9 +8,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
-from barnabas.client.diagnosis.case import RECENT_MS, Case, about, at, client_of, name_of
+from barnabas.client.diagnosis import _thresholds as limits
+from barnabas.client.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.client.diagnosis.evidence import Change, PartitionEvidence, Reader
-from barnabas.client.diagnosis.findings import Cause, Finding, duration, plural, some
+from barnabas.client.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
 from barnabas.client.groups import GroupMember
 
 _LOOKS_THE_SAME: Final = "A consumer that never commits, or commits this rarely, looks the same."
@@ -18,15 +19,16 @@ _SHARED_ID: Final = (
     "Several consumers on that host have the client id {}, and a fetch names no group, so these "
     "fetches may be another one's. Give each its own client.id."
 )
-_REPEATS_MIN: Final = 3
-_REPEAT_GAP_MS: Final = 35_000
-_AUTO_COMMIT_MS: Final = 5000
-_FEW_RECORDS: Final = 1000
-"""librdkafka fetches in the background until it has queued 100,000 records or 64 MiB."""
 
 
-def stuck_partition(case: Case, partition: PartitionEvidence, owner: GroupMember) -> Finding | None:
-    """Return why a partition that has a member makes no progress, if that is so."""
+def stuck_partition(
+    case: Case, partition: PartitionEvidence, owner: GroupMember, *, is_overdue: bool = True
+) -> Finding | None:
+    """Return why a partition that has a member makes no progress, if that is so.
+
+    Args:
+        is_overdue: whether the member is known to commit sooner than this.
+    """
     joined_ms = case.joined_ms(owner)
     stuck_ms = case.stuck_ms(partition)
     if joined_ms is not None and case.evidence.sees_coordinator:
@@ -39,7 +41,7 @@ def stuck_partition(case: Case, partition: PartitionEvidence, owner: GroupMember
             stuck_ms = min(stuck_ms, case.since(joined_ms))
     if not case.lasted(stuck_ms):
         return None
-    stall = _Stall(case, partition, owner, stuck_ms)
+    stall = _Stall(case, partition, owner, stuck_ms, is_overdue=is_overdue)
     if not partition.sees_fetches:
         return stall.without_fetches()
     if case.evidence.is_share:
@@ -95,8 +97,9 @@ def rereading(case: Case, partition: PartitionEvidence, *, members_change: bool)
         if (
             owner
             and len(readers) == 1
-            and readers[0].repeats >= 10
-            and case.since(readers[0].repeated_ms) <= RECENT_MS
+            and readers[0].repeats >= limits.LOOP_REPEATS_MIN
+            and readers[0].repeated_offset < partition.position
+            and case.since(readers[0].repeated_ms) <= limits.RECENT_MS
         ):
             stall = _Stall(
                 case, partition, owner, min(case.idle_ms(partition), case.since(readers[0].first_ms))
@@ -113,7 +116,7 @@ def rereading(case: Case, partition: PartitionEvidence, *, members_change: bool)
     ]
     began_ms = max((reader.first_ms for reader in readers), default=0)
     has_lasting_reader = any(reader.is_open and reader.first_ms < began_ms for reader in partition.readers)
-    reconnects = owner is not None and not has_lasting_reader and case.since(began_ms) <= _REPEAT_GAP_MS
+    reconnects = owner is not None and not has_lasting_reader and case.since(began_ms) <= limits.RETRY_GAP_MS
     count = sum(not reader.is_open for reader in readers)
     if members_change:
         count += sum(
@@ -121,7 +124,7 @@ def rereading(case: Case, partition: PartitionEvidence, *, members_change: bool)
             for reader in partition.readers
             if reader.is_open and reader.repeated_offset == partition.position
         )
-    if count >= _REPEATS_MIN and (members_change or reconnects):
+    if count >= limits.REPEATS_MIN and (members_change or reconnects):
         return _Stall(case, partition, member, stuck_ms).rereading(partition.next_offset, count)
     return None
 
@@ -146,8 +149,11 @@ def started_at_end(case: Case) -> Iterator[Finding]:
             skipped.append((partition, member, offset))
     setting = "the group config share.auto.offset.reset" if case.evidence.is_share else "auto.offset.reset"
     for partition, member, offset in skipped:
+        if offset >= partition.stable:
+            case.finished.add(partition.key)
         yield Finding(
             cause=Cause.STARTED_AT_END,
+            severity=Severity.PROBLEM if case.is_immediate else Severity.NOTE,
             summary=f"{case.name} had no committed offset, so it began at the end of {partition.name}, at "
             f"offset {offset}, and has received nothing.",
             evidence=[
@@ -155,7 +161,8 @@ def started_at_end(case: Case) -> Iterator[Finding]:
                 "read only new records."
             ],
             next_step=f"Set {setting}=earliest for new groups. To rewind this one, stop it and run "
-            f"{case.reset_command(partition.topic, '--to-earliest')}.",
+            f"{case.reset_command(partition.topic, '--to-earliest')}. That discards its position, so "
+            "it processes every record that the topic has.",
             **at(partition, offset),
             **about(member),
         )
@@ -183,7 +190,7 @@ def _unused_start(case: Case, partition: PartitionEvidence, member: GroupMember 
     was_read = any(reader.has_records and client_of(reader) in former for reader in partition.readers)
     return (
         first.offset
-        if joined_ms <= commit_ms and first.first_ms <= commit_ms + _AUTO_COMMIT_MS and not was_read
+        if joined_ms <= commit_ms and first.first_ms <= commit_ms + limits.AUTO_COMMIT_MS and not was_read
         else None
     )
 
@@ -196,12 +203,19 @@ class _Stall:
     """Words the findings for one partition whose commit has not moved for `stuck_ms`."""
 
     def __init__(
-        self, case: Case, partition: PartitionEvidence, member: GroupMember | Change, stuck_ms: float
+        self,
+        case: Case,
+        partition: PartitionEvidence,
+        member: GroupMember | Change,
+        stuck_ms: float,
+        *,
+        is_overdue: bool = True,
     ) -> None:
         self._case = case
         self._partition = partition
         self._member = member
         self._stuck_ms = stuck_ms
+        self._is_overdue = is_overdue
         self._who = f"Member {name_of(member)}"
         self._is_behind_transaction = partition.stable <= partition.next_offset < partition.end
 
@@ -237,7 +251,8 @@ class _Stall:
         """Return the finding if this connection is the member's. `readers` includes its earlier ones."""
         case, partition = self._case, self._partition
         offset = partition.next_offset
-        if reader.repeats + 1 >= _REPEATS_MIN and case.since(reader.repeated_ms) <= _REPEAT_GAP_MS:
+        repeats_min = limits.REPEATS_MIN if self._is_overdue else limits.LOOP_REPEATS_MIN
+        if reader.repeats + 1 >= repeats_min and case.since(reader.repeated_ms) <= limits.RETRY_GAP_MS:
             is_next = partition.position <= reader.repeated_offset <= offset
             return self.rereading(offset if is_next else reader.repeated_offset, reader.repeats + 1)
         if reader.read_committed and self._is_behind_transaction:
@@ -251,7 +266,7 @@ class _Stall:
                 self._stuck_ms = min(self._stuck_ms, case.since(reader.first_sent_ms))
         in_last_response = 0 <= reader.sent_offset <= offset < reader.sent_high_watermark
         if not case.lasted(self._stuck_ms) or (
-            in_last_response and not reader.repeats and case.since(reader.sent_ms) < case.min_duration_ms // 2
+            in_last_response and not reader.repeats and case.since(reader.sent_ms) < case.grace_ms
         ):
             return None
         if reader.offset > offset or in_last_response:
@@ -272,7 +287,7 @@ class _Stall:
         rest = replace(partition, start=reader.offset, record=None)
         if not self._case.is_stuck(rest):
             return None
-        stall = _Stall(self._case, rest, self._member, self._case.stuck_ms(rest))
+        stall = _Stall(self._case, rest, self._member, self._case.stuck_ms(rest), is_overdue=self._is_overdue)
         return stall.judge(reader, ())
 
     def _after_delivery(self, reader: Reader, offset: int) -> Finding | None:
@@ -295,8 +310,9 @@ class _Stall:
                 f"It last fetched {case.ago(reader.last_ms)}. Blocked and paused consumers both stop."
             ]
             also_fits = [Cause.NOT_FETCHING]
-        evidence.append(_LOOKS_THE_SAME)
-        if self._stuck_ms <= _AUTO_COMMIT_MS:
+        if case.is_immediate or not self._is_overdue:
+            evidence.append(_LOOKS_THE_SAME)
+        if self._stuck_ms <= limits.AUTO_COMMIT_MS:
             evidence.append("An automatic commit may still come: auto.commit.interval.ms is 5000 by default.")
         if _is_librdkafka(reader) and self._partition.committed:
             evidence.append(
@@ -307,11 +323,13 @@ class _Stall:
 
     def _seems_paused(self, reader: Reader, offset: int) -> bool:
         """Return whether a consumer that was sent records has stopped fetching as a blocked one would not."""
-        if self._case.is_rebalancing:
+        if self._case.is_rebalancing or not self._is_overdue:
             return False
-        fetches_others = reader.any_fetch_ms - reader.last_ms > max(2000, self._case.min_duration_ms // 4)
-        has_room = reader.offset - offset < _FEW_RECORDS or reader.sent_offset <= offset
-        return not reader.is_open or fetches_others or (_is_librdkafka(reader) and has_room)
+        fetches_others = reader.any_fetch_ms - reader.last_ms > max(
+            limits.SAME_MOMENT_MS, self._case.settle_ms
+        )
+        has_room = reader.offset - offset < limits.FEW_RECORDS or reader.sent_offset <= offset
+        return fetches_others or (_is_librdkafka(reader) and has_room)
 
     def rereading(self, offset: int, count: int) -> Finding:
         return self._finding(
@@ -321,14 +339,14 @@ class _Stall:
                 f"It was sent at least {count} times. The record that fails may be a later one of the "
                 "same poll."
             ],
-            next_step="Look in that consumer's log for the error, and limit its retries or add a dead "
-            "letter topic.",
+            next_step="Look in that consumer's log for the error, and add a dead letter topic. Only "
+            "limiting its retries loses the record.",
             offset=offset,
         )
 
     def not_fetching(self, reader: Reader | None, also_fits: Sequence[Cause] = ()) -> Finding | None:
         case, leader = self._case, self._partition.leader
-        if case.is_rebalancing or case.settled_ms < case.min_duration_ms // 4:
+        if case.is_rebalancing or case.settled_ms < case.settle_ms:
             return None  # it may be giving up the partition, or have got it only now
         address = (
             f"the address that broker {leader} advertises: "
@@ -369,10 +387,10 @@ class _Stall:
             name = f"the open transaction {transaction.transactional_id}"
             next_step = (
                 "Make that producer commit or abort. Restarting it aborts the transaction, and so "
-                "does the timeout."
+                "does the timeout. An abort discards its records."
             )
             if transaction.start_ms and transaction.timeout_ms:
-                if self._case.since(transaction.start_ms) < self._case.min_duration_ms // 2:
+                if self._case.since(transaction.start_ms) < self._case.grace_ms:
                     return None
                 evidence.append(
                     f"The transaction began {self._case.ago(transaction.start_ms)}, with a timeout of "
@@ -413,7 +431,7 @@ class _Stall:
         holder = next((member for member in self._case.members if member.member_id == share.holder), None)
         deliveries = f"That record was delivered {plural(share.delivery_count, 'time')}"
         finding = self._finding(
-            Cause.REREADING if share.delivery_count >= _REPEATS_MIN else Cause.STALLED,
+            Cause.REREADING if share.delivery_count >= limits.REPEATS_MIN else Cause.STALLED,
             f"{deliveries}, and member {name_of(holder)} holds it."
             if holder
             else f"{deliveries}, but is not finished.",

@@ -27,6 +27,10 @@ class Cause(StrEnum):
     NO_MEMBERS = auto()
     UNASSIGNED = auto()
     FALLING_BEHIND = auto()
+    COMMIT_BEYOND_END = auto()
+    COMMIT_ONE_SHORT = auto()
+    NO_COMMITS = auto()
+    HOT_PARTITION = auto()
 
 
 class Severity(StrEnum):
@@ -47,7 +51,7 @@ class Status(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One problem.
+    """One problem or note.
 
     Attributes:
         also_fits: other causes that the evidence does not rule out.
@@ -123,7 +127,7 @@ class Diagnosis:
         """Yield the findings as text. Control characters in names are not escaped."""
         shown, others = self.abridged()
         for finding in shown:
-            yield finding.summary
+            yield f"Note: {finding.summary}" if finding.severity is Severity.NOTE else finding.summary
             yield from (f"  {line}" for line in finding.details)
             yield f"  Next: {finding.next_step}"
         yield from others

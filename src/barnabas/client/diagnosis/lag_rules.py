@@ -1,4 +1,4 @@
-"""The cause `falling_behind`.
+"""The causes `falling_behind` and `hot_partition`.
 
 Lag rises and falls with each commit, so it is compared only at the moments of commits. It must have grown
 over the whole period and over its second half, which a burst that is being worked off does not do.
@@ -9,11 +9,16 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from barnabas.client.diagnosis.case import WATCH_MS, Case, about
+from barnabas.client.diagnosis import _pace
+from barnabas.client.diagnosis import _thresholds as limits
+from barnabas.client.diagnosis.case import Case, about
 from barnabas.client.diagnosis.evidence import PartitionEvidence, Trail
-from barnabas.client.diagnosis.findings import Cause, Finding, duration
+from barnabas.client.diagnosis.findings import Cause, Finding, Severity, duration
 
-_SAMPLE_INTERVAL_MS: Final = 5000
+_HOT_ADVICE: Final = (
+    "One partition gets most records, and only one member can read it, so more members or partitions do not "
+    "help. Spread the producer's keys, or make processing faster."
+)
 
 
 class _Rates(NamedTuple):
@@ -27,7 +32,7 @@ class _Rates(NamedTuple):
 def _end_at(ends: Trail, at_ms: int) -> float:
     for (before_ms, before), (after_ms, after) in pairwise(ends):
         if at_ms < after_ms:
-            rise_ms = max(1, min(after_ms - before_ms, _SAMPLE_INTERVAL_MS))
+            rise_ms = max(1, min(after_ms - before_ms, limits.SAMPLE_MS))
             return after - (after - before) * min(1, (after_ms - at_ms) / rise_ms)
     return ends[-1][1]
 
@@ -60,24 +65,24 @@ def falling_behind(case: Case, partitions: Sequence[PartitionEvidence]) -> Itera
         if partition.ends:
             owner = None if case.evidence.is_share else case.owners.get(partition.key)
             by_member[partition.topic, owner and owner.member_id].append(partition)
-    window_ms = max(WATCH_MS, case.min_duration_ms * 3 // 2)
+    window_ms = case.trend_ms
+    hot = {partition.key for partition, _ in _hot(case)}
     for (topic, member_id), owned in by_member.items():
         waiting = [
-            partition
-            for partition in owned
-            if case.stuck_ms(partition) >= 0 and partition.committed is not None
+            partition for partition in owned if case.waits(partition) and partition.committed is not None
         ]
-        if not waiting:
+        if all(_has_steady_delay(case, partition) for partition in waiting):
             continue
         # How long the next record had already waited at the last commit.
         delay_ms = max(case.waiting_ms(partition) - case.idle_ms(partition) for partition in waiting)
         whole, half = _rates(case, owned, window_ms), _rates(case, owned, window_ms // 2)
         if case.knows_commits and all(partition.sees_fetches for partition in owned):
-            is_lasting, margin = whole.period_ms >= window_ms * 0.4 and delay_ms >= window_ms / 10, 1.1
+            period_ms, margin = window_ms, limits.GROWTH_FACTOR
         else:
-            is_lasting, margin = whole.period_ms >= WATCH_MS * 0.4 and delay_ms >= window_ms / 4, 1.25
+            period_ms, margin = limits.WATCH_MS, limits.WATCHED_GROWTH_FACTOR
         if (
-            is_lasting
+            whole.period_ms >= period_ms * limits.TREND_COVERAGE
+            and delay_ms >= max(case.settle_ms, limits.SAME_MOMENT_MS)
             and whole.committed
             and all(rates.produced > margin * rates.committed for rates in (whole, half))
         ):
@@ -90,9 +95,52 @@ def falling_behind(case: Case, partitions: Sequence[PartitionEvidence]) -> Itera
                     f"Over {duration(whole.period_ms)}, {whole.produced:,.1f} offsets arrived each second, "
                     f"and it committed {whole.committed:,.1f}."
                 ],
-                next_step="Make processing faster, or add members and, if each has only one, partitions.",
+                next_step=_HOT_ADVICE
+                if worst.key in hot
+                else "Make processing faster, or add members and, if each has only one, partitions.",
                 topic=topic,
                 partition=worst.partition,
                 offset=worst.next_offset,
                 **about(case.owners[worst.key] if member_id else None),
             )
+
+
+def _has_steady_delay(case: Case, partition: PartitionEvidence) -> bool:
+    """Return whether records wait no longer than they did, as in a retry topic whose traffic grows."""
+    commits = [commit for commit in partition.commits if _pace.saw_arrival(partition, commit[1] - 1)]
+    if not case.knows_commits or not commits or commits[-1][0] - commits[0][0] < case.grace_ms:
+        return False
+    first_ms, last_ms = (_pace.delay_ms(case, partition, commit) for commit in (commits[0], commits[-1]))
+    return last_ms - first_ms < min(case.settle_ms, first_ms)
+
+
+def _hot(case: Case) -> Iterator[tuple[PartitionEvidence, float]]:
+    """Yield each topic's hot partition if it has a backlog, with its share of the topic's new offsets."""
+    if case.evidence.is_share:
+        return
+    by_topic = defaultdict(list)
+    for partition in case.partitions:
+        if partition.ends:
+            arrived = partition.end - _end_at(partition.ends, case.evidence.now_ms - case.trend_ms)
+            by_topic[partition.topic].append((arrived, partition))
+    for arrivals in by_topic.values():
+        most, partition = max(arrivals, key=lambda pair: pair[0])
+        total = sum(arrived for arrived, _ in arrivals)
+        if len(arrivals) == 1 or most <= limits.HOT_FACTOR * max(1, (total - most) / (len(arrivals) - 1)):
+            continue
+        if case.waits(partition) and case.waiting_ms(partition) - case.idle_ms(partition) >= case.settle_ms:
+            yield partition, most / total
+
+
+def hot_partitions(case: Case) -> Iterator[Finding]:
+    for partition, share in _hot(case):
+        yield Finding(
+            cause=Cause.HOT_PARTITION,
+            severity=Severity.NOTE,
+            summary=f"{partition.name} is a hot partition: it gets {share:.0%} of its topic's new records.",
+            evidence=[case.progress(partition)],
+            next_step=_HOT_ADVICE,
+            topic=partition.topic,
+            partition=partition.partition,
+            **about(case.owners.get(partition.key)),
+        )

@@ -2,16 +2,16 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Final
 
-from barnabas.client.diagnosis.case import RECENT_MS, Case, about, at, client_of, name_of
+from barnabas.client.diagnosis import _thresholds as limits
+from barnabas.client.diagnosis._pace import pace_of, runs
+from barnabas.client.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.client.diagnosis.evidence import Change, PartitionEvidence, Refusal
-from barnabas.client.diagnosis.findings import Cause, Finding, duration, plural, some
+from barnabas.client.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
 
 _CHANGES_SHOWN: Final = 6
-_REMEMBERED_MS: Final = 600_000
-_MANY_CYCLES: Final = 20
-"""So many may have pushed the older ones out of the history, and need not cover much time."""
 
 _POLL_ADVICE: Final = (
     "If processing takes longer than max.poll.interval.ms, raise that or poll fewer records."
@@ -44,7 +44,11 @@ def _disturbances(changes: Sequence[Change]) -> list[Change]:
     for change in changes:
         if change.kind == "rejoined":
             # A cooperative rebalance has a second round.
-            if previous is None or previous.kind == "rejoined" or change.at_ms - previous.at_ms > RECENT_MS:
+            if (
+                previous is None
+                or previous.kind == "rejoined"
+                or change.at_ms - previous.at_ms > limits.RECENT_MS
+            ):
                 found.append(change)
         elif change.kind != "joined" and (previous is None or previous.kind in ("joined", "rejoined")):
             found.append(change)
@@ -56,10 +60,12 @@ def _continues(case: Case, cycles: Sequence[Change], count_min: int) -> bool:
     """Return whether there are enough cycles, over enough time, and the next one is not overdue."""
     if len(cycles) < count_min:
         return False
-    if len(cycles) < _MANY_CYCLES and case.since(cycles[0].at_ms) < case.min_duration_ms // 2:
+    if len(cycles) < limits.MANY_CYCLES and case.since(cycles[0].at_ms) < case.grace_ms:
         return False
     period_ms = (cycles[-1].at_ms - cycles[0].at_ms) / (len(cycles) - 1)
-    return case.since(cycles[-1].at_ms) <= 1.5 * period_ms + 5000
+    return case.since(cycles[-1].at_ms) <= max(
+        limits.OVERDUE_FACTOR * period_ms, period_ms + limits.SAMPLE_MS
+    )
 
 
 def _churn(case: Case) -> list[Change]:
@@ -77,18 +83,26 @@ def _churn(case: Case) -> list[Change]:
         if _continues(case, while_stuck, 2):
             return while_stuck
         has_join = any(change.kind == "joined" for change in changes)
-        if not case.evidence.sees_coordinator and has_join and not is_moving and case.settled_ms <= RECENT_MS:
+        if (
+            not case.evidence.sees_coordinator
+            and has_join
+            and not is_moving
+            and case.settled_ms <= limits.RECENT_MS
+        ):
             return while_stuck
     timeouts = [
         change
         for change in cycles
-        if (change.kind == "removed" or "poll timeout" in change.client_reason)
-        and case.since(change.at_ms) <= 300_000
+        if change.is_timeout and case.since(change.at_ms) <= limits.POLL_INTERVAL_MS
     ]
-    if _continues(case, timeouts, max(3, len(case.members) + 2)):
+    if _continues(case, timeouts, max(limits.REPEATS_MIN, len(case.members) + 2)):
         return timeouts
-    last_minute = [change for change in cycles if case.since(change.at_ms) <= 60_000]
-    count_min = max(12, 4 * len(case.members)) if is_moving else max(4, 2 * len(case.members))
+    last_minute = [change for change in cycles if case.since(change.at_ms) <= limits.EPISODE_MS]
+    # Members that are restarting are missing from the count.
+    if is_moving:
+        count_min = limits.RESTARTS_PER_WORKING_MEMBER * max(limits.REPEATS_MIN, len(case.members))
+    else:
+        count_min = limits.RESTARTS_PER_MEMBER * max(2, len(case.members))
     return last_minute if _continues(case, last_minute, count_min) else []
 
 
@@ -101,7 +115,7 @@ def repeated_rebalances(case: Case) -> Finding | None:
     evidence = _last_changes(case)
     next_step = f"Look in that consumer's log for why it stops. {_POLL_ADVICE}"
     joined_ms = case.joined_ms(last)
-    if "session" in last.reason:
+    if last.is_session_expiry:
         next_step = (
             "It sends no heartbeats: check whether it crashes, or blocks for longer than its session timeout."
         )
@@ -165,47 +179,93 @@ def unfinished_rebalance(case: Case) -> Finding | None:
     )
 
 
+def _usual_absence_ms(case: Case) -> int | None:
+    """Return for how long the group usually goes without a consumer, or None if nothing shows that."""
+    periods = runs(case)
+    if not periods:  # consumers that assign partitions themselves have only their commits
+        pace = pace_of(case, case.partitions)
+        return pace.gap_ms if pace else None
+    if not case.evidence.sees_coordinator:
+        return None
+    absences = [began_ms - ended_ms for (_, ended_ms), (began_ms, _) in pairwise(periods)]
+    run_ms = periods[-1][1] - periods[-1][0]
+    if run_ms >= max([limits.SERVICE_MS, *absences]):
+        return 0
+    return max(absences, default=0 if case.evidence.changes[-1].is_timeout else None)
+
+
 def no_members(case: Case) -> Iterator[Finding]:
     group = case.evidence.group
     if group is None or case.members:
         return
-    stuck = [
-        partition
+    case.finished.update(
+        partition.key
         for partition in case.partitions
-        if case.is_stuck(partition)
-        and (partition.committed is not None or not case.has_commits or _is_new(case, partition))
-    ]
+        if partition.committed is None and case.has_commits and not _is_new(case, partition)
+    )
+    usual_ms = _usual_absence_ms(case)
+    absent_ms = min([case.settled_ms, *map(case.idle_ms, case.partitions)])
+    is_usual = usual_ms is not None and absent_ms < limits.OVERDUE_FACTOR * usual_ms
+    is_overdue = case.is_immediate or (usual_ms is not None and not is_usual)
+    case.on_time.update(
+        partition.key
+        for partition in case.partitions
+        if case.is_moving(partition)
+        or (is_usual and (case.evidence.changes or not case.lasted(case.stuck_ms(partition) - absent_ms)))
+    )
+    stuck = [partition for partition in case.partitions if case.waits(partition) and case.is_stuck(partition)]
     # Consumers that assign partitions themselves commit without being members.
     is_committing = any(map(case.is_moving, case.partitions))
     if is_committing:
         stuck = [partition for partition in stuck if partition.committed is not None]
-    if not stuck or (case.evidence.sees_coordinator and case.settled_ms < case.min_duration_ms // 4):
+    if not stuck or (case.evidence.sees_coordinator and case.settled_ms < case.settle_ms):
         return
     oldest = max(stuck, key=case.waiting_ms)
     waited = f"{oldest.name} offset {oldest.next_offset} has waited for {duration(case.waiting_ms(oldest))}."
     evidence = [waited, case.progress(oldest), *_last_changes(case, 2)]
-    next_step = "Start a consumer with this group.id, or delete the group if it is no longer used."
+    next_step = (
+        "Start a consumer with this group.id. Deleting the group loses its offsets, so a consumer that "
+        "returns would repeat or skip records."
+    )
+    if usual_ms is None:
+        evidence.append("A scheduled job between two runs looks the same, until it has been seen to return.")
+    elif usual_ms:
+        evidence.append(f"It has returned before, after up to {duration(usual_ms)}.")
+        if not is_overdue:
+            next_step = "Wait for its next run."
     also_fits = []
     last = case.evidence.changes[-1] if case.evidence.changes else None
     if not group.protocol_type or is_committing:
         evidence.append("A consumer that assigns partitions itself is no member, so one may be running.")
         also_fits = [Cause.STALLED]
-    elif last and any(reader.is_open and reader.has_records for reader in case.readers(oldest, last)):
+    elif last and _is_still_connected(case, oldest, last):
         evidence.append(
             f"A client named {name_of(last)} was sent records and is still connected, so it may be blocked."
         )
         next_step = f"Check whether that consumer is blocked at this record. {_POLL_ADVICE}"
         also_fits = [Cause.STALLED]
+        stayed_ms = last.at_ms - (case.joined_ms(last) or 0)
+        if usual_ms is None and 0 < last.rebalance_timeout_ms <= stayed_ms:
+            is_overdue = True  # librdkafka gives no reason when it exceeds max.poll.interval.ms
     elif not case.evidence.sees_coordinator:
         evidence.append("A consumer that keeps restarting may have been missed.")
         also_fits = [Cause.REBALANCING]
     yield Finding(
         cause=Cause.NO_MEMBERS,
+        severity=Severity.PROBLEM if is_overdue else Severity.NOTE,
         summary=f"{case.name} has no members, and a lag of {sum(partition.lag for partition in stuck):,}.",
         evidence=evidence,
         next_step=next_step,
         also_fits=also_fits,
         **at(oldest),
+    )
+
+
+def _is_still_connected(case: Case, partition: PartitionEvidence, member: Change) -> bool:
+    is_alone = not case.namesakes(partition.topic, member)
+    return any(
+        reader.is_open and reader.has_records and (is_alone or reader.is_of_group)
+        for reader in case.readers(partition, member)
     )
 
 
@@ -250,7 +310,7 @@ def unassigned(case: Case) -> Iterator[Finding]:
             next_step = "Give each different subscription its own group.id, or add partitions."
         elif case.owners:
             next_step = (
-                "Unless it is meant as a spare, add partitions, or give it its own group.id to get "
+                "Unless it is a spare or a standby, add partitions, or give it its own group.id to get "
                 "all records."
             )
         else:
@@ -261,6 +321,7 @@ def unassigned(case: Case) -> Iterator[Finding]:
         )
         yield Finding(
             cause=Cause.UNASSIGNED,
+            severity=Severity.NOTE,
             summary=f"Member {name_of(member)} of {case.name} has no partition, so it gets no records.",
             evidence=[counts, *differences[:5]],
             next_step=next_step,
@@ -271,9 +332,9 @@ def unassigned(case: Case) -> Iterator[Finding]:
 def unknown_topics(case: Case) -> Iterator[Finding]:
     for topic, near_name in case.evidence.missing_topics.items():
         member = next((member for member in case.members if topic in member.topics), None)
-        fields = about(member)
+        fields, severity = about(member), Severity.PROBLEM
         if member or (case.members and case.evidence.group and topic in case.evidence.group.missing_topics):
-            if case.settled_ms < case.min_duration_ms // 4 and case.evidence.changes:
+            if case.settled_ms < case.settle_ms and case.evidence.changes:
                 continue  # a new application may be about to create it
             summary, evidence = f"{case.name} subscribes to {topic}, which does not exist.", []
         elif asker := _asker(case, topic):
@@ -286,6 +347,8 @@ def unknown_topics(case: Case) -> Iterator[Finding]:
                 "librdkafka leaves such a topic out of its subscription, and does not join if none is left."
             ]
             if not asker.is_of_group:
+                if client_of(asker) in case.evidence.shared_clients and not case.is_immediate:
+                    severity = Severity.NOTE
                 evidence.append(
                     "The requests came on two connections, so they may be from two clients with the "
                     "same id and host."
@@ -294,7 +357,7 @@ def unknown_topics(case: Case) -> Iterator[Finding]:
             not case.members
             and topic in case.evidence.topics
             and case.evidence.changes
-            and case.settled_ms <= _REMEMBERED_MS
+            and case.settled_ms <= limits.REMEMBERED_MS
         ):
             summary = f"{case.name} has no members. They last subscribed to {topic}, which does not exist."
             evidence = [
@@ -305,6 +368,7 @@ def unknown_topics(case: Case) -> Iterator[Finding]:
             continue
         yield Finding(
             cause=Cause.UNKNOWN_TOPIC,
+            severity=severity,
             summary=f"{summary} Did you mean {near_name}?" if near_name else summary,
             evidence=evidence,
             next_step="Correct the topic's name, or create it with `barnabas topics create`.",
@@ -319,34 +383,42 @@ def _asker(case: Case, topic: str) -> Refusal | None:
         refusal
         for refusal in case.evidence.refusals
         if refusal.api == "Metadata"
-        and (refusal.is_open or (not case.members and case.since(refusal.last_ms) <= 60_000))
+        and (refusal.is_open or (not case.members and case.since(refusal.last_ms) <= limits.EPISODE_MS))
     ]
     # A group that works is not blamed for what a client with the same id asks for.
     may_be_uncertain = not case.members and not any(refusal.is_of_group for refusal in unknown)
     for refusal in sorted(unknown, key=lambda refusal: not refusal.is_of_group):
-        if refusal.topic != topic or case.since(refusal.last_ms) > _REMEMBERED_MS:
+        if refusal.topic != topic or case.since(refusal.last_ms) > limits.REMEMBERED_MS:
             continue
         if refusal.is_of_group:
             return refusal
+        if case.evidence.group and client_of(refusal) in case.evidence.shared_clients:
+            continue
         if may_be_uncertain and refusal.is_of_group is None and case.asked_together(refusal):
             return refusal
     return None
 
 
 def never_joined(case: Case) -> Iterator[Finding]:
-    """Report a client that keeps asking for the coordinator of a group that it does not reach."""
-    lookups = [lookup for lookup in case.evidence.lookups if case.since(lookup.last_ms) <= 60_000]
+    """Report a client that has asked for the coordinator of a group, and has not reached it."""
+    lookups = [
+        lookup
+        for lookup in case.evidence.lookups
+        if lookup.is_open or case.since(lookup.last_ms) <= limits.REMEMBERED_MS
+    ]
     if case.evidence.group is not None or not lookups:
         return
     last = max(lookups, key=lambda lookup: lookup.last_ms)
     lookups = [lookup for lookup in lookups if client_of(lookup) == client_of(last)]
     count, first_ms = sum(lookup.count for lookup in lookups), min(lookup.first_ms for lookup in lookups)
-    if count >= 5 and case.lasted(case.since(first_ms)) and case.since(last.last_ms) <= RECENT_MS:
+    keeps_asking = count >= limits.LOOKUPS_MIN and case.since(last.last_ms) <= limits.RECENT_MS
+    if case.lasted(case.since(first_ms)):
         addresses = [address for listed in case.evidence.advertised.values() for address in listed]
         yield Finding(
             cause=Cause.NOT_FETCHING,
-            summary=f"Client {last.client_id} at {last.host.lstrip('/')} has asked {count} times for the "
-            f"coordinator of {case.name}, but has never joined.",
+            severity=Severity.PROBLEM if keeps_asking else Severity.NOTE,
+            summary=f"Client {last.client_id} at {last.host.lstrip('/')} has asked {plural(count, 'time')} "
+            f"for the coordinator of {case.name}, last {case.ago(last.last_ms)}, but has never joined.",
             evidence=[
                 f"Clients are told to connect to {some(addresses)}.",
                 "A monitoring tool looks the same.",

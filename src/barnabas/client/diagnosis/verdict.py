@@ -1,22 +1,74 @@
-"""Applies the rules to a group's evidence, and reports each problem by its most specific cause."""
+"""Applies the rules to a group's evidence, and ranks their findings into one verdict."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
-from barnabas.client.diagnosis import error_rules, fetch_rules, lag_rules, member_rules
-from barnabas.client.diagnosis.case import MIN_DURATION_MS, Case
+from barnabas.client.diagnosis import (
+    _commit_rules,
+    _progress_rules,
+    error_rules,
+    fetch_rules,
+    lag_rules,
+    member_rules,
+)
+from barnabas.client.diagnosis._thresholds import MIN_DURATION_MS
+from barnabas.client.diagnosis.case import Case
 from barnabas.client.diagnosis.evidence import Evidence, PartitionEvidence
-from barnabas.client.diagnosis.findings import Cause, Diagnosis, Finding, duration, some
+from barnabas.client.diagnosis.findings import (
+    Cause,
+    Diagnosis,
+    Finding,
+    Severity,
+    Status,
+    duration,
+    plural,
+    some,
+)
+from barnabas.client.redrive_progress import default_group
 
 
 def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diagnosis:
-    """Return the problems that have lasted `min_duration_ms`. It reads no clock and changes nothing."""
+    """Return the verdict on what has lasted `min_duration_ms`. It reads no clock and changes nothing.
+
+    With 0, every waiting record is explained as a problem, whatever is usual for the group.
+    """
     case = Case(evidence, min_duration_ms)
+    if not case.members and (evidence.is_redrive or case.name in map(default_group, evidence.topics)):
+        return Diagnosis(
+            group_id=case.name,
+            findings=[],
+            unseen=evidence.unseen,
+            status=Status.HEALTHY,
+            summary=f"{case.name} records which letters of {some(sorted(evidence.topics))} a redrive has "
+            "sent, and without it the next redrive would send them all again.",
+        )
+    findings = sorted(
+        _findings(case),
+        key=lambda finding: (
+            finding.severity is Severity.NOTE,
+            _only_delays(case, finding),
+            list(Cause).index(finding.cause),
+        ),
+    )
+    waiting = [partition for partition in case.partitions if case.waits(partition)]
+    status, summary = _verdict(case, findings, waiting)
+    return Diagnosis(
+        group_id=case.name,
+        findings=findings,
+        unseen=[*evidence.unseen, *(f"{text}: {some(names)}." for text, names in case.doubts.items())],
+        status=status,
+        summary=summary,
+        has_waiting_records=bool(waiting),
+    )
+
+
+def _findings(case: Case) -> list[Finding]:
     findings = [
         *member_rules.unknown_topics(case),
         *member_rules.unassigned(case),
         *error_rules.leaderless(case),
         *error_rules.expired(case),
         *fetch_rules.started_at_end(case),
+        *_commit_rules.beyond_end(case),
     ]
     explained = {
         (finding.topic, finding.partition) for finding in findings if finding.cause is Cause.STARTED_AT_END
@@ -26,52 +78,61 @@ def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diag
         explained.update(partition.key for partition in partitions)
     rebalancing = member_rules.unfinished_rebalance(case) or member_rules.repeated_rebalances(case)
     left = [partition for partition in case.partitions if partition.key not in explained]
-    findings += _of_partitions(case, left, members_change=rebalancing is not None)
-    findings += [rebalancing] if rebalancing else member_rules.no_members(case)
-    if not findings:
-        findings += member_rules.never_joined(case)
-    if case.is_rebalancing and not findings and any(map(case.is_stuck, left)):
-        case.doubts["Records wait, and a rebalance has just begun, so try again"] = [
-            partition.name for partition in left if case.is_stuck(partition)
-        ]
-    doubts = [f"{text}: {some(names)}." for text, names in case.doubts.items()]
-    if not (case.knows_commits or case.unchanged_ms) and any(
-        case.lasted(case.waiting_ms(partition)) for partition in left
-    ):
-        doubts.append(
-            f"Records wait, but {duration(case.watched_ms)} of watching is too short to tell whether "
-            "the group moves."
-        )
-    findings.sort(key=lambda finding: list(Cause).index(finding.cause))
-    return Diagnosis(group_id=evidence.group_id, findings=findings, unseen=[*evidence.unseen, *doubts])
+    stalls = list(_progress_rules.of_members(case, left, members_change=rebalancing is not None))
+    if rebalancing:
+        return [*findings, *stalls, rebalancing]
+    stalls += member_rules.no_members(case)
+    stopped = {finding.member for finding in stalls}
+    findings += stalls
+    findings += [finding for finding in lag_rules.falling_behind(case, left) if finding.member not in stopped]
+    return [*findings, *lag_rules.hot_partitions(case)] or list(member_rules.never_joined(case))
 
 
-def _of_partitions(
-    case: Case, partitions: Sequence[PartitionEvidence], *, members_change: bool
-) -> Iterator[Finding]:
-    # A member with a backlog may work through one partition for minutes before it turns to the next.
-    busy = {
-        case.owners[partition.key].member_id
-        for partition in partitions
-        if partition.key in case.owners
-        and case.is_moving(partition)
-        and case.stuck_ms(partition) >= 0
-        and case.waiting_ms(partition) - case.idle_ms(partition) >= case.min_duration_ms / 4
-    }
-    others = []
-    for partition in partitions:
-        owner = case.owners.get(partition.key)
-        finding = fetch_rules.rereading(case, partition, members_change=members_change)
-        if finding is None and owner is not None:
-            finding = fetch_rules.stuck_partition(case, partition, owner)
-            if finding and owner.member_id in busy and Cause.STALLED in (finding.cause, *finding.also_fits):
-                case.doubts[
-                    "The commit does not move, but the member is working off a backlog in other partitions"
-                ].append(partition.name)
-                finding = None
-        if finding is None:
-            others.append(partition)
-        else:
-            yield finding
-    if not members_change:
-        yield from lag_rules.falling_behind(case, others)
+def _only_delays(case: Case, finding: Finding) -> bool:
+    if finding.cause in (Cause.REFUSED, Cause.REBALANCING) and not case.evidence.leaderless:
+        return any(map(case.is_moving, case.partitions)) and not any(map(case.is_stuck, case.partitions))
+    return finding.cause in (Cause.FALLING_BEHIND, Cause.EXPIRED)
+
+
+def _verdict(
+    case: Case, findings: Sequence[Finding], waiting: Sequence[PartitionEvidence]
+) -> tuple[Status, str]:
+    if findings and findings[0].severity is Severity.PROBLEM:
+        status = Status.BEHIND if _only_delays(case, findings[0]) else Status.STUCK
+        return status, f"{case.name} is {status} ({findings[0].cause}): it {_position(case, waiting)}."
+    if case.evidence.group is None:
+        return Status.UNKNOWN, f"Nobody has joined {case.name} or committed for it."
+    position = f"{case.name} {_position(case, waiting)}"
+    if case.evidence.is_partial:
+        return Status.UNKNOWN, f"{position}, but some of its partitions could not be seen."
+    if all(_is_in_order(case, partition) for partition in waiting):
+        return Status.HEALTHY, f"{position}."
+    if not case.knows_commits:
+        what_tells = "watching for longer, with --watch SECONDS, may tell"
+    else:
+        what_tells = f"its next {'commits' if case.members else 'run'} will tell"
+    return Status.UNKNOWN, f"{position}, which cannot be judged yet: {what_tells}."
+
+
+def _is_in_order(case: Case, partition: PartitionEvidence) -> bool:
+    """Return whether commits are on time, and a growing lag would have been noticed."""
+    sees_trend = case.knows_commits or case.watched_ms >= case.trend_ms
+    return partition.key in case.on_time and (sees_trend or case.waiting_ms(partition) < case.settle_ms)
+
+
+def _position(case: Case, waiting: Sequence[PartitionEvidence]) -> str:
+    """Return which topics the group reads and how far it is, as the predicate of a sentence."""
+    members = plural(len(case.members), "member")
+    if not case.evidence.topics:
+        return f"has {members} and reads no topic"
+    empty = {partition.topic for partition in case.partitions}
+    empty -= {partition.topic for partition in case.partitions if partition.end}
+    names = [
+        f"{topic} (never written to)" if topic in empty else topic for topic in sorted(case.evidence.topics)
+    ]
+    text = f"reads {some(names)} with {members}"
+    if waiting:
+        lag = sum(partition.lag for partition in waiting)
+        return f"{text}, and has a lag of {lag:,}, or {duration(max(map(case.waiting_ms, waiting)))}"
+    ends = [f"{partition.name} at offset {partition.end}" for partition in case.partitions if partition.end]
+    return f"{text}, and has nothing left to read up to the end of {some(ends)}" if ends else text

@@ -14,6 +14,7 @@ from __future__ import annotations
 import logging
 from typing import Any, Final
 
+from barnabas.base._removals import Removal
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.retries import is_passing
 from barnabas.coordinator.classic.group import (
@@ -277,7 +278,7 @@ class ClassicRebalances:
         if is_waiting and not member.is_new:
             return NOTHING
         _log.info("group %r: removed member %r because its session expired", group.group_id, member.member_id)
-        self.remove(group, member, "its session expired")
+        self.remove(group, member, Removal.SESSION_EXPIRED)
         if group.state in (_STABLE, _COMPLETING):
             return self.prepare_or_complete(group, f"the session of {member.member_id!r} expired", now_ms)
         return self._complete_without(group, now_ms)

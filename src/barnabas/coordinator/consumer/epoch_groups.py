@@ -14,6 +14,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from typing import Any, Final, Generic, TypeVar
 
+from barnabas.base._removals import Removal
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.consumer.epoch_group import EpochGroup
 from barnabas.coordinator.consumer.member import EpochMember
@@ -65,7 +66,7 @@ class EpochGroups(ABC, Generic[Kind]):
         """Restart a member's session timeout; `timeout_ms` defaults to the group's configured one."""
         if timeout_ms is None:
             timeout_ms = self.session_timeout_ms(group_id)
-        self.fence_after(SESSION, group_id, member_id, timeout_ms, "its session expired")
+        self.fence_after(SESSION, group_id, member_id, timeout_ms, Removal.SESSION_EXPIRED)
 
     def start_rebalance_timeout(self, group_id: str, member: EpochMember) -> None:
         """Start the timer that removes a member unless it revokes in time."""

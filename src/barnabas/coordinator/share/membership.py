@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
+from barnabas.base._removals import Removal
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.simple import assign_simple
@@ -197,7 +198,7 @@ class ShareMembership:
 
     def _note(self, group_id: str, member_id: str, subscription: Subscription, kind: Kind) -> None:
         identity = member_id, subscription.client_id, subscription.client_host
-        reason = "its session expired" if kind == "removed" else ""
+        reason = Removal.SESSION_EXPIRED if kind == "removed" else ""
         change = MemberChange(self._context.clock.wall_ms(), kind, *identity, -1, reason, "")
         self._context.history.note(group_id, change, subscription.topics)
 
