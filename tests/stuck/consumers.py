@@ -45,11 +45,14 @@ def consume(name, group, topic, behaviour, stopped):
                     time.sleep(1)
                     consumer.seek(here)
                     continue
+            if record.value() == b"poison":
+                stopped.wait()
             if behaviour == "slow":
                 time.sleep(1)
             metadata = "x" * 5000 if behaviour == "oversize" else ""
+            offset = here.offset if behaviour == "short" else here.offset + 1
             with suppress(KafkaException):
-                done = TopicPartition(topic, here.partition, here.offset + 1, metadata)
+                done = TopicPartition(topic, here.partition, offset, metadata)
                 consumer.commit(offsets=[done], asynchronous=False)
             if behaviour == "pause" and record.offset() == BAD_OFFSET - 1:
                 consumer.pause([here])

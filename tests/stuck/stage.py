@@ -54,6 +54,13 @@ SITUATIONS = {
 }
 """Situation -> the consumer's behaviour, and the causes that must be found."""
 
+STATUSES = {
+    **dict.fromkeys(("late", "spare", "idle", "busy", "tailing", "marker"), "healthy"),
+    **dict.fromkeys(("slow", "purged", "throttled"), "behind"),
+    "abandoned": "unknown",
+}
+"""The others are stuck. After one short run, an abandoned group looks like a scheduled job."""
+
 
 def run(*arguments):
     result = CliRunner().invoke(root, arguments, catch_exceptions=False)
@@ -105,7 +112,7 @@ class Stage(ExitStack):
     def _feed(self):
         while not self._closed.wait(0.2):
             for topic, partition in self.fed:
-                self.producer.produce(topic, "x" * 200, partition=partition)
+                self.producer.produce(topic, "x" * 200, "key", partition=partition)
             self.producer.poll(0)
 
     def send(self, line):
@@ -192,6 +199,11 @@ def check(stage, names):
             print(name, finding["cause"], finding["also_fits"], finding["summary"], *finding["evidence"])
     found = {name: causes(result) - ALSO_TRUE.get(name, set()) for name, result in results.items()}
     assert found == {name: SITUATIONS[name][1] for name in names}, found
+    statuses = {name: result["status"] for name, result in results.items()}
+    expected = {name: STATUSES.get(name, "stuck") for name in names}
+    if stage.protocol in ("streams", "share"):
+        expected["blocked"] = "unknown"  # it blocks before its first commit
+    assert statuses == expected
     return {name: result["findings"][0] for name, result in results.items() if result["findings"]}
 
 

@@ -8,7 +8,7 @@ from barnabas.client.diagnosis.collect import Collector
 from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.testing import KafkaCluster
 from harness import kafka as apache_kafka
-from tests.stuck.stage import SETTINGS, SITUATIONS, Stage, check_all, run
+from tests.stuck.stage import SETTINGS, SITUATIONS, STATUSES, Stage, check_all, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
 
@@ -25,6 +25,7 @@ def check_by_protocol(stage):
         print(name, *diagnosis.lines(), sep="\n")
         possible = {cause for finding in diagnosis.findings for cause in (finding.cause, *finding.also_fits)}
         assert possible & expected if expected else not possible, name
+        assert diagnosis.status != "healthy" or STATUSES.get(name) == "healthy", name
         assert "Could not see" in " ".join(diagnosis.unseen)
 
 
@@ -43,5 +44,7 @@ def test_against_apache_kafka(tmp_path):
         time.sleep(60)
         check_by_protocol(stage)
         text = run("explain", "group", "blocked", "-b", kafka.bootstrap)
-    assert "blocked is stuck at blocked-0 offset 20" in text
+    assert text.startswith("Status: unknown.")
+    assert "blocked-0 offset 20 waits" in text
+    assert "--watch" in text
     assert "Could not see" in text

@@ -104,7 +104,9 @@ def _caught_up_ms(case: Case, owned: Sequence[PartitionEvidence]) -> float:
         return float("inf")
     # A sample may be much younger than the records of a backlog, whose next record then shows it.
     for partition in owned:
-        if case.waits(partition) and case.is_moving(partition) and case.lasted(case.waiting_ms(partition)):
+        idle_ms = case.idle_ms(partition)
+        has_backlog = case.waits(partition) and case.waiting_ms(partition) - idle_ms >= case.settle_ms
+        if has_backlog and idle_ms <= case.since(commits[0][0]):
             return float("inf")
     return case.since(commits[0][0])
 

@@ -43,6 +43,7 @@ class Case:
         doubts: what the rules could not decide -> the partitions that it applies to.
         on_time: the partitions whose records the rules found to wait no longer than usual.
         finished: those in which they found that nothing waits, although there is a lag.
+        throttled: those that a quota holds back.
         is_immediate: the caller has already waited for too long, so what is usual does not matter.
         grace_ms: the time that a client gets to react to a record or an error.
         settle_ms: the time that it gets after a change of members.
@@ -65,6 +66,7 @@ class Case:
         self.doubts: dict[str, list[str]] = defaultdict(list)
         self.on_time: set[TopicPartition] = set()
         self.finished: set[TopicPartition] = set()
+        self.throttled: set[TopicPartition] = set()
         self.is_immediate = min_duration_ms == 0
         self.grace_ms = min_duration_ms // 2
         self.settle_ms = min_duration_ms // 4

@@ -70,7 +70,10 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
             continue
         if last.error not in _FINAL_ERRORS and case.since(first_ms) < case.grace_ms:
             continue
-        result = "are throttled" if last.error == "THROTTLED" else f"get {last.error}"
+        result = f"get {last.error}"
+        if last.error == "THROTTLED":
+            result = "are throttled"
+            case.throttled.update(partition.key for partition in affected)
         topic = f" for {last.topic}" if last.topic else ""
         evidence = [
             f"That happened {plural(count, 'time')} in {duration(case.since(first_ms))}, last "

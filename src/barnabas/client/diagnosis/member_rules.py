@@ -68,6 +68,12 @@ def _continues(case: Case, cycles: Sequence[Change], count_min: int) -> bool:
     )
 
 
+def _resumes_later(partition: PartitionEvidence) -> bool:
+    """Return whether the newest connection began after the next record, as with offsets kept elsewhere."""
+    newest = max(partition.readers, key=lambda reader: reader.first_ms, default=None)
+    return newest is not None and newest.first_offset > partition.next_offset
+
+
 def _churn(case: Case) -> list[Change]:
     """Return the cycles of members that come and go. A rolling restart makes progress, or soon ends."""
     changes = case.evidence.changes
@@ -75,7 +81,9 @@ def _churn(case: Case) -> list[Change]:
     is_moving = any(map(case.is_moving, case.partitions))
     # Without a commit, a quiet partition may only have records from before the group began.
     counted = [
-        partition for partition in case.partitions if partition.committed is not None or not case.has_commits
+        partition
+        for partition in case.partitions
+        if partition.committed is not None or not (case.has_commits or _resumes_later(partition))
     ]
     stuck_ms = max(map(case.stuck_ms, counted), default=-1)
     if case.lasted(stuck_ms):

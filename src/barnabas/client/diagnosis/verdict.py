@@ -89,6 +89,8 @@ def _findings(case: Case) -> list[Finding]:
 
 
 def _only_delays(case: Case, finding: Finding) -> bool:
+    if finding.cause is Cause.REFUSED and (finding.topic, finding.partition) in case.throttled:
+        return True
     if finding.cause in (Cause.REFUSED, Cause.REBALANCING) and not case.evidence.leaderless:
         return any(map(case.is_moving, case.partitions)) and not any(map(case.is_stuck, case.partitions))
     return finding.cause in (Cause.FALLING_BEHIND, Cause.EXPIRED)
