@@ -182,7 +182,7 @@ def test_a_backlog_waits_its_turn_and_is_not_blamed_when_the_member_blocks():
 
 def test_a_backlog_that_is_older_than_the_samples_is_still_one():
     long_jobs = commits(265, 175, 85) | {"ends": trail((90, 40), (0, 50))}
-    assert verdict(with_partitions(commits(535, 445, 355), long_jobs)) == "healthy"
+    assert verdict(with_partitions(commits(535, 445, 355), long_jobs)) == "healthy hot_partition"
 
 
 def test_a_member_that_keeps_up_elsewhere_has_no_excuse_for_one_partition():
