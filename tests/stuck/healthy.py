@@ -53,7 +53,7 @@ def healthy_groups(bootstrap, directory):
             log = stage.enter_context((directory / f"{name}.log").open("w"))
             process = stage.enter_context(subprocess.Popen(command, stdout=log, stderr=log, cwd=directory))
             stage.callback(process.kill)
-        stage.send("start backlog-1 backlog backlog slow")
+        stage.send("start backlog-1 backlog backlog backlog")
         for number in (1, 2):
             stage.send(f"start standbys-{number} standbys standbys standby")
         _Threads(stage).start()

@@ -67,6 +67,7 @@ public record Consumers(String bootstrap, String protocol, String name, String g
         config.putAll(Map.of("group.id", group, "group.protocol", protocol, "enable.auto.commit", isAutomatic));
         if (!is("latest")) config.put("auto.offset.reset", "earliest");
         if (is("committed")) config.put("isolation.level", "read_committed");
+        if (is("backlog")) config.put("max.poll.records", 100); // 500 would exceed max.poll.interval.ms
         if (is("overrun")) config.put("max.poll.interval.ms", 6000);
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic));
@@ -83,7 +84,7 @@ public record Consumers(String bootstrap, String protocol, String name, String g
                             break;
                         }
                     }
-                    if (is("slow")) Thread.sleep(1000);
+                    if (is("slow") || is("backlog")) Thread.sleep(1000);
                     String metadata = is("oversize") ? "x".repeat(5000) : "";
                     try {
                         consumer.commitSync(Map.of(partition, new OffsetAndMetadata(record.offset() + 1, metadata)));
