@@ -106,6 +106,13 @@ CASES = {
     ),
     "waits in a retry topic": (retry(85), "healthy"),
     "waits there for the first time": (retry(85) | {"commits": trail((300, 20))}, "unknown stalled"),
+    "begins on a second burst there": (
+        {
+            "ends": trail((194, 19), (89, 20), (85, 21), (73, 50)),
+            "commits": trail((105, 16), (104, 19), (2, 20)),
+        },
+        "healthy",
+    ),
     "waits there for too long": (retry(150), "stuck rereading!"),
     "is slow, and its fetch connection has closed": (
         commits(200, 130, 60) | {"readers": [replace(READ_ALL, is_open=False, last_ms=ago(200))]},

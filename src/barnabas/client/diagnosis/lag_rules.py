@@ -107,8 +107,10 @@ def falling_behind(case: Case, partitions: Sequence[PartitionEvidence]) -> Itera
 
 def _has_steady_delay(case: Case, partition: PartitionEvidence) -> bool:
     """Return whether records wait no longer than they did, as in a retry topic whose traffic grows."""
-    commits = [commit for commit in partition.commits if _pace.saw_arrival(partition, commit[1] - 1)]
+    commits = [commit for commit in partition.commits if commit[0] >= partition.ends[0][0]]
     if not case.knows_commits or not commits or commits[-1][0] - commits[0][0] < case.grace_ms:
+        return False
+    if not _pace.saw_arrival(partition, commits[-1][1] - 1):
         return False
     first_ms, last_ms = (_pace.delay_ms(case, partition, commit) for commit in (commits[0], commits[-1]))
     return last_ms - first_ms < min(case.settle_ms, first_ms)
