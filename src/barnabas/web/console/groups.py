@@ -13,6 +13,7 @@ from barnabas.client.diagnosis.evidence import Evidence
 from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
+from barnabas.web.console.diagnoses import rank
 from barnabas.web.console.history import Points
 from barnabas.web.console.offsets import offsets_at, seek
 from barnabas.web.console.visit import InputError, Row, Visit, integer, url
@@ -60,6 +61,15 @@ def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
     return visit.console.lags.add((visit.login, name), lag)
 
 
+def _add_statuses(visit: Visit, rows: Sequence[Row]) -> None:
+    diagnoses = visit.console.diagnoses
+    names = [row["group_id"] for row in sorted(rows, key=lambda row: row["state"] == groups.EMPTY)]
+    diagnoses.refresh(visit.login, Collector(visit.cluster), names)
+    for row in rows:
+        row["status"] = diagnoses.status(visit.login, row["group_id"])
+        row["rank"] = rank(row["status"])
+
+
 def group_list(visit: Visit) -> Row:
     listed = groups.list_groups(visit.cluster)
     rows: list[Row] = [
@@ -69,13 +79,14 @@ def group_list(visit: Visit) -> Row:
     by_lag = visit.text("groups_sort").endswith("lag")
     if by_lag and not is_sortable:
         raise InputError(f"Filter the list to {SORTED_GROUPS_MAX} groups or fewer to sort it by lag.")
-    for row in rows if by_lag else visit.table("groups", rows, "group_id").rows:
+    _add_statuses(visit, rows)
+    for row in rows if by_lag else visit.table("groups", rows, "rank").rows:
         with suppress(BrokerError):  # Describe on the cluster lists groups that the user may not describe
             row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"]))
             _record_lag(visit, row["group_id"], row["lag"])
     visibility = Visibility(visit.cluster)
     gaps = visibility.groups() + (visibility.topics(with_names=False) if rows else [])
-    return {"groups": visit.table("groups", rows, "group_id"), "gaps": gaps}
+    return {"groups": visit.table("groups", rows, "rank"), "gaps": gaps}
 
 
 def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:
