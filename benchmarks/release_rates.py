@@ -1,9 +1,11 @@
 """Fetch, commit and produce rates over sockets, with this checkout and with an installed release.
 
-    python -m benchmarks.release_rates OTHER_VENV/bin/barnabas [--rounds 25]
+    python -m benchmarks.release_rates OTHER_VENV/bin/barnabas [--rounds 25] [--scrape 15 --groups 1000]
 
 The two brokers take short turns, so that a change in the machine's speed hits both. Each ratio is the median
 of the rounds. The rate per second of the broker's CPU time leaves out the cost of this client.
+With --scrape, a turn lasts one scrape interval and begins with a scrape, and a ratio is the geometric
+mean, because a median would hide work that only some scrapes cause.
 Linux only.
 """
 
@@ -12,6 +14,7 @@ import socket
 import statistics
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -20,6 +23,7 @@ from benchmarks.micro.hot_path import Commit
 from benchmarks.tables import table
 from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
 from harness.broker import BarnabasBroker
+from harness.console import Visitor, reserved_port
 from harness.flood import cpu_s
 from harness.waiting import wait_until
 from harness.wire import LENGTH_BYTES, Wire, frame_of
@@ -40,10 +44,14 @@ TURN_S = 0.4
 class Side(ExitStack):
     """One broker with its topic and connections."""
 
-    def __init__(self, program: list[str] | None) -> None:
+    def __init__(self, program: list[str] | None, scrape_s: float = 0, groups: int = 0) -> None:
         super().__init__()
         folder = Path(self.enter_context(tempfile.TemporaryDirectory()))
-        self._broker = self.enter_context(BarnabasBroker(folder, program=program))
+        self._scrape_s = scrape_s
+        self._metrics = f"127.0.0.1:{self.enter_context(reserved_port())}"
+        self._scraper = self.enter_context(ThreadPoolExecutor(1))
+        settings = {"metrics.listener": self._metrics} if scrape_s else {}
+        self._broker = self.enter_context(BarnabasBroker(folder, overrides=settings, program=program))
         self._wire = wire = self.enter_context(Wire(self._broker.port, 60))
         wire.make_topic("orders", 12)
         self._topic_id = wire.ask(m.MetadataRequest(topics=None), 12).topics[0].topic_id
@@ -52,9 +60,18 @@ class Side(ExitStack):
         wire.ask(m.FindCoordinatorRequest(key="billing"), 3)
         commit = Commit(1).request(self._topic_id)
         wait_until(lambda: not wire.ask(commit, 8).topics[0].partitions[0].error_code, "the coordinator")
+        for number in range(groups):
+            commit.group_id = f"group-{number}"
+            checked(wire.ask(commit, 8))
+        if scrape_s:
+            self._scrape()  # waits for the web process to start
         address = "127.0.0.1", self._broker.port
         sockets = [self.enter_context(socket.create_connection(address)) for _ in range(CONNECTIONS)]
         self._readers = {connection: self.enter_context(connection.makefile("rb")) for connection in sockets}
+
+    def _scrape(self) -> None:
+        status, body = Visitor(self._metrics)("/metrics")
+        assert status == 200, body
 
     def turn(self, shape: Fetch | Commit | Produce) -> tuple[float, float]:
         """Return the requests per second, and per second of the broker's CPU time."""
@@ -62,33 +79,41 @@ class Side(ExitStack):
         checked(self._wire.ask(request, VERSIONS[request.api_key]))
         frame = frame_of(request, VERSIONS[request.api_key])
         count, cpu_before_s, began_s = 0, cpu_s(self._broker.pid), time.monotonic()
+        scrape = self._scraper.submit(self._scrape) if self._scrape_s else None
         for connection in self._readers:
             connection.sendall(frame)
         goes_on = True
         while goes_on:
-            goes_on = time.monotonic() - began_s < TURN_S
+            goes_on = time.monotonic() - began_s < (self._scrape_s or TURN_S)
             for connection, reader in self._readers.items():
                 reader.read(int.from_bytes(reader.read(LENGTH_BYTES)))
                 if goes_on:
                     connection.sendall(frame)
             count += CONNECTIONS
-        return count / (time.monotonic() - began_s), count / (cpu_s(self._broker.pid) - cpu_before_s)
+        rates = count / (time.monotonic() - began_s), count / (cpu_s(self._broker.pid) - cpu_before_s)
+        if scrape:
+            scrape.result()
+        return rates
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", type=Path, help="the `barnabas` of the release")
     parser.add_argument("--rounds", type=int, default=25)
+    parser.add_argument("--scrape", type=float, default=0, metavar="SECONDS", help="the scrape interval")
+    parser.add_argument("--groups", type=int, default=0, help="further groups, each with a committed offset")
     given = parser.parse_args()
+    load = given.scrape, given.groups
+    average = statistics.geometric_mean if given.scrape else statistics.median
     lines = [("Request", "Rate", "Per CPU second")]
-    with Side([str(given.program.absolute())]) as old, Side(None) as new:
+    with Side([str(given.program.absolute())], *load) as old, Side(None, *load) as new:
         for name, shape in CASES.items():
             rounds = []
             for number in range(given.rounds):
                 rates = {side: side.turn(shape) for side in ((old, new) if number % 2 else (new, old))}
                 rounds.append([now / before for now, before in zip(rates[new], rates[old], strict=True)])
             lines.append(
-                (name, *(f"{statistics.median(ratios):.3f}" for ratios in zip(*rounds, strict=True)))
+                (name, *(f"{average(ratios):.3f}" for ratios in zip(*rounds, strict=True)))
             )
     print(table(lines))
 
