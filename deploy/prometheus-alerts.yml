@@ -72,19 +72,34 @@ groups:
         annotations:
           summary: A transaction has blocked read_committed consumers for 20 minutes. Run `barnabas transactions list`.
 
+      # The consumer alerts drop `cause` and `instance`, so that another cause or coordinator does not restart `for`.
       - alert: BarnabasConsumerStalled
-        # A transaction marker counts as lag in offsets, but not in seconds.
-        expr: >-
-          kafka_consumergroup_lag > 0 and changes(kafka_consumergroup_current_offset[5m]) == 0
-          unless barnabas_group_lag_seconds == 0
-        for: 15m
+        expr: max without (status, cause, instance) (barnabas_group_status{status="stuck"})
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Group {{ $labels.consumergroup }} has lag on {{ $labels.topic }} and makes no progress.
+          summary: Group {{ $labels.consumergroup }} is stuck. Run `barnabas explain group`.
 
       - alert: BarnabasConsumerBehind
-        expr: max without (partition) (barnabas_group_lag_seconds) > 300
+        # A group that alternates between behind and stuck counts too.
+        expr: >-
+          max without (status, cause, instance) (barnabas_group_status{status=~"behind|stuck"})
+          and max without (status, cause, instance) (max_over_time(barnabas_group_status{status="behind"}[5m]))
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Group {{ $labels.consumergroup }} is over 5 minutes behind on {{ $labels.topic }}. Run `barnabas explain group`.
+          summary: Group {{ $labels.consumergroup }} is falling behind. Run `barnabas explain group`.
+
+      - alert: BarnabasConsumerUnknown
+        expr: max without (status, cause, instance) (barnabas_group_status{status="unknown", cause="records_waiting"})
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: Records wait for group {{ $labels.consumergroup }}, and nothing shows that it processes them. Run `barnabas explain group`.
+
+      - alert: BarnabasGroupsNotChecked
+        expr: barnabas_group_status_age_seconds > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The status of groups is out of date, so the consumer alerts cannot fire. Read the broker's log.

@@ -167,6 +167,12 @@ def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
     assert data.read_bytes() == bytes(100_000)
 
 
+def status(name, cause="none", instance="a"):
+    return f'barnabas_group_status consumergroup="g",status="{name}",cause="{cause}",instance="{instance}"'
+
+
+STUCK, BEHIND = status("stuck", "stalled"), status("behind", "falling_behind")
+WAITING = status("unknown", "records_waiting")
 HEALTHY = {
     "up": "1x30",
     "process_start_time_seconds": "1x15 2x14",
@@ -179,9 +185,7 @@ HEALTHY = {
     "barnabas_repairs_total": "1x30",
     "kafka_log_logcleanermanager_uncleanable_partitions_count": "0x30",
     "barnabas_transaction_oldest_open_seconds": "30x30",
-    "kafka_consumergroup_lag": "5x30",
-    "kafka_consumergroup_current_offset": "0+1x30",
-    "barnabas_group_lag_seconds": "5x26 900x3",
+    "barnabas_group_status_age_seconds": "5x26 900x3",
 }
 FAULTS = {
     "BarnabasDown": {"up": "0x30"},
@@ -195,16 +199,32 @@ FAULTS = {
     "BarnabasRepairedLog": {"barnabas_repairs_total": "0x15 1x14"},
     "BarnabasCompactionFailed": {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x30"},
     "BarnabasTransactionOpen": {"barnabas_transaction_oldest_open_seconds": "0+60x30"},
-    "BarnabasConsumerStalled": {"kafka_consumergroup_current_offset": "7x30"},
-    "BarnabasConsumerBehind": {"barnabas_group_lag_seconds": "0+30x30"},
+    "BarnabasConsumerStalled": {STUCK: "1x30"},
+    "BarnabasConsumerBehind": {BEHIND: "1x30"},
+    "BarnabasConsumerUnknown": {WAITING: "1x30"},
+    "BarnabasGroupsNotChecked": {"barnabas_group_status_age_seconds": "0+60x30"},
 }
+GROUP_CASES = [
+    ([], {status("healthy"): "1x30", "barnabas_group_lag_seconds": "9000x30"}),
+    ([], {status("unknown"): "1x30"}),
+    ([], {WAITING: "_ 1x29"}),
+    ([], {STUCK: "_x26 1x4"}),
+    ([], {BEHIND: "_x21 1x9"}),
+    ([], {STUCK: "1x29 stale"}),
+    ([], {BEHIND: "1x29 stale"}),
+    (["BarnabasConsumerStalled"], {STUCK: "1x27 stale", status("stuck", "rereading", "b"): "_x28 1x2"}),
+    (["BarnabasConsumerBehind"], {STUCK: "1 stale " * 15 + "1", BEHIND: "stale 1 " * 15 + "stale"}),
+]
 
 
 @pytest.mark.interop
 @pytest.mark.timeout(600)
 def test_each_alert_fires_for_its_fault_alone(tmp_path):
     def case(alerts, series):
-        inputs = [{"series": f'{name}{{job="barnabas"}}', "values": text} for name, text in series.items()]
+        inputs = []
+        for key, values in series.items():
+            name, _, labels = key.partition(" ")
+            inputs.append({"series": f'{name}{{job="barnabas",{labels}}}', "values": values})
         expected = [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts]
         query = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "30m"}
         return {
@@ -217,9 +237,7 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
     documented = set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
     assert HEALTHY.keys() - documented <= {"up", "process_start_time_seconds"}
     cases = [case([], HEALTHY), *(case([name], HEALTHY | fault) for name, fault in FAULTS.items())]
-    stalled = HEALTHY | FAULTS["BarnabasConsumerStalled"]
-    cases.append(case([], stalled | {"barnabas_group_lag_seconds": "0x30"}))  # only a marker is left
-    cases.append(case(["BarnabasConsumerStalled"], stalled | {"barnabas_group_lag_seconds": "_x30"}))
+    cases += [case(alerts, HEALTHY | series) for alerts, series in GROUP_CASES]
     (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))
     config = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/single-node.md").read_text())[1]
     (tmp_path / "config.yml").write_text(config.replace("/etc/prometheus/barnabas-alerts.yml", str(RULES)))
