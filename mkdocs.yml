@@ -58,8 +58,6 @@ nav:
       - Monitor and troubleshoot:
           - docs/guides/monitoring.md
           - docs/guides/troubleshooting.md
-          - docs/guides/stuck-groups.md
-          - docs/guides/debugging-fetches.md
       - Back up and recover:
           - docs/guides/backup.md
           - docs/guides/repair.md
@@ -88,7 +86,9 @@ nav:
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
       - docs/reference/corruption.md
+      - docs/reference/errors.md
       - docs/reference/group-diagnosis.md
+      - docs/reference/explain-fetch.md
   - Performance:
       - docs/performance.md
       - docs/benchmarks.md

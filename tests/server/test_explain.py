@@ -287,7 +287,7 @@ def test_errors_print_a_clear_message_without_a_traceback(
 
 def documented() -> list[tuple[list[str], str]]:
     """Return the commands of the guide and of the transcripts file, with their expected output."""
-    page = (ROOT / "docs/guides/debugging-fetches.md").read_text()
+    page = (ROOT / "docs/guides/troubleshooting.md").read_text()
     page += Path(__file__).with_name("explain_transcripts.txt").read_text()
     blocks = re.findall(r"```text\n\$ barnabas explain fetch (.*)\n((?:.*\n)*?)```", page)
     return [(line.split(), printed) for line, printed in blocks]
