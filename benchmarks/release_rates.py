@@ -112,9 +112,7 @@ def main() -> None:
             for number in range(given.rounds):
                 rates = {side: side.turn(shape) for side in ((old, new) if number % 2 else (new, old))}
                 rounds.append([now / before for now, before in zip(rates[new], rates[old], strict=True)])
-            lines.append(
-                (name, *(f"{average(ratios):.3f}" for ratios in zip(*rounds, strict=True)))
-            )
+            lines.append((name, *(f"{average(ratios):.3f}" for ratios in zip(*rounds, strict=True))))
     print(table(lines))
 
 

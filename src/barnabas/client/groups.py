@@ -307,8 +307,13 @@ def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) 
     request = messages.ShareGroupDescribeRequest if is_share else messages.ConsumerGroupDescribeRequest
     found = cluster.request_broker(broker, key, request(group_ids=[group_id])).groups[0]
     _check(found.error_code, group_id, found.error_message)
+    return _assigned_info(found, kind, broker)
+
+
+def _assigned_info(found: Any, kind: str, broker: int) -> GroupInfo:
+    is_share = kind == "share"
     return GroupInfo(
-        group_id=group_id,
+        group_id=found.group_id,
         kind=kind,
         state=found.group_state,
         protocol_type=kind,
@@ -335,6 +340,10 @@ def _describe_streams(cluster: Cluster, group_id: str, broker: int) -> GroupInfo
     request = messages.StreamsGroupDescribeRequest(group_ids=[group_id])
     found = cluster.request_broker(broker, STREAMS_GROUP_DESCRIBE, request).groups[0]
     _check(found.error_code, group_id, found.error_message)
+    return _streams_info(found, broker, {topic.name: len(topic.partitions) for topic in cluster.topics()})
+
+
+def _streams_info(found: Any, broker: int, sizes: Mapping[str, int]) -> GroupInfo:
     parts = (found.topology and found.topology.subtopologies) or ()
     inputs = {
         part.subtopology_id: [*part.source_topics, *(one.name for one in part.repartition_source_topics)]
@@ -342,7 +351,6 @@ def _describe_streams(cluster: Cluster, group_id: str, broker: int) -> GroupInfo
     }
     input_topics = {name for names in inputs.values() for name in names}
     changelogs = {one.name for part in parts for one in part.state_changelog_topics}
-    sizes = {topic.name: len(topic.partitions) for topic in cluster.topics()}
 
     def partitions(tasks: Iterable[Any]) -> tuple[TopicPartition, ...]:
         every = (
@@ -354,7 +362,7 @@ def _describe_streams(cluster: Cluster, group_id: str, broker: int) -> GroupInfo
         return tuple(f"{one.subtopology_id}_{number}" for one in tasks for number in one.partitions)
 
     return GroupInfo(
-        group_id=group_id,
+        group_id=found.group_id,
         kind="streams",
         state=found.group_state,
         protocol_type="streams",
@@ -388,8 +396,12 @@ def _describe_classic(cluster: Cluster, broker: int, group_id: str) -> GroupInfo
     _check(found.error_code, group_id, found.error_message)
     if found.group_state == DEAD:
         _check(ErrorCode.GROUP_ID_NOT_FOUND, group_id)
+    return _classic_info(found, broker)
+
+
+def _classic_info(found: Any, broker: int) -> GroupInfo:
     return GroupInfo(
-        group_id=group_id,
+        group_id=found.group_id,
         kind="classic",
         state=found.group_state,
         protocol_type=found.protocol_type,

@@ -46,6 +46,11 @@ COMMANDS: Final[Mapping[str, str]] = {
     "health": "health",
     "sought_groups": "group_history",
     "statistics": "statistics",
+    "survey_clients": "survey",
+    "survey_groups": "survey",
+    "survey_names": "survey",
+    "survey_partitions": "survey",
+    "survey_records": "survey",
 }
 """Command -> NAME. The module `local_NAME` in this package has a function named after the command."""
 

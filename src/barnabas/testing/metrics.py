@@ -22,7 +22,7 @@ from barnabas.web.scrape import Scraper
 
 def read(admin_socket: str, pid: int) -> list[Sample]:
     """Return a broker's samples, except the quantiles of summaries that have no observations."""
-    families = Scraper(admin_socket, pid).collect()
+    families = Scraper(admin_socket, pid, status_wait_s=30).collect()
     return [one for family in families for one in family.samples if not math.isnan(one.value)]
 
 

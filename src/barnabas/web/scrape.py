@@ -15,6 +15,7 @@ from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector
 
 from barnabas.net.local_client import ask
+from barnabas.web._group_statuses import GroupStatuses
 from barnabas.web.metrics.broker import families
 from barnabas.web.recent import RecentTimes, flushes_as_requests
 
@@ -23,9 +24,15 @@ RESPONSE_TIMEOUT_S = 5.0
 
 
 class Scraper:
-    """Scrapes one broker. Thread-safe: scrapes run one at a time."""
+    """Scrapes one broker. Thread-safe: scrapes run one at a time.
 
-    def __init__(self, broker_socket: str, broker_pid: int) -> None:
+    Args:
+        status_wait_s: how long a scrape may wait for a new check of the groups.
+    """
+
+    def __init__(self, broker_socket: str, broker_pid: int, status_wait_s: float = 2.0) -> None:
+        self._status_wait_s = status_wait_s
+        self._statuses: GroupStatuses | None = None
         self._broker_socket = broker_socket
         self._lock = threading.RLock()
         self._recent = RecentTimes()
@@ -42,12 +49,19 @@ class Scraper:
         with self._lock:
             registry = CollectorRegistry(auto_describe=False)
             registry.register(_FixedCollector(self.collect()))
-            return content_type, encoder(registry)
+            body = encoder(registry)
+            if self._statuses:
+                self._statuses.start_check()  # only now, so that a long one does not slow this scrape
+            return content_type, body
 
     def collect(self) -> list[Metric]:
         """Return all metrics. Raises NoBrokerError or CommandError."""
         with self._lock:
             statistics = ask(self._broker_socket, "statistics", timeout_s=RESPONSE_TIMEOUT_S)
+            if groups := statistics["groups"]:
+                self._statuses = self._statuses or GroupStatuses(self._broker_socket)
+                names = [row[0] for row in groups["rows"]]
+                groups["statuses"] = self._statuses.statistics(names, self._status_wait_s)
             times, recent = self._recent.update(statistics["now_us"], statistics["requests"])
             flushes = self._recent_flushes.update(
                 statistics["now_us"], flushes_as_requests(statistics["flushes"]["times"])

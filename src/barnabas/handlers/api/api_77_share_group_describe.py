@@ -9,10 +9,12 @@ Behaviour
 from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.coordinator.share.group import ShareGroup
 from barnabas.coordinator.share.records import named_entries
 from barnabas.handlers.api.gathered_groups import GROUP_OPERATIONS
 from barnabas.handlers.api.share_requests import find_group, share_groups
 from barnabas.handlers.request import RequestContext
+from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
 from barnabas.timing.steps import Steps
 
@@ -28,32 +30,9 @@ def handle(context: RequestContext, request: messages.ShareGroupDescribeRequest)
         )
         if isinstance(group, ApiError):
             return _failed(group_id, group)
-        described = _Group(
-            group_id=group_id,
-            group_state=group.state_name,
-            group_epoch=group.epoch,
-            assignment_epoch=group.assignment_epoch,
-            assignor_name="simple",
-        )
+        described = yield from describe_share_group(group, context.services.image)
         if request.include_authorized_operations:
             described.authorized_operations = GROUP_OPERATIONS
-        for member_id, member in list(group.members.items()):
-            rack_id, client_id, host, topics = member.subscription
-            assigned = named_entries(
-                member.assigned, messages.ShareGroupDescribeResponseTopicPartitions, context.services.image
-            )
-            described.members.append(
-                messages.ShareGroupDescribeResponseMember(
-                    member_id=member_id,
-                    rack_id=rack_id,
-                    member_epoch=member.epoch,
-                    client_id=client_id,
-                    client_host=host,
-                    subscribed_topic_names=sorted(topics),
-                    assignment=messages.ShareGroupDescribeResponseAssignment(topic_partitions=assigned),
-                )
-            )
-            yield None
         return described
 
     def respond() -> Steps[None]:
@@ -64,6 +43,32 @@ def handle(context: RequestContext, request: messages.ShareGroupDescribeRequest)
         yield from context.respond_large(response, entries)
 
     context.run(request, respond())
+
+
+def describe_share_group(group: ShareGroup, image: MetadataImage) -> Steps[_Group]:
+    described = _Group(
+        group_id=group.group_id,
+        group_state=group.state_name,
+        group_epoch=group.epoch,
+        assignment_epoch=group.assignment_epoch,
+        assignor_name="simple",
+    )
+    for member_id, member in list(group.members.items()):
+        rack_id, client_id, host, topics = member.subscription
+        assigned = named_entries(member.assigned, messages.ShareGroupDescribeResponseTopicPartitions, image)
+        described.members.append(
+            messages.ShareGroupDescribeResponseMember(
+                member_id=member_id,
+                rack_id=rack_id,
+                member_epoch=member.epoch,
+                client_id=client_id,
+                client_host=host,
+                subscribed_topic_names=sorted(topics),
+                assignment=messages.ShareGroupDescribeResponseAssignment(topic_partitions=assigned),
+            )
+        )
+        yield None
+    return described
 
 
 def error_response(

@@ -17,6 +17,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.share.persister import Done
 from barnabas.handlers.api.share_requests import check_key_size, find_group, share_groups
 from barnabas.handlers.request import RequestContext
+from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 from barnabas.protocol.api_keys import ApiKey
 from barnabas.storage.offset_lookup import LATEST_TIMESTAMP
@@ -57,13 +58,13 @@ def _group(context: RequestContext, group_id: str, topics: Sequence[Any] | None)
             return _failed(group_id, group)
     described = _Group(group_id=group_id)
     for name, numbers in wanted:
-        described.topics.append((yield from _topic(context, group_id, name, numbers)))
+        described.topics.append((yield from describe_topic(context.services, group_id, name, numbers)))
         yield None
     return described
 
 
-def _topic(context: RequestContext, group_id: str, name: str, numbers: Sequence[int]) -> Steps[_Topic]:
-    topic = context.services.image.topics.get(name)
+def describe_topic(services: Services, group_id: str, name: str, numbers: Sequence[int]) -> Steps[_Topic]:
+    topic = services.image.topics.get(name)
     if topic is None:
         return _Topic(
             topic_name=name, partitions=[_Partition(partition_index=n, start_offset=-1) for n in numbers]
@@ -84,9 +85,9 @@ def _topic(context: RequestContext, group_id: str, name: str, numbers: Sequence[
                     entry.lag = end_offset - entry.start_offset - state.delivery_complete_count
                 done(entry)
 
-            _high_watermark(context, name, number, ended)
+            _high_watermark(services, name, number, ended)
 
-        context.services.shares.persister.call(
+        services.shares.persister.call(
             ApiKey.READ_SHARE_GROUP_STATE_SUMMARY, (group_id, topic.topic_id, number), summarized
         )
 
@@ -94,8 +95,7 @@ def _topic(context: RequestContext, group_id: str, name: str, numbers: Sequence[
     return _Topic(topic_name=name, topic_id=topic.topic_id, partitions=list(entries.values()))
 
 
-def _high_watermark(context: RequestContext, name: str, number: int, done: Done) -> None:
-    services = context.services
+def _high_watermark(services: Services, name: str, number: int, done: Done) -> None:
     partition = services.image.partition(name, number)
     if partition is None or partition.leader < 0:
         done(-1)

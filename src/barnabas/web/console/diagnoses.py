@@ -89,7 +89,9 @@ class Diagnoses:
             group_id, last.watched if time.monotonic() - last.at_s < _WATCH_GAP_S else None
         )
         diagnosis = diagnose(evidence)
-        check = _Check(time.monotonic(), diagnosis.status, diagnosis.has_waiting_records, bool(diagnosis.unseen))
+        check = _Check(
+            time.monotonic(), diagnosis.status, diagnosis.has_waiting_records, bool(diagnosis.unseen)
+        )
         if evidence.group and (evidence.is_share or evidence.unseen):
             partitions = {
                 key: replace(partition, record=None, other_record=None, readers=[])

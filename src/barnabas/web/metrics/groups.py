@@ -41,6 +41,14 @@ GROUP_ROWS: Final = (
     MetricInfo(
         "barnabas_group_lag_seconds", "gauge", "Age of the first batch that a group has not committed."
     ),
+    MetricInfo(
+        "barnabas_group_status",
+        "gauge",
+        "1 for each group, by status (stuck, behind, unknown or healthy) and cause.",
+    ),
+    MetricInfo(
+        "barnabas_group_status_age_seconds", "gauge", "Time since the last complete check of groups began."
+    ),
     MetricInfo("barnabas_group_loads", "counter", "Partitions of __consumer_offsets that were loaded."),
     MetricInfo("barnabas_group_load_seconds", "counter", "Time spent loading __consumer_offsets."),
     MetricInfo("barnabas_group_appends", "counter", "Batches appended to __consumer_offsets."),
@@ -67,6 +75,10 @@ def group_families(groups: Mapping[str, Any] | None) -> Iterator[Metric]:
     yield from _counts(groups)
     yield from _coordinator_families(groups)
     yield from _lags(groups)
+    if statuses := groups.get("statuses"):
+        samples = dict.fromkeys(statuses["rows"], 1)
+        yield _METRICS.labelled("barnabas_group_status", samples, "consumergroup", "status", "cause")
+        yield _METRICS.single("barnabas_group_status_age_seconds", statuses["age_s"])
 
 
 def lag_time_families(rows: Iterable[Sequence[Any]]) -> Iterator[Metric]:
