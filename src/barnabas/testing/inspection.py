@@ -12,7 +12,7 @@ from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
 from barnabas.client.diagnosis.collect import Collector
-from barnabas.client.diagnosis.findings import Finding
+from barnabas.client.diagnosis.findings import Diagnosis, Status
 from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.net.local_client import NoBrokerError, socket_path
@@ -24,6 +24,8 @@ _PARTITIONS_MAX: Final = 8
 """Partitions shown per topic, so that one topic does not fill its section."""
 
 Offsets = Mapping[tuple[str, int], int]
+_Verdicts = dict[tuple[str | None, str | None, int | None], Diagnosis]
+"""By client id, topic and partition: the diagnosis of the group that reads it."""
 
 
 def missing_topic(name: str, client: Cluster) -> str | None:
@@ -112,17 +114,25 @@ def why_stuck(
 
 
 def _finding_lines(
-    nodes: Sequence[Node], connect: Callable[[], Cluster], used: Mapping[str, bool], findings: list[Finding]
+    nodes: Sequence[Node], connect: Callable[[], Cluster], used: Mapping[str, bool], verdicts: _Verdicts
 ) -> Iterator[str]:
-    """Yield the diagnoses of the groups that the test used, and add their findings to `findings`."""
+    """Yield the diagnoses of the groups that the test used, and add them to `verdicts`."""
+    diagnoses = []
     with connect() as client:
         collector = _collector(client, nodes)
         existing = {group.group_id for group in groups.list_groups(client)}
         names = {name for name in existing if f"group {name}" in used}
         for name in _ranked("group", names | (set(collector.sought_groups()) - existing), used)[:_LINES_MAX]:
-            diagnosis = diagnose(collector.collect(name), 0)
-            findings += diagnosis.findings
-            yield from diagnosis.lines()
+            evidence = collector.collect(name)
+            diagnosis = diagnose(evidence, 0)
+            for key, partition in evidence.partitions.items():
+                for reader in partition.readers:
+                    verdicts.setdefault((reader.client_id, *key), diagnosis)
+            for finding in diagnosis.findings:
+                verdicts[finding.client_id, finding.topic, finding.partition] = diagnosis
+            diagnoses.append(diagnosis)
+    for diagnosis in sorted(diagnoses, key=lambda diagnosis: list(Status).index(diagnosis.status)):
+        yield from diagnosis.lines()
 
 
 def _ranked(kind: str, names: Iterable[str], used: Mapping[str, bool]) -> list[str]:
@@ -174,20 +184,20 @@ def _fetch_lines(
     node: Node,
     fetches: Sequence[Mapping[str, Any]],
     used: Mapping[str, bool],
-    findings: Sequence[Finding] = (),
+    verdicts: _Verdicts,
 ) -> Iterator[str]:
-    """Yield each connection's position. One that no finding explains may have no group at all."""
-    explained = {(finding.client_id, finding.topic, finding.partition) for finding in findings}
+    """Yield each connection's position. For a group's member, only the diagnosis explains it."""
     by_topic: dict[str, list[Mapping[str, Any]]] = {}
     for fetch in reversed(fetches):
         by_topic.setdefault(fetch["query"]["topic"], []).append(fetch)
     for topic in _ranked("topic", by_topic, used):
         for fetch in by_topic[topic][:_PARTITIONS_MAX]:
             query = fetch["query"] | {"offset": fetch["position"]}
+            diagnosis = verdicts.get((fetch["client_id"], topic, query["partition"]))
             if fetch["is_deleted"]:
                 why = "the topic has been deleted since"
-            elif not fetch["problem"] and (fetch["client_id"], topic, query["partition"]) in explained:
-                why = "see Stuck groups"
+            elif diagnosis and not fetch["problem"]:
+                why = "see Stuck groups" if diagnosis.findings else diagnosis.summary.removesuffix(".")
             elif node.is_running:
                 why = _explain_position(fetch, node._admin_command("explain", fetch=query))
             else:
@@ -207,7 +217,10 @@ def _received(fetch: Mapping[str, Any]) -> str:
 
 
 def _explain_position(fetch: Mapping[str, Any], explained: Mapping[str, Any]) -> str:
-    """Return why a consumer is at its offset. `explained` is `explain`'s result, without faults or ACLs."""
+    """Return a fetch's error, or the position of a consumer that is in no group and so has no diagnosis.
+
+    `explained` is `explain`'s result, without faults or ACLs.
+    """
     position, outcome = fetch["position"], explained["answer"]
     steps: dict[str, str] = {step["step"]: step["text"] for step in explained["steps"]}
     error = f"{outcome['error']} {steps.get('range', '')}".strip() if outcome["error_code"] else None
@@ -265,13 +278,13 @@ def report(nodes: Sequence[Node], connect: Callable[[], Cluster], by_helpers: Us
         for key, is_new in names.items():
             used[key] = used.pop(key, True) and is_new
     sections = {"Topics": _topic_lines(connect, used), "Groups": _group_lines(connect, used)}
-    findings: list[Finding] = []
-    sections["Stuck groups"] = _finding_lines(nodes, connect, used, findings)
+    verdicts: _Verdicts = {}
+    sections["Stuck groups"] = _finding_lines(nodes, connect, used, verdicts)
     for node, recent in traffic.items():
         suffix = f" on broker {node.node_id}" if len(nodes) > 1 else ""
         sections[f"Recent errors{suffix}"] = _error_lines(node, recent["errors"])
         sections[f"Faults{suffix}"] = _rule_lines(node)
-        sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used, findings)
+        sections[f"Last fetches{suffix}"] = _fetch_lines(node, recent["fetches"], used, verdicts)
     text = [repr(node).strip("<>") for node in nodes]
     for title, source in sections.items():
         lines: list[str] = []
