@@ -254,7 +254,8 @@ def test_the_group_pages_show_lag_and_members_and_apply_a_previewed_offset_reset
         submit(page, "Apply these offsets")
         expect(column(page, "Lag by partition", 4)).to_have_text(["9", "10"])
         page.goto(url("/groups", find=group, groups_sort="-lag"))
-        expect(card(page, "Group list").locator("td")).to_have_text([group, kind, "Empty", "1", "1"])
+        cells = [group, re.compile("stuck|unknown|healthy"), kind, "Empty", "1", "1"]
+        expect(card(page, "Group list").locator("td")).to_have_text(cells)
         audit(page, "groups")
 
 
@@ -465,7 +466,9 @@ def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_th
         ):
             misspelt.subscribe(["ordres"])
             blocked.subscribe(["orders"])
-            blocked.commit(blocked.consume(20, TIMEOUT_S)[-1], asynchronous=False)
+            for record in blocked.consume(20, TIMEOUT_S):  # its history of commits
+                blocked.commit(record, asynchronous=False)
+                page.wait_for_timeout(300)
             page.goto(own.url)
             expect(page.get_by_text("billing has been stuck at orders-0 offset 20")).to_be_visible()
             expect(page.get_by_text("No problems found")).to_have_count(0)
@@ -474,7 +477,15 @@ def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_th
             expect(page.get_by_text("Correct the topic's name")).to_be_visible()
             audit(page, "group-misspelt")
             page.go_back()
+            with Consumer(config | {"group.id": "audit"}) as done:
+                done.commit(offsets=[TopicPartition("orders", 0, 50)], asynchronous=False)
+            page.goto(f"{own.url}/groups")
+            expect(column(page, "Group list", 1)).to_have_text(["billing", "audit"])
+            expect(column(page, "Group list", 2)).to_have_text(["stuck", "healthy"])
+            audit(page, "groups-ranked")
+            page.go_back()
             page.get_by_role("link", name="Explain billing").click()
+            expect(page.locator(".verdict.bad")).to_contain_text("Status: stuck")
             expect(page.get_by_text("Member billing-1 is alive and was sent that record")).to_be_visible()
             expect(column(page, "Lag by partition", 7)).to_have_text(re.compile(r"[\d.]+ (s|min)"))
             audit(page, "group-stuck")

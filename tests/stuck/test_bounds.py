@@ -19,7 +19,7 @@ from barnabas.protocol import messages as m
 from barnabas.replica.fetch import FetchIsolation, FetchParams
 from barnabas.replica.partition_state import PartitionState
 from barnabas.timing.steps import StepRunner, wait_for
-from harness.console import Visitor, console_broker
+from harness.console import Visitor, console_broker, reserved_port
 from harness.flood import cpu_s, slowness
 from harness.waiting import poll
 from harness.wire import Wire, fetch_request
@@ -116,7 +116,11 @@ def test_scrapes_do_not_pile_up_reads_at_a_disk_that_hangs(monkeypatch):
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_with_10_000_lagging_groups_no_client_waits_for_samples_diagnoses_or_metrics(tmp_path):
     settings = {f"group.consumer.{name}session.timeout.ms": "3600000" for name in ("", "max.")}
-    with console_broker(tmp_path, settings) as broker, Wire(broker.port, 120) as wire:
+    with (
+        reserved_port() as port,
+        console_broker(tmp_path, settings | {"metrics.listener": f"127.0.0.1:{port}"}) as broker,
+        Wire(broker.port, 120) as wire,
+    ):
         wire.make_topic("orders", 3)
         for index in range(300):
             wire.produce_values("orders", [b"x"] * 101, index % 3)
@@ -128,6 +132,15 @@ def test_with_10_000_lagging_groups_no_client_waits_for_samples_diagnoses_or_met
             with Wire(broker.port, 120) as reader:
                 reader.ask(fetch_request("orders", number), 12)
 
+        scrapes_s = []
+
+        def checked_groups():
+            began_s = time.monotonic()
+            status, text = Visitor(f"127.0.0.1:{port}")("/metrics")
+            scrapes_s.append(time.monotonic() - began_s)
+            assert (status, text.count("\nbarnabas_group_status{")) == (200, 10_000)
+            return 10_000 - text.count('cause="not_checked"')
+
         def inspect():
             began_s = time.monotonic()
             assert explain(broker.bootstrap, "g7", "--min-duration", "0")["findings"]
@@ -137,6 +150,7 @@ def test_with_10_000_lagging_groups_no_client_waits_for_samples_diagnoses_or_met
             poll(
                 lambda: len(ask(path, "statistics", timeout_s=60)["lag_times"]), (30_000).__eq__, "lags", 300
             )
+            poll(checked_groups, (10_000).__eq__, "the status of each group", 300, pause_s=15)
             time.sleep(25)  # at least one round of samples
 
         wait_s = 0
@@ -149,4 +163,6 @@ def test_with_10_000_lagging_groups_no_client_waits_for_samples_diagnoses_or_met
                 time.sleep(0.005)
             inspection.result()
         print(f"longest wait: {wait_s:.3f} s, slowness {slowness():.1f}")
+        print("scrapes:", *(f"{scrape_s:.1f} s" for scrape_s in scrapes_s))
         assert wait_s < 0.25 * slowness()
+        assert max(scrapes_s) < 10 * slowness()  # Prometheus's default timeout

@@ -57,18 +57,21 @@ def survey_names(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
 def survey_groups(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
     """Yield the history and the encoded description of each of the `groups` that this broker coordinates."""
     services, names = local.services, set(map(str, arguments.get("groups", ())))
+    found: list[tuple[GroupShard, Row]] = [
+        (shard, {"group": name})
+        for shard in history._shards(services)
+        for name in shard.groups.keys() & names
+    ]
+    yield from _wait(services, [_describe(services, shard, row) for shard, row in found])
     separator = b""
     yield b"["
-    for shard in history._shards(services):
-        for name in shard.groups.keys() & names:
-            row: Row = {"group": name}
-            yield from _wait(services, [_describe(services, shard, row)])
-            if "described" in row and name in shard.groups:
-                yield separator
-                yield from history._with_coordinator(
-                    local, shard, name, row | {"now_ms": services.clock.wall_ms()}
-                )
-                separator = b","
+    for shard, row in found:
+        if "described" in row and row["group"] in shard.groups:
+            row["now_ms"] = services.clock.wall_ms()
+            chunks = history._with_coordinator(local, shard, row["group"], row)
+            yield separator + next(chunks)  # no yield before this, in which the group could be deleted
+            yield from chunks
+            separator = b","
     yield b"]"
 
 
@@ -126,7 +129,7 @@ def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
 
 
 def survey_records(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
-    """Yield the first waiting batch at each of the `positions` (topic, partition, offset) that is on disk here.
+    """Yield the first waiting batch at each of the `positions` (topic, partition, offset) stored here.
 
     A batch is its base offset, its timestamp and whether it is transactional, or null if no record is left.
     """
@@ -165,10 +168,10 @@ def _wait(services: Services, tasks: Sequence[Steps[None]]) -> Iterator[bytes]:
         except Exception as error:
             outcomes.append(error)
 
-    deadline_ms = services.clock.monotonic_ms() + _WAIT_MS_MAX
     for task in tasks:
         services.replicas.steps.run(run(task))
         yield b""
+    deadline_ms = services.clock.monotonic_ms() + _WAIT_MS_MAX
     while len(outcomes) < len(tasks) and services.clock.monotonic_ms() < deadline_ms:
         yield WAITING
     if failure := next(filter(None, outcomes), None):
@@ -176,21 +179,21 @@ def _wait(services: Services, tasks: Sequence[Steps[None]]) -> Iterator[bytes]:
 
 
 def _describe(services: Services, shard: GroupShard, row: Row) -> Steps[None]:
-    """Add the response that a client would get if it described the group."""
+    """Add the response that a client would get if it described the group. Rare kinds load on use."""
     name = row["group"]
     if (group := shard.groups.get(name)) is None:
         return
     kind = row["kind"] = str(group.type.value).lower()
     response: Any
     if isinstance(group, ShareGroup):
-        from barnabas.handlers.api.api_77_share_group_describe import describe_share_group
+        from barnabas.handlers.api.api_77_share_group_describe import describe_share_group  # noqa: PLC0415
 
         response = m.ShareGroupDescribeResponse(
             groups=[(yield from describe_share_group(group, services.image))]
         )
         row["shares"] = yield from _share_rows(services, group)
     elif kind == "streams":
-        from barnabas.coordinator.streams.description import describe_in_steps
+        from barnabas.coordinator.streams.description import describe_in_steps  # noqa: PLC0415
 
         steps = describe_in_steps(shard.streams.group(name), shard.streams.config(name))
         response = m.StreamsGroupDescribeResponse(groups=[(yield from steps)])
@@ -206,7 +209,7 @@ def _describe(services: Services, shard: GroupShard, row: Row) -> Steps[None]:
 
 
 def _share_rows(services: Services, group: ShareGroup) -> Steps[list[object]]:
-    from barnabas.handlers.api.api_90_describe_share_group_offsets import describe_topic
+    from barnabas.handlers.api.api_90_describe_share_group_offsets import describe_topic  # noqa: PLC0415
 
     rows: list[object] = []
     for topic_id, numbers in list(group.initialized.items()):

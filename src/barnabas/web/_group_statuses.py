@@ -1,7 +1,7 @@
 """Keeps the verdict on each group of one broker for its metrics.
 
-Only scrapes start checks, so a broker that nobody scrapes does no work. A check runs on its own thread, because
-with many groups it takes longer than a scrape may.
+Only scrapes start checks, so a broker that nobody scrapes does no work. A check runs on its own thread,
+because with many groups it takes longer than a scrape may.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """Collects the evidence about all groups of one coordinator, from its admin socket alone.
 
-It is the `Collector` of `explain group` with another source: everything is read in bulk first. Commits are read
-before log ends and fetches, so the time in between cannot make a consumer look idle or ahead of its log.
+It is the `Collector` of `explain group` with another source: everything is read in bulk first. Commits are
+read before log ends and fetches, so the delay cannot make a consumer look idle or ahead of its log.
 """
 
 from collections import Counter, defaultdict
@@ -24,7 +24,7 @@ from barnabas.protocol import messages as m
 _PAGE: Final = 500
 _TIMEOUT_S: Final = 60.0
 _CONNECTIONS_MAX: Final = 32
-"""Of one client id and host that a group is matched with. Else groups that share an id take quadratic time."""
+"""For one client id, host and partition. Without a limit, groups that share an id take quadratic time."""
 
 _RESPONSES: Final[Mapping[str, Any]] = {
     "classic": m.DescribeGroupsResponse,

@@ -108,6 +108,7 @@ GROUPS = {
         ["d", "consumer", "Empty", 0],
     ],
     "offset_columns": list(GROUP_OFFSET_COLUMNS),
+    "statuses": {"age_s": 1.5, "rows": [("billing", "stuck", "stalled")]},
     "offset_rows": [
         ['odd "group"', "t", 0, 10, 25],
         ['odd "group"', "t", 1, 30, 28],
