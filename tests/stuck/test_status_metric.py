@@ -227,7 +227,7 @@ def test_in_prometheus_only_blocked_consumers_get_alerts(tmp_path):
         stack.enter_context(member(config, "hung"))
         stack.enter_context(member(config, "blocked", commits=8))
         healthy = stack.enter_context(healthy_groups(broker.bootstrap, tmp_path))
-        time.sleep(300)  # two commits of the slowest
+        time.sleep(360)  # a consumer that never commits is known as such after its max.poll.interval.ms
         firing = 'max_over_time(ALERTS{alertstate="firing",consumergroup!=""}[1h])'
         poll(partial(query, firing), bool, "an alert", 600, pause_s=5)
         problems = 'max_over_time(barnabas_group_status{status=~"stuck|behind"}[1h])'

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.base.errors import ApiError, DecodeError
@@ -203,6 +204,10 @@ def _describe(services: Services, shard: GroupShard, row: Row) -> Steps[None]:
         )
     else:
         response = m.DescribeGroupsResponse(groups=[describe_classic_group(shard, name)])
+        if not response.groups[0].protocol_type:  # it may hold a redrive's progress
+            topics = shard.offsets.committed.by_group.get(name, {}).values()
+            texts = (offset.metadata for offsets in topics for offset in offsets.values() if offset.metadata)
+            row["metadata"] = list(islice(texts, 1))
     encode = partial(response.encode, response.valid_versions[-1])
     encoded = encode() if group.member_count <= _INLINE_MEMBERS_MAX else (yield from in_thread(encode))
     row["described"] = encoded.hex()

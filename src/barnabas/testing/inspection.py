@@ -126,8 +126,8 @@ def _finding_lines(
             evidence = collector.collect(name)
             diagnosis = diagnose(evidence, 0)
             for key, partition in evidence.partitions.items():
-                for reader in partition.readers:
-                    verdicts.setdefault((reader.client_id, *key), diagnosis)
+                if len(partition.readers) == 1:  # a second one may have the same client id and no group
+                    verdicts.setdefault((partition.readers[0].client_id, *key), diagnosis)
             for finding in diagnosis.findings:
                 verdicts[finding.client_id, finding.topic, finding.partition] = diagnosis
             diagnoses.append(diagnosis)

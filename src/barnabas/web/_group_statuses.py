@@ -14,9 +14,9 @@ from typing import Any, Final
 from barnabas.client.diagnosis.evidence import Evidence
 from barnabas.client.diagnosis.findings import Diagnosis, Status
 from barnabas.client.diagnosis.verdict import diagnose
-from barnabas.diagnostics.progress import TRAILS_MAX, Trails
+from barnabas.diagnostics.progress import TRAILS_MAX
 from barnabas.net.local_client import CommandError, NoBrokerError
-from barnabas.web._group_survey import Batches, Survey
+from barnabas.web._group_survey import Batches, RemoteEnds, Survey
 
 VALID_S: Final = 300
 
@@ -44,7 +44,7 @@ class GroupStatuses:
         self._due_s = time.monotonic()
         self._result: tuple[float, Verdicts, Verdicts] = time.monotonic(), {}, {}
         """When the check began, the groups that exist, and those that clients cannot join."""
-        self._ends = Trails()
+        self._ends = RemoteEnds()
         self._batches: Batches = {}
         self._watched: dict[str, Evidence] = {}
 

@@ -14,7 +14,7 @@ from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.diagnosis.case import client_of
 from barnabas.client.diagnosis.collect import _FINISHED, Collector, _topics_of
-from barnabas.client.diagnosis.evidence import Client, Evidence
+from barnabas.client.diagnosis.evidence import Client, Evidence, Trail
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.client.waiting_records import Waiting
 from barnabas.diagnostics.progress import Trails
@@ -22,6 +22,7 @@ from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 
 _PAGE: Final = 500
+_SAMPLE_INTERVALS_MS: Final = (4000, 120_000)
 _TIMEOUT_S: Final = 60.0
 _CONNECTIONS_MAX: Final = 32
 """For one client id, host and partition. Without a limit, groups that share an id take quadratic time."""
@@ -38,15 +39,37 @@ Batches = dict[tuple[str, int, int], tuple[int, int, bool] | None]
 """By topic id, partition and offset: the result of `survey_records`."""
 
 
+class RemoteEnds:
+    """The log ends that surveys saw on other brokers.
+
+    Without a replica, only these show how long a record has waited. So a second, coarse trail reaches further
+    back, however often the broker is scraped.
+    """
+
+    def __init__(self) -> None:
+        self._trails = {interval_ms: Trails() for interval_ms in _SAMPLE_INTERVALS_MS}
+        self._sampled_ms = dict.fromkeys(_SAMPLE_INTERVALS_MS, 0)
+
+    def add(self, now_ms: int, rows: Sequence[Row]) -> None:
+        for interval_ms, trails in self._trails.items():
+            if abs(now_ms - self._sampled_ms[interval_ms]) >= interval_ms:
+                self._sampled_ms[interval_ms] = now_ms
+                list(trails.update(((row["id"], row["partition"]), now_ms, row["end"]) for row in rows))
+
+    def of(self, row: Row) -> Trail:
+        key = row["id"], row["partition"]
+        return sorted({point for trails in self._trails.values() for point in trails.of(key)})
+
+
 class Survey(Collector):
     """One reading of a broker. Creating it raises NoBrokerError or CommandError.
 
     Args:
-        ends: the log ends that earlier surveys saw on other brokers. This one adds to them.
+        ends: this survey adds a sample to them.
         known: the `batches` of the last survey.
     """
 
-    def __init__(self, broker_socket: str, ends: Trails, known: Batches) -> None:
+    def __init__(self, broker_socket: str, ends: RemoteEnds, known: Batches) -> None:
         self._socket, self._ends = broker_socket, ends
         self._silent = set()
         listed = self._command("names")
@@ -111,10 +134,7 @@ class Survey(Collector):
         ahead = {row["topic"] for row, offset in self._commits() if offset > row["end"] and "ends" not in row}
         self._read_partitions(ahead, from_leaders=True)
         remote = [row for row in self._rows(self._partitions) if "end" in row and "ends" not in row]
-        for _ in self._ends.update(
-            ((row["id"], row["partition"]), self._now_ms, row["end"]) for row in remote
-        ):
-            pass
+        self._ends.add(self._now_ms, remote)
 
     def _read_clients(self) -> None:
         self._subscribers = Counter[tuple[str, str, str]]()
@@ -126,10 +146,11 @@ class Survey(Collector):
         seen = self._command("clients", clients=sorted(clients), topics=list(self._partitions))
         self._is_complete = seen["is_complete"]
         self._lookups: dict[str, list[Row]] = defaultdict(list)
-        self._asked_for: dict[str, set[str]] = defaultdict(set)
+        self._asked_for: dict[str | Client, set[str]] = defaultdict(set)
         for group_key, row in seen["lookups"]:
             self._lookups[group_key].append(row)
             self._asked_for[row["connection"]].add(group_key)
+            self._asked_for[_client(row)].add(group_key)
         self._refusals: dict[str | Client, list[Row]] = defaultdict(list)
         for group_key, row in seen["refusals"]:
             self._refusals[group_key or _client(row)].append(row)
@@ -180,6 +201,9 @@ class Survey(Collector):
             offsets[topic, number] = _FINISHED if lag == 0 else start_offset
         return {key: offset for key, offset in offsets.items() if offset >= 0}
 
+    def _commit_metadata(self, group_id: str) -> list[str]:
+        return list(self._histories[group_id].get("metadata", ()))
+
     def _ask(self, command: str, **arguments: Any) -> dict[int, Any]:
         if command == "client_history":
             return {self._node_id: self._client_history(**arguments)}
@@ -204,6 +228,7 @@ class Survey(Collector):
         subscriptions = [(*client, topic) for client, topic in pairs]
         return {
             "is_complete": self._is_complete and not is_crowded,
+            "shared_clients": [client for client in clients if not self._asked_for[client] <= {group_key}],
             "namesakes": [(*key, self._subscribers[key] - (key in own)) for key in subscriptions],
             "readers": list(map(attributed, readers)),
             "refusals": refusals,
@@ -235,7 +260,7 @@ class Survey(Collector):
         self._silent.clear()  # asking again costs nothing here
         super()._add_partitions(evidence, led, offsets)
         for (topic, number), partition in evidence.partitions.items():
-            partition.ends = self._ends.of((self._partitions[topic][number]["id"], number))
+            partition.ends = self._ends.of(self._partitions[topic][number])
 
     def _offsets_at(
         self, partitions: Sequence[PartitionInfo], timestamp: int = admin.LATEST, *, committed: bool = False
