@@ -50,6 +50,12 @@ def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
         "advertised": [f"{at.host}:{at.port}" for at in services.advertised.values()],
         "lookups": lookups,
     }
+    yield from _with_coordinator(local, shard, group_id, result)
+
+
+def _with_coordinator(
+    local: LocalServices, shard: GroupShard | None, group_id: str, result: Row
+) -> Iterator[bytes]:
     if shard is not None:
         history = shard.context.history.of(group_id)
         result |= {"changes": [change._asdict() for change in history.changes], "topics": history.topics}
@@ -70,8 +76,6 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     ):
         for _ in steps:
             yield b""
-    overflow_ms = history.overflow_ms
-    is_complete = overflow_ms is None or services.clock.monotonic_ms() - overflow_ms > _OVERFLOW_MS
     asked_for_group: dict[str, bool] = {}
     for source in services.refusals.lookups:
         if not asked_for_group.get(source.connection):
@@ -80,7 +84,7 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     others = {(source.client_id, source.host) for source in services.refusals.lookups if source.group != key}
     shared = clients.intersection((client_id, _host(host)) for client_id, host in others)
     yield from _document(
-        {"is_complete": is_complete, "shared_clients": sorted(shared)},
+        {"is_complete": _has_all_fetches(services), "shared_clients": sorted(shared)},
         namesakes=([*key, count] for key, count in namesakes.items()),
         readers=_reader_rows(services, clients, topics, asked_for_group),
         refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),
@@ -98,6 +102,11 @@ def sought_groups(local: LocalServices, _: Mapping[str, Any]) -> list[str]:
         if source.connection in connections or streak.last_ms >= since_ms
     }
     return sorted({source.group for source in refusals.lookups if (source.client_id, source.host) in refused})
+
+
+def _has_all_fetches(services: Services) -> bool:
+    overflow_ms = services.fetch_history.overflow_ms
+    return overflow_ms is None or services.clock.monotonic_ms() - overflow_ms > _OVERFLOW_MS
 
 
 def _document(fields: Row, **arrays: Iterator[object]) -> Iterator[bytes]:
@@ -240,18 +249,27 @@ def _refusal_rows(
     local: LocalServices, group_key: str, clients: Clients, asked_for_group: Mapping[str, bool]
 ) -> Iterator[Row]:
     connections = local.reactor.connection_ids()
-    for (source, api_key, error, topic), streak in list(local.services.refusals.errors.items()):
+    for key, streak in list(local.services.refusals.errors.items()):
+        source = key[0]
         if source.group == group_key or (
             not source.group and (source.client_id, _host(source.host)) in clients
         ):
-            yield _streak_row(local.services, source, streak, connections) | {
-                "api": messages.BY_KEY[api_key].name,
-                "error": error,
-                "topic": topic,
-                "offsets": list(streak.offsets.items()),
-                "has_more": streak.has_more,
+            yield _refusal_row(local.services, key, streak, connections) | {
                 "is_of_group": True if source.group else asked_for_group.get(source.connection),
             }
+
+
+def _refusal_row(
+    services: Services, key: tuple[Source, int, str, str], streak: Streak, connections: set[str]
+) -> Row:
+    source, api_key, error, topic = key
+    return _streak_row(services, source, streak, connections) | {
+        "api": messages.BY_KEY[api_key].name,
+        "error": error,
+        "topic": topic,
+        "offsets": list(streak.offsets.items()),
+        "has_more": streak.has_more,
+    }
 
 
 def _partition_rows(local: LocalServices, group_id: str, topics: set[str]) -> Iterator[Row]:

@@ -34,7 +34,7 @@ from barnabas.client.diagnosis.findings import some
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.client.redrive_progress import is_progress
-from barnabas.client.waiting_records import waiting_records
+from barnabas.client.waiting_records import Waiting, waiting_records
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -57,6 +57,8 @@ Histories = Mapping[int, Mapping[str, Any]]
 
 class Collector:
     """Collects evidence with one user's permissions.
+
+    For the metrics, `web/_group_survey.py` overrides each method that sends a request.
 
     Args:
         sockets: the admin socket of each broker. By default they are looked for in the log directories.
@@ -117,8 +119,7 @@ class Collector:
         since_ms = earlier.watched_since_ms if earlier else now_ms
         evidence = Evidence(group_id=group_id, group=group, now_ms=now_ms, watched_since_ms=since_ms)
         if group and offsets and not group.protocol_type:
-            stored = groups.committed_with_metadata(self._cluster, group_id)
-            evidence.is_redrive = any(is_progress(metadata) for _, metadata in stored.values())
+            evidence.is_redrive = any(map(is_progress, self._commit_metadata(group_id)))
         coordinator = histories.get(group.coordinator, {}) if group else {}
         _add_membership(evidence, coordinator, earlier)
         former = [*coordinator.get("topics", ()), *(earlier.topics if earlier else ()), *topics]
@@ -159,6 +160,17 @@ class Collector:
         # A start offset can trail, so a partition without lag counts as read to its end.
         return {key: _FINISHED if offset.lag == 0 else offset.start_offset for key, offset in found.items()}
 
+    def _commit_metadata(self, group_id: str) -> list[str]:
+        return [metadata for _, metadata in groups.committed_with_metadata(self._cluster, group_id).values()]
+
+    def _offsets_at(
+        self, partitions: Sequence[PartitionInfo], timestamp: int = admin.LATEST, *, committed: bool = False
+    ) -> dict[TopicPartition, int]:
+        return admin.offsets_at(self._cluster, partitions, timestamp, committed=committed)
+
+    def _waiting_records(self, offsets: Mapping[TopicPartition, int], budget_s: float = 2.0) -> Waiting:
+        return waiting_records(self._cluster, offsets, budget_s)
+
     @cached_property
     def _topic_names(self) -> dict[str, str]:
         return {topic.name.lower(): topic.name for topic in self._cluster.topics() if not topic.internal}
@@ -188,12 +200,11 @@ class Collector:
     def _add_partitions(
         self, evidence: Evidence, led: Sequence[PartitionInfo], offsets: Mapping[TopicPartition, int | None]
     ) -> None:
-        cluster = self._cluster
         # In this order, an append between the requests cannot look like an open transaction.
-        ends = admin.offsets_at(cluster, [info for info in led if info.leader not in self._silent])
+        ends = self._offsets_at([info for info in led if info.leader not in self._silent])
         responding = [info for info in led if (info.topic, info.partition) in ends]
-        stable = admin.offsets_at(cluster, responding, committed=True)
-        starts = admin.offsets_at(cluster, responding, admin.EARLIEST)
+        stable = self._offsets_at(responding, committed=True)
+        starts = self._offsets_at(responding, admin.EARLIEST)
         self._silent |= {info.leader for info in led} - {info.leader for info in responding}
         silent = []
         for info in led:
@@ -242,10 +253,10 @@ class Collector:
                     and reader.first_sent_offset > partition.start
                 ):
                     others.setdefault(key, reader.first_offset)
-        found = waiting_records(self._cluster, wanted)
+        found = self._waiting_records(wanted)
         for key, record in found.items():
             partitions[key].record, partitions[key].is_drained = record, record is None
-        for key, record in waiting_records(self._cluster, others, 0.5).items():
+        for key, record in self._waiting_records(others, 0.5).items():
             partitions[key].other_record = record
         unread = wanted.keys() - found.keys()
         if not unread:
@@ -257,7 +268,7 @@ class Collector:
         # Describe is enough to learn whether the record is old.
         then_ms = evidence.now_ms - _OLD_RECORD_MS
         asked = [info for info in led if (info.topic, info.partition) in unread]
-        for key, offset in admin.offsets_at(self._cluster, asked, then_ms).items():
+        for key, offset in self._offsets_at(asked, then_ms).items():
             if not partitions[key].ends and not (earlier and key in earlier.partitions):
                 partitions[key].ends = [(then_ms, partitions[key].end if offset < 0 else offset)]
 
