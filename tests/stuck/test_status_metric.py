@@ -175,6 +175,8 @@ def test_it_needs_no_credentials(tmp_path):
 
 
 def fill(config):
+    admin = AdminClient(config)
+    admin.create_topics([NewTopic("orders", 1)])["orders"].result()
     producer = Producer(config)
     for _ in range(20):
         producer.produce("orders", "x", partition=0)

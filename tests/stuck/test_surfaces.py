@@ -2,14 +2,17 @@
 
 import json
 import time
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from barnabas.cli.root import root
+from barnabas.client.diagnosis.findings import Cause, Diagnosis, Finding, Severity, Status
 from barnabas.protocol import messages as m
 from barnabas.testing import KafkaBroker
+from barnabas.web.console import diagnoses
 from harness.security import PASSWORD, add_acls, client_properties, write_properties
 from harness.waiting import poll
 from harness.wire import Wire
@@ -193,3 +196,37 @@ def test_each_permission_reveals_only_its_own_part(tmp_path):
                     address, lambda finding: "GROUP_AUTH" in finding["summary"], *as_alice, group="closed"
                 )
             assert shown("deny describe cluster") == {"rdkafka", "payroll", "salary"}
+
+
+def test_the_report_gives_a_healthy_member_its_groups_verdict(broker):
+    with blocked(broker.confluent_config) as consumer:
+        consumer.commit(consumer.consume(2, 60)[-1], asynchronous=False)
+        assert "of orders-0: billing reads orders with 1 member, and has nothing left" in broker.report()
+
+
+def test_the_overview_puts_stuck_groups_first_and_leaves_out_notes(monkeypatch):
+    statuses = {f"a{number}": Status.HEALTHY for number in range(12)}
+    statuses |= {f"b{number}": Status.BEHIND for number in range(12)} | {
+        "y": Status.UNKNOWN,
+        "z": Status.STUCK,
+    }
+
+    def diagnose(evidence):
+        status = statuses[evidence.name]
+        severity = Severity.PROBLEM if status in (Status.STUCK, Status.BEHIND) else Severity.NOTE
+        findings = [Finding(cause=Cause.STALLED, summary="", next_step="", severity=severity)]
+        return Diagnosis(
+            group_id=evidence.name, findings=findings, unseen=[], status=status, has_waiting_records=True
+        )
+
+    collector = SimpleNamespace(
+        sought_groups=list, collect=lambda name, _: SimpleNamespace(name=name, group=None)
+    )
+    listed = [SimpleNamespace(group_id=name, state="Stable") for name in statuses]
+    monkeypatch.setattr(diagnoses, "diagnose", diagnose)
+    monkeypatch.setattr(diagnoses, "Collector", lambda _: collector)
+    monkeypatch.setattr(diagnoses, "_SURVEY_S", 60)
+    monkeypatch.setattr(diagnoses.groups, "list_groups", lambda _: listed)
+    survey = diagnoses.Diagnoses().survey("", None)
+    assert [diagnosis.status for diagnosis in survey.stuck] == ["stuck"] + ["behind"] * 9
+    assert (survey.more_stuck, survey.undecided, survey.unchecked) == (3, 1, 0)

@@ -24,6 +24,9 @@ _PAUSE_PER_CPU_S: Final = 50
 """Keeps the checks at 2% of a core. The broker's part of the work is smaller."""
 
 _PAUSE_S_MAX: Final = 120
+_GIVE_WAY_S: Final = 0.02
+"""For each group, so that a check ends even if scrapes never do."""
+
 _GROUPS_PER_S: Final = 100
 """A cautious estimate, to decide whether a scrape should wait for a check."""
 
@@ -36,9 +39,14 @@ Verdicts = dict[str, tuple[str, str]]
 
 
 class GroupStatuses:
-    """The result of the last check. Call it from one thread at a time."""
+    """The result of the last check. Call it from one thread at a time.
 
-    def __init__(self, broker_socket: str) -> None:
+    Args:
+        idle: is cleared while a scrape needs the interpreter, and a check should give way.
+    """
+
+    def __init__(self, broker_socket: str, idle: threading.Event) -> None:
+        self._idle = idle
         self._broker_socket = broker_socket
         self._thread: threading.Thread | None = None
         self._due_s = time.monotonic()
@@ -82,6 +90,7 @@ class GroupStatuses:
         existing, sought, watched = {}, {}, {}
         room, has_failed = TRAILS_MAX, False
         for name in survey.names:
+            self._idle.wait(_GIVE_WAY_S)
             try:
                 evidence = survey.collect(name, self._watched.get(name))
                 diagnosis = diagnose(evidence)

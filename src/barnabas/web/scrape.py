@@ -6,6 +6,7 @@ difference to earlier scrapes.
 
 import threading
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from prometheus_client import CollectorRegistry
@@ -35,6 +36,8 @@ class Scraper:
         self._statuses: GroupStatuses | None = None
         self._broker_socket = broker_socket
         self._lock = threading.RLock()
+        self._idle = threading.Event()
+        self._idle.set()
         self._recent = RecentTimes()
         self._recent_flushes = RecentTimes()
         self._process = ProcessCollector(pid=lambda: broker_pid, registry=None)
@@ -49,7 +52,8 @@ class Scraper:
         with self._lock:
             registry = CollectorRegistry(auto_describe=False)
             registry.register(_FixedCollector(self.collect()))
-            body = encoder(registry)
+            with self._before_checks():
+                body = encoder(registry)
             if self._statuses:
                 self._statuses.start_check()  # only now, so that a long one does not slow this scrape
             return content_type, body
@@ -59,14 +63,24 @@ class Scraper:
         with self._lock:
             statistics = ask(self._broker_socket, "statistics", timeout_s=RESPONSE_TIMEOUT_S)
             if groups := statistics["groups"]:
-                self._statuses = self._statuses or GroupStatuses(self._broker_socket)
+                self._statuses = self._statuses or GroupStatuses(self._broker_socket, self._idle)
                 names = [row[0] for row in groups["rows"]]
                 groups["statuses"] = self._statuses.statistics(names, self._status_wait_s)
             times, recent = self._recent.update(statistics["now_us"], statistics["requests"])
             flushes = self._recent_flushes.update(
                 statistics["now_us"], flushes_as_requests(statistics["flushes"]["times"])
             )
-            return [*self._process.collect(), *families(statistics, times, recent, flushes)]
+            with self._before_checks():
+                return [*self._process.collect(), *families(statistics, times, recent, flushes)]
+
+    @contextmanager
+    def _before_checks(self) -> Iterator[None]:
+        """Make a running check of the groups give way, since it would take half of the processor time."""
+        self._idle.clear()
+        try:
+            yield
+        finally:
+            self._idle.set()
 
     def health(self) -> dict[str, Any]:
         """Return the broker's health, without waiting for scrapes. Raises NoBrokerError or CommandError."""
