@@ -91,7 +91,11 @@ groups:
           summary: Group {{ $labels.consumergroup }} is falling behind. Run `barnabas explain group`.
 
       - alert: BarnabasConsumerUnknown
-        expr: max without (status, cause, instance) (barnabas_group_status{status="unknown", cause="records_waiting"})
+        # A group that alternates between unknown and stuck counts too, as one whose members keep restarting may.
+        expr: >-
+          max without (status, cause, instance)
+          (barnabas_group_status{cause="records_waiting"} or barnabas_group_status{status="stuck"})
+          and max without (status, cause, instance) (max_over_time(barnabas_group_status{cause="records_waiting"}[5m]))
         for: 30m
         labels: {severity: info}
         annotations:
