@@ -230,3 +230,23 @@ def test_the_overview_puts_stuck_groups_first_and_leaves_out_notes(monkeypatch):
     survey = diagnoses.Diagnoses().survey("", None)
     assert [diagnosis.status for diagnosis in survey.stuck] == ["stuck"] + ["behind"] * 9
     assert (survey.more_stuck, survey.undecided, survey.unchecked) == (3, 1, 0)
+
+
+def test_a_missing_group_is_an_error_even_if_a_client_has_looked_for_it(broker):
+    with Consumer(broker.confluent_config | {"group.id": "absent"}) as consumer:
+        consumer.committed([TopicPartition("orders", 0)], 60)
+    arguments = ["explain", "group", "absent", "-b", broker.bootstrap_servers, "--min-duration", "0"]
+    with Wire(broker.brokers[0].port, 60) as wire:
+        wire.ask(m.FindCoordinatorRequest(key="absent"), 1)
+        result = CliRunner().invoke(root, arguments)
+    assert result.exit_code == 1
+    assert "has never joined" in result.output
+    assert "advertised address" in result.output
+
+
+def test_a_group_whose_offsets_may_be_hidden_is_not_called_healthy(broker, monkeypatch):
+    with Consumer(broker.confluent_config | MANUAL) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 3)], asynchronous=False)
+    assert explain(broker.bootstrap_servers, "billing")["status"] == "healthy"
+    monkeypatch.setattr("barnabas.client.visibility.Visibility.topics", lambda *_, **__: ["ACLs hide topics"])
+    assert explain(broker.bootstrap_servers, "billing")["status"] == "unknown"

@@ -15,7 +15,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.diagnosis._thresholds import MIN_DURATION_MS, WATCH_MS
 from barnabas.client.diagnosis.collect import Collector
 from barnabas.client.diagnosis.evidence import Evidence
-from barnabas.client.diagnosis.findings import Status, some
+from barnabas.client.diagnosis.findings import Cause, Status, some
 from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.client.errors import ClientError
 from barnabas.client.visibility import Visibility
@@ -119,10 +119,13 @@ def explain_group(
     evidence, error = watch.evidence, watch.error
     if evidence is None or (error and not isinstance(error, ClientError)):
         raise error or CommandFailed(f"the cluster did not describe {group} within {_DEADLINE_S:g} s")
+    evidence.is_partial |= bool(watch.gaps)
     diagnosis = diagnose(evidence, min_duration * 1000)
     unseen = [*diagnosis.unseen, *watch.gaps, *([f"Watching ended early: {error}."] if error else [])]
-    if evidence.group is None and not diagnosis.findings:
+    has_only_lookups = all(finding.cause is Cause.NOT_FETCHING for finding in diagnosis.findings)
+    if evidence.group is None and has_only_lookups and not diagnosis.problems:
         hints = [f"Did you mean {name}?" for name in watch.near_names]
+        hints += [finding.summary for finding in diagnosis.findings]
         if addresses := [address for listed in evidence.advertised.values() for address in listed]:
             hints.append(f"To join, a client must reach the advertised address: {some(addresses)}.")
         raise CommandFailed(
