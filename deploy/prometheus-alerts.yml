@@ -81,9 +81,10 @@ groups:
           summary: Group {{ $labels.consumergroup }} is stuck. Run `barnabas explain group`.
 
       - alert: BarnabasConsumerBehind
-        # A group that alternates between behind and stuck counts too.
+        # A group that alternates between behind and stuck or unknown counts too, as one that commits rarely does.
         expr: >-
-          max without (status, cause, instance) (barnabas_group_status{status=~"behind|stuck"})
+          max without (status, cause, instance)
+          (barnabas_group_status{status=~"behind|stuck"} or barnabas_group_status{cause="records_waiting"})
           and max without (status, cause, instance) (max_over_time(barnabas_group_status{status="behind"}[5m]))
         for: 10m
         labels: {severity: warning}

@@ -214,6 +214,7 @@ GROUP_CASES = [
     ([], {BEHIND: "1x29 stale"}),
     (["BarnabasConsumerStalled"], {STUCK: "1x27 stale", status("stuck", "rereading", "b"): "_x28 1x2"}),
     (["BarnabasConsumerBehind"], {STUCK: "1 stale " * 15 + "1", BEHIND: "stale 1 " * 15 + "stale"}),
+    (["BarnabasConsumerBehind"], {WAITING: "1 stale " * 15 + "1", BEHIND: "stale 1 " * 15 + "stale"}),
     (["BarnabasConsumerUnknown"], {WAITING: "1 stale " * 15 + "1", STUCK: "stale 1 " * 15 + "stale"}),
 ]
 
