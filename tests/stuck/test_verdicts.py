@@ -153,6 +153,39 @@ CASES = {
         commits(70, 65, 60) | REMOTE | {"watched_since_ms": ago(70)},
         "stuck stalled!",
     ),
+    "is looked up by a tool every two minutes": (
+        {
+            "group": None,
+            "partitions": {},
+            "lookups": [
+                replace(LOOKUP, first_ms=ago(at_s), last_ms=ago(at_s), is_open=False)
+                for at_s in range(0, 600, 120)
+            ],
+        },
+        "unknown not_fetching",
+    ),
+    "runs for longer than it rests": (runs((2600, 2000), (1700, 1100), (800, 200)), "healthy no_members"),
+    "was a service with one long outage": (
+        runs((9000, 8000), (7995, 7000), (5000, 200)),
+        "stuck no_members!",
+    ),
+    "assigns itself, commits rarely, and was idle": (
+        commits(3240, 3120, 3000) | runs() | {"ends": trail((3300, 20), (60, 50))},
+        "healthy no_members",
+    ),
+    "worked off one burst, and blocks at the next": (
+        commits(*range(1060, 999, -5)) | {"ends": trail((9000, 0), (3000, 20), (55, 50))},
+        "stuck stalled!",
+    ),
+    "commits rarely, and far less than arrives": (
+        commits(270, 150, 30) | {"ends": trail((100, 30), (50, 40), (0, 50))},
+        "unknown",
+    ),
+    "has one offset left that cannot be read": ({"committed": 49, "record": None}, "unknown"),
+    "has no members, and no offsets that the user may see": (
+        runs() | REMOTE | {"partitions": {}, "topics": set()},
+        "unknown",
+    ),
     "has partitions out of sight": (CAUGHT_UP | {"is_partial": True}, "unknown"),
     "reads old timestamps": (
         MOVING | {"record": record(20, 86_400), "ends": trail((5, 20), (1, 50))},
@@ -189,7 +222,7 @@ def test_a_backlog_waits_its_turn_and_is_not_blamed_when_the_member_blocks():
 
 def test_a_backlog_that_is_older_than_the_samples_is_still_one():
     long_jobs = commits(265, 175, 85) | {"ends": trail((90, 40), (0, 50))}
-    assert verdict(with_partitions(commits(535, 445, 355), long_jobs)) == "healthy hot_partition"
+    assert verdict(with_partitions(commits(535, 445, 355), long_jobs)) == "unknown hot_partition"
 
 
 def test_a_member_that_keeps_up_elsewhere_has_no_excuse_for_one_partition():
@@ -211,3 +244,15 @@ def test_a_healthy_group_is_told_its_topics_and_position():
 
 def test_advice_says_what_deleting_a_group_loses():
     assert "loses its offsets" in diagnose(evidence(**runs((9000, 300)))).problems[0].next_step
+
+
+def test_advice_says_what_a_new_group_id_loses():
+    findings = diagnose(evidence(members=(member("a", ()), member("b", (), ("other",))))).findings
+    assert ["repeats or skips" in finding.next_step for finding in findings] == [True] * 3
+
+
+def test_nobody_is_told_to_wait_for_a_partition_that_was_left_while_others_move():
+    made = evidence(**runs())
+    made.partitions = with_partitions(commits(11, 6, 1), commits(310, 305, 300)).partitions
+    (finding,) = diagnose(made).findings
+    assert finding.next_step.startswith("Start a consumer")

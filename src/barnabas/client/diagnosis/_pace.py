@@ -82,12 +82,23 @@ def pace_of(case: Case, partitions: Sequence[PartitionEvidence]) -> Pace | None:
     if not gaps:
         return None
     delays = sorted(
-        (commit[0], delay_ms(case, partition, commit)) for partition, trail in trails for commit in trail[-2:]
+        (commit[0], 0 if _worked_off_burst(case, partition, trail) else delay_ms(case, partition, commit))
+        for partition, trail in trails
+        for commit in trail[-2:]
     )
     # The shorter of the last two, because one late commit may be the end of an incident.
     last_delays = list(dict(delays).values())[-2:]
     recent = [gap.least_ms for gap in gaps if case.since(gap.ended_ms) <= limits.REMEMBERED_MS]
     return Pace(max([median_high(gap.most_ms for gap in gaps), *recent]), min(last_delays))
+
+
+def _worked_off_burst(case: Case, partition: PartitionEvidence, trail: Trail) -> bool:
+    """Return whether the last records waited for their turn. Delayed ones would have been due together."""
+    last_ms, last = trail[-1]
+    earlier = [offset for at_ms, offset in trail if case.lasted(last_ms - at_ms)]
+    if not earlier or not saw_arrival(partition, earlier[-1] - 1):
+        return False
+    return arrival_ms(case, partition, earlier[-1] - 1) == arrival_ms(case, partition, last - 1)
 
 
 def _gaps(case: Case, partition: PartitionEvidence, trail: Trail, times: Sequence[int]) -> Iterator[_Gap]:

@@ -67,5 +67,8 @@ WATCHED_GROWTH_FACTOR: Final = 1.25
 TREND_COVERAGE: Final = 0.4
 """The part of a period that its commits must span. Two commits in a watch span just under half of it."""
 
+OLD_BACKLOG_MS: Final = 300_000
+"""A backlog of this age is no passing burst, so it is not healthy while it seems to grow."""
+
 HOT_FACTOR: Final = 4
 """A hot partition receives this many times the mean of the others, which evenly spread keys do not cause."""

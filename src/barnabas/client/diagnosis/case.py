@@ -122,8 +122,7 @@ class Case:
 
     def stuck_ms(self, partition: PartitionEvidence) -> float:
         """Return how long a record has waited without a commit, or -1 if none is known to wait."""
-        may_be_marker = partition.record is None and partition.lag == 1 and partition.stable == partition.end
-        if not partition.lag or partition.is_drained or may_be_marker:
+        if not partition.lag or partition.is_drained or partition.may_be_marker:
             return -1
         return min(self.idle_ms(partition), self.waiting_ms(partition))
 

@@ -179,6 +179,11 @@ class PartitionEvidence:
     def lag(self) -> int:
         return max(0, self.end - self.position)
 
+    @property
+    def may_be_marker(self) -> bool:
+        """Whether one offset is left, which could not be read."""
+        return self.lag == 1 and self.record is None and not self.is_drained and self.stable == self.end
+
 
 @dataclass(slots=True, kw_only=True)
 class Evidence:

@@ -13,6 +13,7 @@ from barnabas.client.diagnosis.findings import Cause, Finding, Severity, duratio
 
 _CHANGES_SHOWN: Final = 6
 
+_NEW_GROUP: Final = "A new group has no offsets, so it repeats or skips records unless you set them first."
 _POLL_ADVICE: Final = (
     "If processing takes longer than max.poll.interval.ms, raise that or poll fewer records."
 )
@@ -198,7 +199,7 @@ def _usual_absence_ms(case: Case) -> int | None:
     absences = [began_ms - ended_ms for (_, ended_ms), (began_ms, _) in pairwise(periods)]
     run_ms = periods[-1][1] - periods[-1][0]
     if run_ms >= max([limits.SERVICE_MS, *absences]):
-        return 0
+        return min(absences[-2:]) if len(absences) > 1 else 0  # one absence may have been an outage
     return max(absences, default=0 if case.evidence.changes[-1].is_timeout else None)
 
 
@@ -213,6 +214,8 @@ def no_members(case: Case) -> Iterator[Finding]:
     )
     usual_ms = _usual_absence_ms(case)
     absent_ms = min([case.settled_ms, *map(case.idle_ms, case.partitions)])
+    if not case.evidence.changes:  # then the usual time is a gap between commits, in which records wait
+        absent_ms = min(absent_ms, max(map(case.stuck_ms, case.partitions), default=0))
     is_usual = usual_ms is not None and absent_ms < limits.OVERDUE_FACTOR * usual_ms
     is_overdue = case.is_immediate or (usual_ms is not None and not is_usual)
     case.on_time.update(
@@ -237,7 +240,7 @@ def no_members(case: Case) -> Iterator[Finding]:
     )
     if usual_ms is None:
         evidence.append("A scheduled job between two runs looks the same, until it has been seen to return.")
-    elif usual_ms:
+    elif usual_ms and (is_overdue or oldest.key in case.on_time):
         evidence.append(f"It has returned before, after up to {duration(usual_ms)}.")
         if not is_overdue:
             next_step = "Wait for its next run."
@@ -303,7 +306,7 @@ def unassigned(case: Case) -> Iterator[Finding]:
                 summary=f"{case.name} subscribes to {partition.topic}, but {partition.name} is assigned to "
                 "no member.",
                 evidence=[case.progress(partition), *differences[:5]],
-                next_step="Give each different subscription its own group.id."
+                next_step=f"Give each different subscription its own group.id. {_NEW_GROUP}"
                 if differences
                 else "If the partition is new, wait for metadata.max.age.ms or restart a member. Otherwise "
                 "check the assignor.",
@@ -315,7 +318,7 @@ def unassigned(case: Case) -> Iterator[Finding]:
         if member.topics and evidence.missing_topics.keys() >= set(member.topics):
             continue
         if differences:
-            next_step = "Give each different subscription its own group.id, or add partitions."
+            next_step = f"Give each different subscription its own group.id, or add partitions. {_NEW_GROUP}"
         elif case.owners:
             next_step = (
                 "Unless it is a spare or a standby, add partitions, or give it its own group.id to get "
@@ -419,7 +422,12 @@ def never_joined(case: Case) -> Iterator[Finding]:
     last = max(lookups, key=lambda lookup: lookup.last_ms)
     lookups = [lookup for lookup in lookups if client_of(lookup) == client_of(last)]
     count, first_ms = sum(lookup.count for lookup in lookups), min(lookup.first_ms for lookup in lookups)
-    keeps_asking = count >= limits.LOOKUPS_MIN and case.since(last.last_ms) <= limits.RECENT_MS
+    episode = [lookup for lookup in lookups if case.since(lookup.last_ms) <= limits.EPISODE_MS]
+    keeps_asking = (
+        sum(lookup.count for lookup in episode) >= limits.LOOKUPS_MIN
+        and case.since(last.last_ms) <= limits.RECENT_MS
+        and any(case.lasted(case.since(lookup.first_ms)) for lookup in episode)
+    )
     if case.lasted(case.since(first_ms)):
         addresses = [address for listed in case.evidence.advertised.values() for address in listed]
         yield Finding(

@@ -107,7 +107,20 @@ def _verdict(
     position = f"{case.name} {_position(case, waiting)}"
     if case.evidence.is_partial:
         return Status.UNKNOWN, f"{position}, but some of its partitions could not be seen."
+    if not (case.members or case.evidence.topics or case.evidence.sees_coordinator):
+        return Status.UNKNOWN, f"{case.name} has no members, and no offsets that this user can see."
+    if lag_rules.may_be_growing(case, waiting):
+        return Status.UNKNOWN, f"{position}, which seems to grow: compare it after its next commits."
     if all(_is_in_order(case, partition) for partition in waiting):
+        if unread := [
+            partition.name
+            for partition in case.partitions
+            if partition.may_be_marker
+            and partition.key not in case.finished
+            and not case.is_moving(partition)
+        ]:
+            text = f"{case.name} has one offset left in {some(unread)}, a record or a transaction marker."
+            return Status.UNKNOWN, text
         return Status.HEALTHY, f"{position}."
     if not case.knows_commits:
         what_tells = "watching for longer, with --watch SECONDS, may tell"
