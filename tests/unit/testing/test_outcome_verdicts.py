@@ -231,6 +231,15 @@ def test_a_table_that_grows_with_time_neither_is_blamed_nor_hides_a_loss():
     assert [one.harm for one in found.verdicts.values()] == ["rows: the row for a is missing."]
 
 
+@pytest.mark.parametrize(("work", "is_safe"), [(f"{A}, {B}", True), (B, False)])
+def test_rows_that_come_with_time_are_left_out_of_a_table_that_has_effects_too(work, is_safe):
+    run = f"{START}, fault @, fail a, insert p1 p1, {work}, commit 2, settled"
+    runs = {"fail_call": run, "error": "observe, insert p1 p1 p1"}
+    found = searched(["fail_call"], runs, f"{START}, insert p1, {WORK}")
+    causes = [verdict.cause for verdict in found.verdicts.values()]
+    assert (bool(found.safe), causes) == (is_safe, [] if is_safe else ["lost"])
+
+
 def test_a_service_that_cannot_take_marked_copies_gets_plain_ones():
     runs = {"backlog": f"{SINK}, fault @, backlog, seed a1, read 2 3, commit 3"}
     assert [one.method for one in searched(["marked_backlog,topic=orders"], runs, SINK).safe] == ["backlog"]

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
@@ -29,6 +29,7 @@ class Norm:
     Attributes:
         rows: what it ends with, or gains if it `grows`, with only the `columns` that are the same each time.
         replaced: the rows that the service updates or deletes.
+        timed: rows that come with time and not with input, so their number says nothing.
         written_count: how many rows the service was seen to change.
         gains: for each number that carries over from run to run, how much a run adds to its total.
         is_steady: the runs agree on it. Otherwise only `fewest` is compared.
@@ -41,6 +42,7 @@ class Norm:
     columns: Sequence[str] = ()
     rows: Sequence[str] = ()
     replaced: Sequence[str] = ()
+    timed: Sequence[str] = ()
     grows: bool = False
     written_count: int = 0
     gains: Mapping[str, float] = field(default_factory=dict)
@@ -98,6 +100,18 @@ class Change(NamedTuple):
             if self.actual[column] != value and (value, self.actual[column]) != (None, NOW)
         ]
 
+    @property
+    def is_excess(self) -> bool:
+        """Whether its numbers went from their earlier values past the expected ones."""
+        shares = []
+        for column in self.columns:
+            start = (self.earlier[column] if self.earlier else 0) or 0
+            values = start, self.expected[column], self.actual[column]
+            numbers = [value for value in values if isinstance(value, int | float)]
+            if len(numbers) == len(values) and numbers[1] != numbers[0]:
+                shares.append((numbers[2] - numbers[0]) / (numbers[1] - numbers[0]))
+        return bool(shares) and min(shares) > 1
+
 
 @dataclass(frozen=True, slots=True)
 class Difference:
@@ -151,14 +165,22 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
     )
 
 
-def norms_of(runs: Sequence[Readings], unrelated: Collection[Table] = ()) -> list[Norm]:
-    """Return the norm of each table, given two or more runs without a fault."""
-    return [
-        Norm(observer=table[0], name=table[1], is_steady=False)
-        if table in unrelated
-        else _norm_of(table, runs)
-        for table in dict.fromkeys(table for run in runs for table in run.after)
-    ]
+def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list[Norm]:
+    """Return the norm of each table, given two or more runs without a fault, and any without input."""
+    norms = [_norm_of(table, runs) for table in dict.fromkeys(table for run in runs for table in run.after)]
+    for run in starved:
+        norms = [_without_unrelated(norm, run) for norm in norms]
+    return norms
+
+
+def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
+    """Leave out what is written without any input too, as by a heartbeat or by the test."""
+    if not (norm.is_written and norm.changes_by(starved)):
+        return norm
+    found = _difference(norm, starved)
+    if not found.lacking:
+        return Norm(observer=norm.observer, name=norm.name, is_steady=False)
+    return replace(norm, timed=sorted({*norm.timed, *map(json.dumps, found.repeated)}))
 
 
 def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:
@@ -173,6 +195,8 @@ def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:
 
 def _difference(norm: Norm, run: Readings) -> Difference:
     expected, actual = Counter(norm.rows), norm.project(norm.content(run))
+    for timed in norm.timed:
+        actual[timed] = expected[timed]
     absent, surplus = _decoded((expected - actual).elements()), list((actual - expected).elements())
     if not (absent or surplus):
         due = {f"change of {column}": gain for column, gain in norm.gains.items()}

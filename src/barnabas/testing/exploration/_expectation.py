@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING
 
-from barnabas.testing._outcome.norms import Norm, compare
+from barnabas.testing._outcome.norms import Norm
 from barnabas.testing.exploration.history import History
 from barnabas.testing.name_patterns import pattern_of
 
@@ -61,19 +61,15 @@ def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> lis
             unpaired.remove(found[0])
             paired[base] = History(base.recorded, base.fixture)
             paired[base].repeats = [found[0], *found[0].repeats]
-            paired[base].unrelated = found[0].unrelated
+            paired[base].starved = found[0].starved
     return [paired.get(base, base) for base in baselines]
 
 
-def without_unrelated(base: History, starved: Sequence[History]) -> History:
-    """Return a baseline without the tables that a run without input wrote in full, as a heartbeat does."""
+def with_starved(base: History, starved: Sequence[History]) -> History:
+    """Return a baseline that knows the outcome of a run without input."""
     result = History(base.recorded, base.fixture)
-    unrelated = set(base.unrelated)
-    for other in filter(_has_outcome, starved):
-        lacking = {found.norm.table for found in compare(base.norms, other.readings) if found.lacking}
-        written = {norm.table for norm in base.norms if norm.is_written and norm.changes_by(other.readings)}
-        unrelated |= written - lacking
-    result.repeats, result.unrelated = base.repeats, unrelated
+    result.repeats = base.repeats
+    result.starved = [*base.starved, *(other.readings for other in starved if _has_outcome(other))]
     return result
 
 

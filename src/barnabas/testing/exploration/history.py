@@ -11,7 +11,7 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 from barnabas.testing._outcome.norms import Norm, norms_of
-from barnabas.testing._outcome.readings import Readings, Table
+from barnabas.testing._outcome.readings import Readings
 from barnabas.testing.events import Event, Kind, parse_event
 from barnabas.testing.name_patterns import pattern_of
 
@@ -135,7 +135,7 @@ class History:
         recorded: the same events with their real names.
         names: the real name of each topic and group.
         repeats: of a run without a fault, further such runs, which show what varies in its outcome.
-        unrelated: the tables that are written without the input too.
+        starved: the readings of runs without input, which show what is written all the same.
     """
 
     def __init__(self, events: Sequence[Event], fixture: str = "") -> None:
@@ -160,7 +160,7 @@ class History:
         self.names = {general: name for name, general in (*groups.items(), *topics.items())}
         self.fixture = fixture
         self.repeats: Sequence[History] = ()
-        self.unrelated: Collection[Table] = ()
+        self.starved: Sequence[Readings] = ()
         self._of: dict[tuple[Kind, ...], list[Event]] = {}
 
     @classmethod
@@ -195,7 +195,7 @@ class History:
     def norms(self) -> list[Norm]:
         """What this run and its repeats leave in each table."""
         runs = [self.readings, *(other.readings for other in self.repeats)]
-        return norms_of(runs, self.unrelated) if self.repeats else []
+        return norms_of(runs, self.starved) if self.repeats else []
 
     @cached_property
     def groups_by_topic(self) -> dict[str, set[str]]:

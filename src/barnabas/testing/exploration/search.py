@@ -14,7 +14,7 @@ from contextlib import closing
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from barnabas.testing.exploration._expectation import with_repeats, without_unrelated
+from barnabas.testing.exploration._expectation import with_repeats, with_starved
 from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.exploration.findings import (
     ENDED_EARLY,
@@ -330,7 +330,7 @@ class _Search:
         if sources not in self.starved:
             error = ("Fetch", "NOT_LEADER_OR_FOLLOWER")
             run = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
-            self.baselines = [without_unrelated(base, run.histories) for base in self.baselines]
+            self.baselines = [with_starved(base, run.histories) for base in self.baselines]
             self.starved[sources] = run
         return self.starved[sources].histories
 

@@ -129,7 +129,8 @@ class Settling:
         waits = []
         for norms in self._expected.outcomes:
             differences = compare(norms, readings)
-            if not any(found.lacking for found in differences):
+            excess = sum(change.is_excess for found in differences for change in found.changed)
+            if sum(len(found.lacking) for found in differences) == excess:
                 waits.append(SHORT_WAIT_MS if differences else 0)
             elif self._late_topics() or not all(found.norm.is_written for found in differences):
                 waits.append(SHORT_WAIT_MS)  # what is missing may have been set aside

@@ -72,19 +72,6 @@ def input_of(run: Ledger, row: Row) -> ledger_rows.Row | None:
     return found[0] if len(found) == 1 else None
 
 
-def _progress(change: Change, column: str) -> float | None:
-    """Return how far a number went from its earlier value to the expected one. 1 is all the way."""
-    expected, actual = change.expected[column], change.actual[column]
-    start = (change.earlier[column] if change.earlier else 0) or 0
-    if (
-        isinstance(expected, int | float)
-        and isinstance(actual, int | float)
-        and isinstance(start, int | float)
-    ):
-        return (actual - start) / (expected - start) if expected != start else None
-    return None
-
-
 def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
     values = ", and ".join(
         f"{column} {_value_text(change.actual[column])} instead of {_value_text(change.expected[column])}"
@@ -92,11 +79,6 @@ def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
     )
     text = f"{norm.name}: {row_text(run, norm, change.expected, change.columns)} has {values}"
     return Harm(norm, change.expected, text, basis)
-
-
-def _is_excess(change: Change) -> bool:
-    shares = [share for column in change.columns if (share := _progress(change, column)) is not None]
-    return bool(shares) and min(shares) > 1
 
 
 def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
@@ -117,7 +99,7 @@ def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
     for row in found.remaining[:1]:
         yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} is not deleted", Basis.FAULT)
     for change in found.changed:
-        if not _is_excess(change):
+        if not change.is_excess:
             is_untouched = change.actual == change.earlier
             yield _change_harm(run, norm, change, Basis.FAULT if is_untouched else Basis.FAILED_TEST)
 
@@ -130,7 +112,7 @@ def repetitions(run: Ledger, found: Difference) -> Iterator[Harm]:
         times = found.repeated.count(row)
         often = "once too often" if times == 1 else f"{times} times too often"
         yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} {verb} {often}", basis)
-    for change in filter(_is_excess, found.changed):
+    for change in [change for change in found.changed if change.is_excess]:
         may_count_attempts = all(change.expected[column] in (None, 0, 1) for column in change.columns)
         basis = Basis.FAULT if change.earlier or norm.gains else _basis(run, norm, change.expected)
         yield _change_harm(
