@@ -9,7 +9,6 @@ import re
 import socket
 import threading
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -19,6 +18,7 @@ from barnabas.system.extras import install_hint
 from barnabas.testing._outcome.login import Login
 from barnabas.testing._outcome.tables import TIMEOUT_S, Tables, UnreadableError
 from barnabas.testing.processes import now_s
+from barnabas.testing.proxy import _shut_down
 
 _MODULES: Final = {"postgres": "postgresql", "postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql"}
 _SCHEME: Final = re.compile(r"(?:[\w-]+:)*(\w+)(?:\+[\w.-]+)?://")
@@ -67,8 +67,3 @@ def _read_server(module: str, login: Login) -> Tables:
     for password in filter(None, (login.password, os.environ.get("PGPASSWORD"))):
         reason = re.sub(rf"(?<!\w){re.escape(password)}(?!\w)", "***", reason)
     raise UnreadableError(f"cannot read the database at {login.host}:{login.port}: {reason}")
-
-
-def _shut_down(server: socket.socket) -> None:
-    with suppress(OSError):
-        server.shutdown(socket.SHUT_RDWR)
