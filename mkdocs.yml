@@ -85,6 +85,7 @@ nav:
       - docs/reference/platforms.md
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
+      - docs/reference/backup.md
       - docs/reference/corruption.md
       - docs/reference/errors.md
       - docs/reference/group-diagnosis.md

@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: A transaction has blocked read_committed consumers for 20 minutes. Run `barnabas transactions list`.
 
+      - alert: BarnabasBackupOld
+        expr: barnabas_last_backup_timestamp_seconds == 0 or time() - barnabas_last_backup_timestamp_seconds > 26 * 3600
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: No backup is newer than 26 hours. Read `journalctl -u barnabas-backup`.
+
       # The consumer alerts drop `cause` and `instance`, so that another cause or coordinator does not restart `for`.
       - alert: BarnabasConsumerStalled
         expr: max without (status, cause, instance) (barnabas_group_status{status="stuck"})

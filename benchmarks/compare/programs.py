@@ -148,6 +148,14 @@ PROGRAMS = {
         " and the other never. Ratios are medians of five alternating 0.3-second rounds of the application"
         " traffic, during which the other broker is suspended.",
     ),
+    "backup": Program(
+        title="Backups",
+        module="benchmarks.backup",
+        quick_options="--quick",
+        method="A running broker with 16 KB batches in the page cache is backed up once to the same disk. The"
+        " plain copy is `cp -a` and `sync -f`, which verify nothing. The pause is the longest round trip of a"
+        " client that asks every 5 ms during the backup.",
+    ),
     "console": Program(
         title="Web console",
         module="benchmarks.console",

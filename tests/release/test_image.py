@@ -46,21 +46,28 @@ SERVICES = yaml.safe_load((release.ROOT / "tests/release/compose.yml").read_text
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 SYSTEMCTL = """
-unit() { sed -n "s/^$1=//p" /etc/systemd/system/barnabas.service; }
+unit() { sed -n "s/^$1=//p" /etc/systemd/system/$name.service; }
+run_unit() {
+  cd /; umask "$(unit UMask)"
+  exec env -i PATH=/usr/local/bin:/usr/bin setpriv --reuid "$(unit User)" --regid "$(unit User)" \\
+    --init-groups --no-new-privs $(unit ExecStart)
+}
 systemctl() {
-  case $1 in
-    enable|start)
-      (cd /; umask "$(unit UMask)"
-       exec env -i setpriv --reuid "$(unit User)" --regid "$(unit User)" --init-groups --no-new-privs \\
-         $(unit ExecStart)) &
-      broker=$! ;;
-    stop) kill $broker; wait $broker ;;
-    restart) systemctl stop; systemctl start ;;
+  name=${!#}
+  case $1/$name in
+    enable/barnabas|start/barnabas) run_unit & echo $! > /run/broker ;;
+    start/barnabas-backup) (run_unit) ;;
+    stop/barnabas)
+      kill "$(cat /run/broker)"
+      while [ -n "$(tr -d '\\0' < "/proc/$(cat /run/broker)/cmdline")" ]; do sleep 0.1; done
+      test -e /var/lib/barnabas/.kafka_cleanshutdown ;;
+    restart/barnabas) systemctl stop barnabas; systemctl start barnabas ;;
   esac
 }
-trap 'systemctl stop' EXIT
+export -f unit run_unit systemctl
+trap 'systemctl stop barnabas' EXIT
 """
-"""Runs the unit's command as the unit's user."""
+"""Runs a unit's command as the unit's user, from any shell."""
 
 
 def debian(variant):
@@ -207,9 +214,13 @@ def test_the_commands_of_the_single_node_guide_work_on_a_fresh_machine(call):
     for name in ("pyproject.toml", "setup.py", "constraints.txt", "README.md", "LICENSE", "src", "deploy"):
         call("copy", "--quiet", machine, name, f"/root/clone/{name}")
     page = (release.ROOT / "docs/guides/single-node.md").read_text()
-    *blocks, restore = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
-    later = "echo 'after the backup' | barnabas produce orders\n"
-    script = "".join(["cd /root/clone", SYSTEMCTL, *blocks, later, restore])
+    *blocks, rollback, restore = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    blocks += [
+        ". /etc/barnabas/admin.env; echo 'after the backup' | barnabas produce orders",
+        rollback + "barnabas consume orders --from-beginning --exit-at-end | grep -c 'after the backup'",
+        "backup=$(echo /var/backups/barnabas/*Z)\n" + restore,
+    ]
+    script = "\n".join(["cd /root/clone", SYSTEMCTL, *(shlex.join(["bash", "-exc", one]) for one in blocks)])
     script = script.replace("kafka.example.com", "localhost").replace("0.0.0.0", "127.0.0.1")
     with reserved_port() as port, reserved_port() as metrics:
         script = script.replace(":9093", f":{port}").replace(":9308", f":{metrics}")

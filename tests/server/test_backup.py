@@ -18,7 +18,7 @@ from tests.cluster import requests
 from tests.support.globbing import files
 
 PAGE = Path(__file__).parents[2] / "docs/guides/backup.md"
-BACK_UP, RESTORE = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
+BACK_UP, RESTORE, PACK, UNPACK = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
 BATCHES = [build_batch([bytes([number]) * 3000]) for number in range(18)]
 
 
@@ -76,9 +76,9 @@ def test_a_restored_cluster_has_the_records_of_its_backup_and_accepts_new_ones(t
     with Cluster(tmp_path, controllers=[controller]) as cluster:
         topic_id = cluster.create_topic("t")
         append(BATCHES[0])
-        while_stopped(BACK_UP)
+        while_stopped(PACK)
         append(BATCHES[1])
-        while_stopped(RESTORE)
+        while_stopped(UNPACK)
         append(BATCHES[2])
         for node in cluster.live:
             log = node.log_bytes("t", 0)

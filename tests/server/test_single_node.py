@@ -116,6 +116,7 @@ def test_a_certificates_problem_is_reported_until_it_is_rotated(tmp_path, days, 
         assert 0 < found["barnabas_disk_free_bytes"] < found["barnabas_disk_total_bytes"]
         assert found["barnabas_disk_total_bytes"] == shutil.disk_usage(tmp_path).total
         assert found["process_start_time_seconds"] > found["barnabas_disk_full"] == 0
+        assert found["barnabas_last_backup_timestamp_seconds"] == 0
 
         expiry_s = issue(-1, 1 if status == 200 else 20_000)  # short-lived, or with a four-digit year
         change = f"--set=listener.name.ssl.ssl.keystore.location={store}"
@@ -131,40 +132,54 @@ def test_the_unit_is_valid_and_restarts_after_a_clean_exit(tmp_path):
         raise ToolchainMissingError("there is no systemd-analyze")
     text = (ROOT / "deploy/barnabas.service").read_text()
     assert "\nRestart=always\n" in text
-    unit = tmp_path / "barnabas.service"
-    unit.write_text(text.replace("/opt/barnabas/current/bin/barnabas", f'"{COMMAND}"'))
-    done = subprocess.run(["systemd-analyze", "verify", unit], capture_output=True, text=True, check=True)
-    assert unit.name not in done.stdout + done.stderr
+    units = [
+        tmp_path / name for name in ("barnabas.service", "barnabas-backup.service", "barnabas-backup.timer")
+    ]
+    for unit in units:
+        text = (ROOT / "deploy" / unit.name).read_text()
+        unit.write_text(re.sub(r"(?<=ExecStart=)\S+", f'"{COMMAND}"', text))
+    done = subprocess.run(["systemd-analyze", "verify", *units], capture_output=True, text=True, check=True)
+    assert not any(unit.name in done.stdout + done.stderr for unit in units)
 
 
-def run_guide(section, root, setup):
-    """Run a section of the guide on the files below `root`, without a broker. Return systemctl's verbs."""
+def run_shell(script, root):
+    environ = os.environ | {"PATH": f"{Path(COMMAND).parent}:{os.environ['PATH']}"}
+    line = ["bash", "-c", script]
+    return subprocess.run(line, cwd=root, env=environ, stdout=subprocess.PIPE, text=True, check=False)
+
+
+def run_restore(root, backup):
+    """Run the guide's block on the files below `root`, without a broker. Return systemctl's verbs."""
     page = (ROOT / "docs/guides/single-node.md").read_text()
-    script = re.search(f"(?s)## {section}\n.*?```sh\n(.*?)```", page)[1]
-    script = script.replace("/var/", "./var/").replace("-C / ", "-C . ")
-    stand_ins = "systemctl() { echo $1; }; barnabas() { :; }; runuser() { :; }"
-    line = ["bash", "-c", f"{stand_ins}\n{setup}\n{script}"]
-    return subprocess.run(line, cwd=root, stdout=subprocess.PIPE, text=True, check=False).stdout.split()
+    script = re.search("(?s)## Restore\n.*?```sh\n(.*?)```", page)[1]
+    script = script.replace("/var/lib/barnabas", "data").replace("/var/backups", ".").replace("/etc/", "./")
+    stand_ins = """
+        systemctl() { echo $1; }; chown() { :; }
+        barnabas() { [ $1 != doctor ] || command barnabas "$@" >&2; }
+    """
+    return run_shell(f"{stand_ins}\nbackup={backup}\n{script}", root).stdout.split()
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the guide uses GNU's tools")
 def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
-    for folder in ("var/lib/barnabas", "var/backups", "etc/barnabas"):
-        (tmp_path / folder).mkdir(parents=True)
-    data = tmp_path / "var/lib/barnabas/data"
-    data.write_bytes(bytes(100_000))
-    assert run_guide("Back up", tmp_path, "trap '' XFSZ; ulimit -f 20") == ["stop", "start"]
-    assert list(tmp_path.glob("var/backups/*")) == []
-    run_guide("Back up", tmp_path, "")
-    (backup,) = tmp_path.glob("var/backups/*.tar")
-    (tmp_path / "cut.tar").write_bytes(backup.read_bytes()[:50_000])
-    (tmp_path / "between.tar").write_bytes(backup.read_bytes()[:512])
-    data.write_bytes(b"newer")
-    for name in ("", "missing.tar", "cut.tar", "between.tar"):
-        assert run_guide("Restore", tmp_path, f"backup={name}") == []
-        assert data.read_bytes() == b"newer"
-    assert run_guide("Restore", tmp_path, f"backup=var/backups/{backup.name}") == ["stop", "start"]
-    assert data.read_bytes() == bytes(100_000)
+    folder, script = tmp_path / "backups", f"sh '{ROOT}/deploy/barnabas-backup.sh' data backups 2"
+    earlier = {"20010101T000000Z", "29980101T000000Z", "29990101T000000Z", "mine", "mine.x.incomplete"}
+    for name in (*earlier, "20010101T000000Z.x.incomplete"):
+        (folder / name).mkdir(parents=True)
+    with serving(tmp_path, LISTENERS="PLAINTEXT://127.0.0.1:0"):
+        assert run_shell(f"ulimit -f 0; {script} 2>&1", tmp_path).returncode == 1
+        assert set(os.listdir(folder)) == earlier
+        assert run_shell(script, tmp_path).returncode == 0
+    (new,) = set(os.listdir(folder)) - earlier
+    assert set(os.listdir(folder)) == {new, "29990101T000000Z", "mine", "mine.x.incomplete"}
+    shutil.copytree(folder / new, tmp_path / "cut")
+    os.truncate(next(tmp_path.glob("cut/*/*.log")), 200)
+    (tmp_path / "data/newer").touch()
+    for name in ("", "missing", "cut", "backups", "backups/mine"):
+        assert run_restore(tmp_path, name) == []
+        assert (tmp_path / "data/newer").exists()
+    assert run_restore(tmp_path, f"backups/{new}") == ["stop", "start"]
+    assert run_shell(f"diff -r data backups/{new} && ls barnabas-replaced-*/newer", tmp_path).returncode == 0
 
 
 def status(name, cause="none", instance="a"):
@@ -185,6 +200,7 @@ HEALTHY = {
     "barnabas_repairs_total": "1x30",
     "kafka_log_logcleanermanager_uncleanable_partitions_count": "0x30",
     "barnabas_transaction_oldest_open_seconds": "30x30",
+    "barnabas_last_backup_timestamp_seconds": "-90000x30",
     "barnabas_group_status_age_seconds": "5x26 900x3",
 }
 FAULTS = {
@@ -199,6 +215,7 @@ FAULTS = {
     "BarnabasRepairedLog": {"barnabas_repairs_total": "0x15 1x14"},
     "BarnabasCompactionFailed": {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x30"},
     "BarnabasTransactionOpen": {"barnabas_transaction_oldest_open_seconds": "0+60x30"},
+    "BarnabasBackupOld": {"barnabas_last_backup_timestamp_seconds": "-94000x30"},
     "BarnabasConsumerStalled": {STUCK: "1x30"},
     "BarnabasConsumerBehind": {BEHIND: "1x30"},
     "BarnabasConsumerUnknown": {WAITING: "1x30"},
@@ -240,6 +257,7 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
     assert HEALTHY.keys() - documented <= {"up", "process_start_time_seconds"}
     cases = [case([], HEALTHY), *(case([name], HEALTHY | fault) for name, fault in FAULTS.items())]
     cases += [case(alerts, HEALTHY | series) for alerts, series in GROUP_CASES]
+    cases.append(case(["BarnabasBackupOld"], HEALTHY | {"barnabas_last_backup_timestamp_seconds": "0x30"}))
     (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))
     config = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/single-node.md").read_text())[1]
     (tmp_path / "config.yml").write_text(config.replace("/etc/prometheus/barnabas-alerts.yml", str(RULES)))

@@ -28,6 +28,7 @@ from barnabas.controller.config_changes import (
     ResourceResult,
     plan_resources,
 )
+from barnabas.controller.directory_changes import assignment_records
 from barnabas.controller.node_records import (
     NodeIdentity,
     cordon_record,
@@ -66,7 +67,6 @@ from barnabas.metadata.image import (
 from barnabas.metadata.metadata_log import MetadataLog
 from barnabas.metadata.records import VersionedRecord
 from barnabas.metadata.security_records import has_expired
-from barnabas.metadata.snapshot_records import partition_record_version
 from barnabas.metadata.topic_names import collision_form, require_other_letters
 from barnabas.protocol import messages
 from barnabas.timing.steps import StepRunner, Steps
@@ -423,22 +423,7 @@ class Controller:
         Args:
             placed: (topic id, partition) -> directory id. Unchanged assignments are skipped.
         """
-        version = partition_record_version(self.image.metadata_version)
-        records = []
-        for (topic_id, number), directory in placed.items():
-            topic = self.image.topics_by_id.get(topic_id)
-            partition = None if topic is None else topic.partitions.get(number)
-            if version < 1 or partition is None or directory in partition.directories:
-                continue
-            directories = [
-                directory if replica == self._node.node_id else known
-                for replica, known in zip(partition.replicas, partition.directories, strict=True)
-            ]
-            change = messages.PartitionChangeRecord(
-                partition_id=number, topic_id=topic_id, directories=directories
-            )
-            records.append(VersionedRecord(change, version))
-        self.commit(records)
+        self.commit(assignment_records(self.image, self._node.node_id, placed))
 
     # Configs and features ------------------------------------------------------------------------
 

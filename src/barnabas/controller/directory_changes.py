@@ -1,12 +1,12 @@
-"""Finds a replica's log directory, and plans the records for a standalone broker's failed directory.
+"""Finds a replica's log directory, and plans the records for a standalone broker's directories.
 
-As in Apache Kafka (KIP-858), each partition in it loses its leader, which stays eligible for election
-(KIP-966).
+As in Apache Kafka (KIP-858), each partition in a failed one loses its leader, which stays eligible for
+election (KIP-966).
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from barnabas.controller.config_changes import ELR_FEATURE
 from barnabas.metadata.image import (
@@ -31,6 +31,28 @@ def leaderless_records(
         for partition in topic.partitions.values():
             if partition.leader == node_id and directory_of(partition, node_id) in offline:
                 yield _without_leader(image, topic, partition, node_id)
+
+
+def assignment_records(
+    image: MetadataImage, node_id: int, placed: Mapping[tuple[bytes, int], bytes]
+) -> list[VersionedRecord]:
+    """Return the records that put a node's replicas, by topic id and partition, in these directories."""
+    version = partition_record_version(image.metadata_version)
+    records = []
+    for (topic_id, number), directory in placed.items():
+        topic = image.topics_by_id.get(topic_id)
+        partition = None if topic is None else topic.partitions.get(number)
+        if version < 1 or partition is None or directory in partition.directories:
+            continue
+        directories = [
+            directory if replica == node_id else known
+            for replica, known in zip(partition.replicas, partition.directories, strict=True)
+        ]
+        change = messages.PartitionChangeRecord(
+            partition_id=number, topic_id=topic_id, directories=directories
+        )
+        records.append(VersionedRecord(change, version))
+    return records
 
 
 def directory_of(partition: PartitionImage, node_id: int) -> bytes | None:

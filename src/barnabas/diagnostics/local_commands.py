@@ -23,6 +23,7 @@ from barnabas.base.errors import ApiError, ProtocolError
 from barnabas.timing.steps import StepRunner, Steps, wait_for
 
 if TYPE_CHECKING:
+    from barnabas.diagnostics.local_backup import _Hold
     from barnabas.diagnostics.progress import ProgressSampler
     from barnabas.handlers.dispatch import Dispatcher
     from barnabas.handlers.services import Services
@@ -36,6 +37,8 @@ _log = logging.getLogger("barnabas.handlers.local_commands")
 
 COMMANDS: Final[Mapping[str, str]] = {
     "activity": "activity",
+    "backup_begin": "backup",
+    "backup_check": "backup",
     "client_history": "group_history",
     "explain": "explain",
     "explain_share": "explain_share",
@@ -76,6 +79,9 @@ class LocalServices:
     """By topic id, partition and offset: what the last scrape read. At most one for each committed offset."""
     lag_measurements: int = 0
     """Those under way. One that waits for a disk outlasts its scrape."""
+    caller: Connection | None = None
+    """The connection of the command that is being called; not valid after the command's first chunk."""
+    backup: _Hold | None = None
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]
@@ -123,7 +129,9 @@ class LocalCommands:
     def _respond(self, connection: Connection, name: str, arguments: Mapping[str, Any]) -> Steps[None]:
         chunks = [b'{"result":']
         try:
-            result = self._command(name)(self.local, arguments)
+            command = self._command(name)
+            self.local.caller = connection
+            result = command(self.local, arguments)
             if not isinstance(result, Iterator):
                 chunks.append(_encoded(result))
             for chunk in result if isinstance(result, Iterator) else ():

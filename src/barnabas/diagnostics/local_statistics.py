@@ -16,6 +16,7 @@ from barnabas.diagnostics.group_statistics import _json, group_statistics, json_
 from barnabas.diagnostics.lag_times import lag_time_rows
 from barnabas.diagnostics.transaction_statistics import transaction_statistics
 from barnabas.replica.partition_state import PartitionState
+from barnabas.storage._backup_marks import last_backup_s
 
 if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
@@ -108,6 +109,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         },
         "log_directories": [[directory.path, directory.online] for directory in services.logs.directories],
         "disk_space": local.disk_space(),
+        "last_backup_s": None if services.replication else last_backup_s(controller.log.log.directory),
         "certificate_expiry_s": {
             name: min(certificate.not_after for certificate in tls.chain).timestamp()
             for name, tls in local.tls.items()

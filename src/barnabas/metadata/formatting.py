@@ -29,6 +29,7 @@ from barnabas.metadata.snapshots import (
     write_snapshot_file,
 )
 from barnabas.protocol import messages
+from barnabas.storage._backup_marks import incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
@@ -140,6 +141,9 @@ def inspect_log_dirs(
         OSError: an I/O error.
     """
     paths = list(dict.fromkeys([*log_dirs, metadata_dir] if holds_metadata else log_dirs))
+    for path in paths:
+        if reason := incomplete_reason(disk, path):
+            raise MetadataError(reason)
     found = {path: read_meta_properties(disk, path) for path in paths}
     known = {path: properties for path, properties in found.items() if properties is not None}
     existing = _check_owner(known, node_id, cluster_id)

@@ -139,6 +139,11 @@ class MetadataLog:
         return self._last_timestamp
 
     @property
+    def log(self) -> Log:
+        """The segments, for reading only."""
+        return self._opened
+
+    @property
     def _opened(self) -> Log:
         assert self._log is not None, "the metadata log is not open"
         return self._log

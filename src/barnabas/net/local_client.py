@@ -8,6 +8,8 @@ import json
 import os
 import socket
 import struct
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
 from typing import Any
 
 from barnabas.net.local_listener import SOCKET_FILE
@@ -41,15 +43,42 @@ def ask(path: str, command: str, arguments: dict[str, Any] | None = None, *, tim
         NoBrokerError: no broker is running there, it belongs to another user, or it timed out.
         CommandError: the command is unknown or failed.
     """
-    request = json.dumps({"command": command, "arguments": arguments or {}}).encode()
-    try:
-        with local_socket.create() as connection:
-            request = local_socket.connect(connection, path, timeout_s) + request
-            connection.sendall(_LENGTH.pack(len(request)) + request)
-            (length,) = _LENGTH.unpack(_receive(connection, _LENGTH.size))
+    with closing(LocalConnection(path, timeout_s)) as connection:
+        return connection.ask(command, arguments)
+
+
+class LocalConnection:
+    """A connection for several commands. Its arguments and errors are those of `ask`."""
+
+    def __init__(self, path: str, timeout_s: float) -> None:
+        self._path, self._timeout_s = path, timeout_s
+        with _translating_errors(path, timeout_s), ExitStack() as on_failure:
+            self._socket = on_failure.enter_context(local_socket.create())
+            self._secret = local_socket.connect(self._socket, path, timeout_s)
+            on_failure.pop_all()
+
+    def ask(self, command: str, arguments: dict[str, Any] | None = None) -> Any:
+        request = self._secret + json.dumps({"command": command, "arguments": arguments or {}}).encode()
+        with _translating_errors(self._path, self._timeout_s):
+            self._socket.sendall(_LENGTH.pack(len(request)) + request)
+            (length,) = _LENGTH.unpack(_receive(self._socket, _LENGTH.size))
             if not 0 <= length <= ANSWER_BYTES_MAX:
-                raise NoBrokerError(f"{path}: a response of {length} bytes")
-            response = json.loads(_receive(connection, length))
+                raise NoBrokerError(f"{self._path}: a response of {length} bytes")
+            response = json.loads(_receive(self._socket, length))
+        if not isinstance(response, dict) or ("result" in response) is ("error" in response):
+            raise NoBrokerError(f"{self._path}: the response is not from a broker")
+        if "error" in response:
+            raise CommandError(str(response["error"]))
+        return response["result"]
+
+    def close(self) -> None:
+        self._socket.close()
+
+
+@contextmanager
+def _translating_errors(path: str, timeout_s: float) -> Iterator[None]:
+    try:
+        yield
     except TimeoutError:
         raise NoBrokerError(f"{path}: no response within {timeout_s:g} s") from None
     except (FileNotFoundError, ConnectionRefusedError):
@@ -58,11 +87,6 @@ def ask(path: str, command: str, arguments: dict[str, Any] | None = None, *, tim
         raise NoBrokerError(f"{path}: {error.strerror or error}") from error
     except ValueError as error:
         raise NoBrokerError(f"{path}: the response is not JSON: {error}") from error
-    if not isinstance(response, dict) or ("result" in response) is ("error" in response):
-        raise NoBrokerError(f"{path}: the response is not from a broker")
-    if "error" in response:
-        raise CommandError(str(response["error"]))
-    return response["result"]
 
 
 def _receive(connection: socket.socket, count: int) -> bytearray:

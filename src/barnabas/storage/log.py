@@ -107,6 +107,7 @@ class Log:
         is_idle: unchanged since a clean shutdown, or new and empty.
         cleaning: the running compaction. It defers the deletion of segments below the log start offset; any
             other removal of segments aborts it.
+        before_deletion: set by a backup; called with the newest segment whose files are about to go.
         replacement: the compacted segments that are being swapped in.
         topic_id: 16 bytes, or None for a log without partition.metadata.
         flushes: if None, an append that reaches `flush.messages` syncs before it returns.
@@ -124,6 +125,7 @@ class Log:
     __slots__ = (
         "_synced_file",
         "_topic_id_stored",
+        "before_deletion",
         "cleaning",
         "config",
         "damage",
@@ -195,6 +197,7 @@ class Log:
         self.is_idle = as_closed
         self.cleaning: CleaningClaim | None = None
         self.replacement: SegmentReplacement | None = None
+        self.before_deletion: Callable[[LogSegment], None] | None = None
         self.topic_id = topic_id
         self._topic_id_stored = topic_id_stored
         self.topic_id_durable = topic_id_durable
@@ -821,6 +824,8 @@ class Log:
 
     def delete_segment(self, segment: LogSegment, *, with_snapshot: bool) -> None:
         """Remove a segment and rename its files for later deletion. The caller handles OSError."""
+        if self.before_deletion is not None:
+            self.before_deletion(segment)
         self.is_idle = False
         self.segments.remove(segment.base_offset)
         self.durability.forget(segment)
@@ -830,6 +835,8 @@ class Log:
 
     def move_directory(self, path: str) -> None:
         """Rename the partition's directory. Open files and slices stay valid."""
+        if self.before_deletion is not None:
+            self.before_deletion(self.segments.active)
         self.end_cleaning()
         try:
             self.directory.disk.rename(self.path, path)

@@ -98,7 +98,14 @@ def add_segment(disk: Disk, segment: LogSegment, next_base: int) -> None:
 
 
 def read_segments(disk: Disk, directory: str) -> list[SegmentNote]:
-    content = _read(disk, f"{directory}/{SEGMENTS_FILE}")
+    return decode_segments(_read(disk, f"{directory}/{SEGMENTS_FILE}"))
+
+
+def encode_segments(notes: Iterable[SegmentNote]) -> bytes:
+    return b"".join([_SEGMENT.pack(*note) for note in notes])
+
+
+def decode_segments(content: bytes) -> list[SegmentNote]:
     whole = content[: len(content) - len(content) % _SEGMENT.size]
     return list(map(SegmentNote._make, _SEGMENT.iter_unpack(whole)))
 
@@ -106,7 +113,7 @@ def read_segments(disk: Disk, directory: str) -> list[SegmentNote]:
 def write_segments(disk: Disk, directory: str, notes: Iterable[SegmentNote]) -> None:
     """Replace the notes, unless that fails: startup must not need the space."""
     with suppress(OSError), closing(disk.open(f"{directory}/{SEGMENTS_FILE}", create=True)) as file:
-        rewrite(file, b"".join([_SEGMENT.pack(*note) for note in notes]))
+        rewrite(file, encode_segments(notes))
 
 
 def mark(disk: Disk, directory: str, name: str, facts: Sequence[str] = ()) -> None:

@@ -60,6 +60,11 @@ def literal(path: str) -> str:
     return path
 
 
+def link(source: str, target: str) -> None:
+    """Create a hard link."""
+    os.link(literal(source), literal(target))
+
+
 def open_readonly(path: str, flags: int) -> int:
     """Open a file for a tool, and leave a running broker free to rename and delete it."""
     if sys.platform == "win32":

@@ -21,6 +21,7 @@ from barnabas.offline.doctor.directory import (
 )
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
+from barnabas.storage._backup_marks import incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.loading.directory_check import check_formats
 from barnabas.storage.loading.segment_check import UnsupportedLogError
@@ -85,6 +86,8 @@ def lock_roots(disk: Disk, roots: Sequence[str], *, live: bool, must_lock: bool)
     for root in roots:
         if not disk.is_dir(root):
             raise CannotExamineError(f"{root} is not a directory")
+        if reason := incomplete_reason(disk, root):
+            raise CannotExamineError(reason)
         path = f"{root}/{LOCK_FILE}"
         lock = None
         if must_lock or disk.exists(path):

@@ -30,6 +30,7 @@ from barnabas.offline.doctor.repair import (
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
+from barnabas.storage._backup_marks import incomplete_reason
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.partition_directory import delete_name, parse_name, stray_name
@@ -52,6 +53,8 @@ def restore_partition(found: Examination, copy: str, backup_to: str | None) -> R
             "--restore needs a standalone broker's metadata: name all its log directories, and repair them "
             "first. A broker in a cluster copies a damaged log from the leader; see also --copy-from"
         )
+    if reason := incomplete_reason(disk, os.path.dirname(os.path.realpath(copy))):
+        raise CannotRepairError(reason)
     key = _identify(disk, found, copy)
     target = PartitionToExamine(
         path=copy, topic=key.topic, partition=key.partition, topic_id=found.cluster.topic_id(key.topic),

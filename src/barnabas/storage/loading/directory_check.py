@@ -120,13 +120,17 @@ def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> N
     Args:
         cluster_id: a second copy, which is the only way to detect a flipped bit in meta.properties.
     """
-    note = _epoch_line(broker_epoch) + f"{_CLUSTER}{cluster_id}\n".encode()
+    note = use_note(broker_epoch, cluster_id)
     for lock in locks:
         try:
             lock.truncate(0)
             lock.write_at(0, [note])
         except OSError:
             continue  # the directory's first real write will report it
+
+
+def use_note(broker_epoch: int, cluster_id: str) -> bytes:
+    return _epoch_line(broker_epoch) + f"{_CLUSTER}{cluster_id}\n".encode()
 
 
 def cluster_of_last_use(lock: DiskFile, broker_epoch: int) -> str | None:

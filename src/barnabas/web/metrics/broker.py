@@ -159,6 +159,11 @@ BROKER_ROWS: Final = (
     MetricInfo("barnabas_disk_free_bytes", "gauge", "Usable space on a log directory's volume."),
     MetricInfo("barnabas_disk_total_bytes", "gauge", "Size of a log directory's volume."),
     MetricInfo("barnabas_disk_full", "gauge", "1 if a log directory refuses records for lack of space."),
+    MetricInfo(
+        "barnabas_last_backup_timestamp_seconds",
+        "gauge",
+        "Unix time of the moment in a standalone broker's last good `barnabas backup`; 0 without one.",
+    ),
     MetricInfo("barnabas_metadata_log", "gauge", "Metadata log statistics."),
     MetricInfo("barnabas_request_log_lines", "counter", "Lines written to the request log."),
     MetricInfo("barnabas_request_log_dropped", "counter", "Request log lines that could not be written."),
@@ -375,6 +380,8 @@ def _logs(statistics: Mapping[str, Any]) -> Iterator[Metric]:
     for key in ("free_bytes", "total_bytes", "full"):
         by_directory = {(path,): space[key] for path, space in statistics.get("disk_space", {}).items()}
         yield labelled(f"barnabas_disk_{key}", by_directory, "logDirectory")
+    if statistics.get("last_backup_s") is not None:
+        yield single("barnabas_last_backup_timestamp_seconds", statistics["last_backup_s"])
     yield single("barnabas_damaged_logs", statistics["logs"].get("damaged_logs", 0))
     yield single("barnabas_repairs", statistics["logs"].get("repairs", 0))
     kept = (statistics[of].get("quarantined_bytes", 0) for of in ("logs", "metadata_log"))

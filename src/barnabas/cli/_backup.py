@@ -1,0 +1,110 @@
+"""`barnabas backup`: its options, its progress and its report."""
+
+import os
+import sys
+import time
+from dataclasses import asdict
+from datetime import UTC, datetime
+
+import click
+
+from barnabas.cli.doctor_command import _silence_logging
+from barnabas.cli.options import output_option
+from barnabas.cli.output import counted, print_json, print_line, print_notice, print_warnings
+from barnabas.cli.progress import draw, size_text
+from barnabas.cli.root import CommandFailed
+from barnabas.cli.signals import termination_as_interrupt
+from barnabas.offline._backup.source import BackupError
+from barnabas.offline._backup.steps import Backup, back_up
+
+
+@click.command()
+@click.argument("paths", metavar="DATA_DIR...", nargs=-1, required=True, type=click.Path(file_okay=False))
+@click.argument("destination", type=click.Path())
+@click.option(
+    "--separate",
+    is_flag=True,
+    help="Keep several directories apart, as DESTINATION/1, DESTINATION/2 and so on. Default: merge them.",
+)
+@click.option(
+    "--wait",
+    "wait_s",
+    metavar="SECONDS",
+    type=click.IntRange(min=0),
+    help="Wait this long for a running broker, and fail without one. A stopped one is then never locked.",
+)
+@click.option("--quiet", "-q", is_flag=True, help="No progress.")
+@output_option
+def command(
+    *, paths: tuple[str, ...], destination: str, separate: bool, wait_s: int | None, quiet: bool, output: str
+) -> None:
+    """Copy one moment of a standalone broker to a new data directory.
+
+    The broker may be running or stopped. For a running one, DATA_DIR is the first of log.dirs. For a stopped
+    one, give all of its directories. DESTINATION must not exist, or be empty. The copy is verified and synced
+    before the command succeeds. Run it as the broker's user or as root.
+
+    \b
+    Examples:
+      barnabas backup /var/lib/barnabas /mnt/backups/monday
+      barnabas backup /disk1/kafka /disk2/kafka /mnt/backups/monday --separate
+    """
+    if not destination or not all(paths):
+        raise click.UsageError("a path is empty")
+    _silence_logging(click.get_current_context())
+    roots = list(dict.fromkeys(map(os.path.abspath, paths)))
+    # Records and password hashes must not become readable in a destination that others can enter.
+    umask = os.umask(0o077)
+    try:
+        with termination_as_interrupt():
+            made = back_up(
+                roots,
+                os.path.abspath(destination),
+                separate=separate,
+                wait_s=wait_s,
+                on_progress=(lambda *_: None) if quiet else _Progress().update,
+            )
+    except BackupError as error:
+        raise CommandFailed(f"the backup failed: {error}") from error
+    finally:
+        os.umask(umask)
+        draw("")
+    _report(made, output)
+
+
+class _Progress:
+    """Redraws a line at a terminal. Elsewhere, as in a journal, it writes a line now and then."""
+
+    def __init__(self) -> None:
+        self._show, self._interval_s = (draw, 0.2) if sys.stderr.isatty() else (print_notice, 10.0)
+        self._stage = ""
+        self._due_s = 0.0
+
+    def update(self, stage: str, done: int, total: int) -> None:
+        if stage == self._stage and time.monotonic() < self._due_s:
+            return
+        self._stage, self._due_s = stage, time.monotonic() + self._interval_s
+        if stage == "copying":
+            self._show(f"{stage}: {size_text(done)} of {size_text(total)}")
+        elif stage == "verifying":
+            self._show(f"{stage}: {done:,} of {counted(total, 'log')}")
+        else:
+            self._show(stage)
+
+
+def _report(made: Backup, output: str) -> None:
+    print_warnings(made.warnings)
+    if output == "json":
+        remote = {name: {"first": one[0], "last": one[-1]} for name, one in made.remote_offsets.items()}
+        print_json(asdict(made) | {"remote_offsets": remote})
+        return
+    moment = datetime.fromtimestamp(made.time_s, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    print_line(
+        f"backed up {counted(made.partitions, 'partition')}, {size_text(made.size_bytes)}, as of {moment}"
+    )
+    for original, copy in made.directories.items():
+        print_line(f"  {original} is in {copy}")
+    for name, offsets in made.remote_offsets.items():
+        print_line(
+            f"not included: offsets {offsets[0]} to {offsets[-1]} of {name}, which are in tiered storage"
+        )

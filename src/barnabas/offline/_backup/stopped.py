@@ -1,0 +1,121 @@
+"""Describes the directories of a stopped broker, which stay locked while they are copied."""
+
+import os
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from typing import Final
+
+from barnabas.base.uuids import uuid_text
+from barnabas.controller.directory_changes import directory_of
+from barnabas.diagnostics.local_backup import _CLUSTER_PROCEDURE
+from barnabas.metadata.metadata_log import DIRECTORY_NAME
+from barnabas.net.local_listener import SOCKET_FILE
+from barnabas.offline._backup.source import BackupError, Directory, Files, FileStart, Source
+from barnabas.offline.doctor.cluster import Cluster, read_cluster
+from barnabas.offline.doctor.directory import OFFSET_FILES
+from barnabas.storage._backup_marks import LAST_BACKUP_FILE
+from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
+from barnabas.storage.log_directory import LogDirectory
+from barnabas.storage.log_manager import LOCK_FILE
+from barnabas.storage.partition_directory import parse_future_name, parse_name
+from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
+from barnabas.system.disk import Disk
+from barnabas.system.file_calls import literal
+from barnabas.system.reserve import FULL_MARKER, is_reserve_file
+
+_NOT_COPIED: Final = frozenset((SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, *OFFSET_FILES))
+
+
+@contextmanager
+def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
+    """Lock all of a standalone broker's directories, and describe them. Raises BackupError, OSError."""
+    with ExitStack() as locks:
+        directories = {}
+        for root in roots:
+            lock = disk.lock(f"{root}/{LOCK_FILE}")
+            if lock is None:
+                raise BackupError(
+                    f"{root} is in use, but no broker responds there. Name the first of log.dirs, and use "
+                    f"--wait for a broker that is starting. If it is a controller, {_CLUSTER_PROCEDURE}"
+                )
+            locks.enter_context(closing(lock))
+            directories[root] = _describe(disk, root)
+            directories[root].files[LOCK_FILE] = lock.read_at(0, lock.size())
+        cluster = read_cluster(disk, roots)
+        if cluster.metadata_root is None:
+            raise BackupError(
+                "there is no metadata log. Name all of log.dirs, and metadata.log.dir if it is set. "
+                f"If you did, {_CLUSTER_PROCEDURE}"
+            )
+        _require_whole(cluster)
+        _forget_deleted(cluster, list(directories.values()))
+        _settle_moves(list(directories.values()))
+        yield Source(
+            directories=list(directories.values()),
+            metadata=directories[cluster.metadata_root],
+            time_s=int(time.time()),
+            has_crashed=any(
+                one.logs.keys() - {DIRECTORY_NAME} and CLEAN_SHUTDOWN_FILE not in one.files
+                for one in directories.values()
+            ),
+        )
+
+
+def _require_whole(cluster: Cluster) -> None:
+    """Raise BackupError unless these are all the directories of a standalone broker's last run."""
+    for finding in cluster.findings:
+        raise BackupError(f"{finding.file}: {finding.cause}. If it is a controller, {_CLUSTER_PROCEDURE}")
+    assert cluster.image is not None
+    node_id = next(iter(cluster.properties.values())).node_id
+    partitions = (one for topic in cluster.image.topics.values() for one in topic.partitions.values())
+    used = {directory_of(partition, node_id) for partition in partitions}
+    if None in used and node_id in cluster.image.brokers:  # such a partition can be in any directory
+        used.update(cluster.image.brokers[node_id].log_dirs)
+    for directory_id in filter(None, used - {one.directory_id for one in cluster.properties.values()}):
+        raise BackupError(
+            f"the broker has another log directory, with directory.id {uuid_text(directory_id)}; "
+            "name all of log.dirs before the destination"
+        )
+
+
+def _describe(disk: Disk, root: str) -> Directory:
+    directory = Directory(path=root, files=_files_in(root))
+    for name in OFFSET_FILES:
+        if (offsets := read_if_there(LogDirectory(disk, root), name)) is not None:
+            directory.checkpoints[name] = offsets
+    for name in disk.list_dir(root):
+        if (parse_name(name) or parse_future_name(name)) and disk.is_dir(f"{root}/{name}"):
+            directory.logs[name] = _files_in(f"{root}/{name}")
+    return directory
+
+
+def _files_in(path: str) -> Files:
+    """List the files that startup reads. Those that are `.deleted` or `.swap` are its evidence of a crash."""
+    files: Files = {}
+    with os.scandir(literal(path)) as entries:
+        for entry in entries:
+            name = entry.name
+            if name in _NOT_COPIED or is_reserve_file(name) or name.endswith(QUARANTINE_SUFFIX):
+                continue
+            if entry.is_file():
+                files[name] = FileStart(f"{path}/{name}", entry.stat().st_size)
+    return files
+
+
+def _forget_deleted(cluster: Cluster, directories: Sequence[Directory]) -> None:
+    """Remove the checkpoints' entries of deleted partitions, which remain after a crash."""
+    assert cluster.image is not None
+    for directory in directories:
+        for offsets in directory.checkpoints.values():
+            for key in [key for key in offsets if cluster.image.partition(*key) is None]:
+                del offsets[key]
+
+
+def _settle_moves(directories: Sequence[Directory]) -> None:
+    """Leave out the copies of unfinished moves, unless one has just replaced its original."""
+    for directory in directories:
+        for name in list(directory.logs):
+            key = parse_future_name(name)
+            if key is not None and any(str(key) in other.logs for other in directories):
+                del directory.logs[name]
