@@ -28,6 +28,21 @@ _LAUNCHER: Final = (
 )
 """Variables of launch scripts, which name no setting."""
 
+_LOG_LEVELS: Final = ("KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS")
+"""In the image, `serve` applies these variables."""
+
+_IGNORED_IN_IMAGE: Final = {
+    r"(KAFKA_)?LOG4J_.*|KAFKA_TOOLS_LOG4J_LOGLEVEL|(KAFKA_)?LOG_LEVEL|BITNAMI_DEBUG": (
+        f"set {' or '.join(_LOG_LEVELS)}"
+    ),
+    r"(KAFKA_.*|HOSTNAME|PORT|RACK|BROKER_ID)_COMMAND|CUSTOM_INIT_SCRIPT": "its command is not run",
+    r"(KAFKA_)?JMX_.*": "there is no JMX; set KAFKA_METRICS_LISTENER",
+    r"KAFKA_((HEAP|JVM_PERFORMANCE|GC_LOG)_OPTS|DEBUG)": "it configures Java",
+    r"CONFLUENT_.*": "specific to Confluent Platform",
+    r"ADVERTISED_(HOST|HOST_NAME|PORT|LISTENERS)": "the image reads KAFKA_ADVERTISED_LISTENERS",
+}
+"""Patterns of other images' variables -> why they have no effect, or what to set."""
+
 _JAAS_FILE: Final = "java.security.auth.login.config"
 _SECURITY_OPTION: Final = r"(javax?\.(net\.ssl|security)|jdk\.(tls|certpath)|org\.apache\.kafka)\.[\w.]+"
 _UNSET_IF_EMPTY: Final = ("listeners", "advertised.listeners", "log.dirs")
@@ -115,6 +130,17 @@ class Environment:
         """Return the folder that the user chose for Bitnami's mounted files, or ""."""
         return self._take("KAFKA_MOUNTED_CONF_DIR")
 
+    def legacy_address_part(self, key: str) -> tuple[str, SettingSource] | None:
+        """Take the variable of a key that Kafka 3 removed, such as advertised.host.name, if it is usable."""
+        for prefix in (_PREFIX, _BITNAMI_PREFIX):
+            variable = prefix + key.upper().replace(".", "_")
+            text = self._environ.get(variable, "").strip("\"' ")
+            # Kubernetes sets KAFKA_PORT=tcp://... for a service named kafka.
+            if text not in ("", "0.0.0.0") and "://" not in text:
+                self._take(variable)
+                return text, SettingSource(variable)
+        return None
+
     def cluster_id(self) -> str | None:
         """Return the cluster id in the environment, if any, to format empty log directories with."""
         for variable in ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"):
@@ -194,6 +220,8 @@ class Environment:
         for name, (_, source) in self.system_properties.items():
             if name != _JAAS_FILE and re.fullmatch(_SECURITY_OPTION, name):
                 _log.warning("-D%s in %s is ignored: it configures Java", name, source.text)
+        if self.is_image:
+            self._warn_of_other_images()
         for variable in sorted(self._unused):
             if variable in _SECRET_FILES:
                 key = _SECRET_FILES[variable]
@@ -204,6 +232,19 @@ class Environment:
                 )
             elif not re.fullmatch(_LAUNCHER, variable):
                 _log.warning("%s is ignored: %s", variable, unknown_reason(variable_to_key(variable)))
+
+    def _warn_of_other_images(self) -> None:
+        used = set(_LOG_LEVELS)
+        if jaas := self.system_properties.get(_JAAS_FILE):
+            used.add(jaas[1].text)
+        self._unused -= used
+        for pattern, reason in _IGNORED_IN_IMAGE.items():
+            for variable in sorted(self._environ.keys() - used):
+                if re.fullmatch(pattern, variable) and self._take(variable):
+                    _log.warning("%s is ignored: %s", variable, reason)
+        for variable in ("KAFKA_OPTS", "EXTRA_ARGS"):
+            if option := re.search("-javaagent|-Dlog4j", self._environ.get(variable, "")):
+                _log.warning("%s in %s is ignored: it configures Java", option[0], variable)
 
     def _take(self, variable: str) -> str:
         self._unused.discard(variable)

@@ -6,11 +6,19 @@ image looks for them, so those paths are used too.
 
 import logging
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from barnabas.config.listeners import ListenerAddress, SecurityProtocol, parse_listeners, protocol_map
+from barnabas.config.environment import Environment
+from barnabas.config.listeners import (
+    ListenerAddress,
+    SecurityProtocol,
+    client_protocols,
+    parse_listeners,
+    protocol_map,
+)
 from barnabas.config.sources import BUILT_IN, ReadText, SettingSource, Values, texts_of
 
 _log = logging.getLogger("barnabas.server.settings")
@@ -37,6 +45,12 @@ _DATA_DIR_OF_MOUNT: Final = {
     "/bitnami/kafka": "/bitnami/kafka/data",
     "/bitnami": "/bitnami/kafka/data",
 }
+_DATA_MOUNT: Final = (
+    r"/bitnami|(/var/lib|/bitnami|/mnt)?/kafka|(/.*)?/(data|k(afka|raft)[\w-]*[_-](logs|data)[^/]*)"
+)
+"""Where compose files mount a volume for the broker's data."""
+
+_INIT_SCRIPTS: Final = "/docker-entrypoint-initdb.d"
 
 
 def settings_files(given: Sequence[str], chosen_dir: str, read_text: ReadText) -> Sequence[str]:
@@ -67,17 +81,66 @@ def _may_exist(path: str, read_text: ReadText) -> bool:
 
 def data_dir(own: str, read_text: ReadText) -> str:
     """Return another image's data directory if a volume is mounted there and `own` holds no data."""
-    try:
-        mounts = {line.split(" ")[1] for line in read_text("/proc/self/mounts").splitlines()}
-    except OSError:
-        return own
+    mounts = _mounts(read_text)
     mounted = next((path for mount, path in _DATA_DIR_OF_MOUNT.items() if mount in mounts), None)
-    if mounted is None:
-        return own
-    if _may_exist(os.path.join(own, "meta.properties"), read_text):
-        _log.warning("the volume of %s is not used, because %s holds data; set log.dirs", mounted, own)
+    if mounted is None or _may_exist(os.path.join(own, "meta.properties"), read_text):
         return own
     return mounted
+
+
+def _mounts(read_text: ReadText) -> set[str]:
+    try:
+        return {line.split(" ")[1] for line in read_text("/proc/self/mounts").splitlines()}
+    except OSError:
+        return set()
+
+
+def warn_unused_mounts(data_dirs: Sequence[str], read_text: ReadText) -> None:
+    """Warn of the data volumes, init scripts and logging files that only another image would use."""
+    for mount in sorted(_mounts(read_text)):
+        if any(f"{os.path.normpath(path)}/".startswith(f"{mount}/") for path in data_dirs):
+            continue
+        if re.fullmatch(_DATA_MOUNT, mount):
+            _log.warning(
+                "the volume of %s is not used for data, which is in %s; "
+                "to use it, move the data and set log.dirs",
+                mount,
+                data_dirs[0],
+            )
+        elif "log4j" in os.path.basename(mount):
+            _log.warning("%s is ignored: set KAFKA_LOG4J_ROOT_LOGLEVEL or KAFKA_LOG4J_LOGGERS", mount)
+    if _may_exist(_INIT_SCRIPTS, read_text):
+        _log.warning(
+            "the scripts in %s are not run; use an init container or KAFKA_CREATE_TOPICS", _INIT_SCRIPTS
+        )
+
+
+def bind_legacy_port(values: Values, environment: Environment) -> None:
+    """Apply wurstmeister's KAFKA_PORT, if KAFKA_ADVERTISED_HOST_NAME is set and no listeners are."""
+    if values["listeners"][1] != BUILT_IN or "advertised.listeners" in values:
+        return
+    if environment.legacy_address_part("advertised.host.name") and (
+        port := environment.legacy_address_part("port")
+    ):
+        values["listeners"] = (f"{_DEFAULT.name}://{_ALL_INTERFACES}:{port[0]}", port[1])
+
+
+def advertise_legacy_address(values: Values, environment: Environment) -> None:
+    """Apply wurstmeister's KAFKA_ADVERTISED_HOST_NAME and KAFKA_ADVERTISED_PORT to a lone client listener."""
+    names = client_protocols(texts_of(values))
+    if len(names) != 1 and "advertised.listeners" not in values:
+        return  # the variables get the warning for unused ones
+    host, port = map(environment.legacy_address_part, ("advertised.host.name", "advertised.port"))
+    sources = [part[1] for part in (host, port) if part]
+    if "advertised.listeners" in values:
+        for source in sources:
+            _log.info("advertised.listeners takes precedence over %s", source.text)
+    elif sources:
+        bound = next(address for address in _addresses(values, "listeners") if address.name in names)
+        default_host = "localhost" if bound.host == _ALL_INTERFACES else bound.host
+        host_text = host[0] if host else default_host
+        port_text = port[0] if port else bound.port
+        values["advertised.listeners"] = (f"{bound.name}://{host_text}:{port_text}", sources[0])
 
 
 def default_listeners(values: Values) -> None:

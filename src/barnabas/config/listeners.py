@@ -6,6 +6,7 @@ security protocol, such as PLAINTEXT, or a name in `listener.security.protocol.m
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
@@ -16,6 +17,7 @@ from barnabas.system.sockets import host_name
 _WILDCARDS: Final = frozenset(("", "0.0.0.0", "::"))
 _LOOPBACK: Final = frozenset(("localhost", "127.0.0.1", "::1"))
 _PORT_MAX: Final = 65535
+_PLACEHOLDER: Final = r"[${}<>`]|%\w+%"
 
 
 class SecurityProtocol(IntEnum):
@@ -132,6 +134,8 @@ def parse_listeners(
 
 def _split(entry: str) -> tuple[str, str, int]:
     name, _, rest = entry.strip().partition("://")
+    if re.search(_PLACEHOLDER, rest):
+        raise ListenersError(f"{entry!r} has a placeholder that was not expanded; write the host and port")
     host, _, port = rest.rpartition(":")
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
@@ -153,9 +157,11 @@ def advertised_address(bound: ListenerAddress, advertised: Sequence[ListenerAddr
     return replace(bound, host=host, port=given.port or bound.port)
 
 
-def reach_warning(bound: ListenerAddress, told: ListenerAddress) -> str | None:
+def reach_warning(
+    bound: ListenerAddress, told: ListenerAddress, *, is_loopback_intended: bool = False
+) -> str | None:
     """Return a warning if clients may be unable to reach the advertised address `told`, or else None."""
-    if bound.is_wildcard and told.is_loopback:
+    if bound.is_wildcard and told.is_loopback and not is_loopback_intended:
         return (
             f"{bound.name} listens on all interfaces but advertises {told.host}:{told.port}:"
             " clients on other machines cannot connect; set advertised.listeners"

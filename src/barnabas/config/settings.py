@@ -93,6 +93,7 @@ class Settings:
         "_set",
         "client_passwords",
         "cluster_id",
+        "is_image",
         "system_properties",
     )
 
@@ -105,6 +106,7 @@ class Settings:
         provided: frozenset[str] = frozenset(),
         system_properties: Mapping[str, str] | None = None,
         client_passwords: Mapping[str, str] | None = None,
+        is_image: bool = False,
     ) -> None:
         """Store settings, which are parsed on first use.
 
@@ -115,7 +117,9 @@ class Settings:
             provided: keys whose value came from a config provider.
             system_properties: Java's `-D` options, which may hold secrets.
             client_passwords: user -> password, from KAFKA_CLIENT_USERS.
+            is_image: whether the broker runs in the container image.
         """
+        self.is_image = is_image
         self.client_passwords = client_passwords or {}
         self.system_properties = system_properties or {}
         self._data_dir = data_dir
@@ -199,6 +203,7 @@ class Settings:
             provided=self._provided,
             system_properties=self.system_properties,
             client_passwords=self.client_passwords,
+            is_image=self.is_image,
         )
 
     def for_listener(self, listener: str, name: str) -> ConfigValue:
@@ -260,6 +265,13 @@ class Settings:
             self.strings("advertised.listeners"), self._protocols(), shared_ports=True
         )
         return tuple(address for address in advertised if address.name not in controllers)
+
+    @property
+    def is_loopback_intended(self) -> bool:
+        """Whether an advertised loopback address is for a published port, or has a remote one beside it."""
+        if not self.is_set("advertised.listeners") or self._set["advertised.listeners"][1] == image.IMAGE:
+            return False
+        return self.is_image or not all(address.is_loopback for address in self.advertised_listeners)
 
     def _all_listeners(self) -> tuple[ListenerAddress, ...]:
         return parse_listeners(self.strings("listeners"), self._protocols())
@@ -337,7 +349,7 @@ def load_settings(
     provided = derived.resolve_values(values, files, environ, read_text)
     directory = None if data_dir is None else derived.set_data_dir(values, *data_dir)
     try:
-        _set_listeners(values, listen, container, is_image=environment.is_image)
+        _set_listeners(values, listen, container, environment)
         passwords = _set_security(values, environment, {name for source in stronger for name in source})
     except ListenersError as error:
         raise _listeners_error(error, provided) from None
@@ -355,7 +367,10 @@ def load_settings(
         provided=provided,
         system_properties=texts_of(environment.system_properties),
         client_passwords=passwords,
+        is_image=environment.is_image,
     )
+    if environment.is_image:
+        image.warn_unused_mounts([*settings.log_dirs, settings.text("metadata.log.dir") or ""], read_text)
     environment.warn_unused()
     _check_listeners(settings, provided)
     for warning in downgrade_warnings([*from_files, *stronger], values):
@@ -366,24 +381,30 @@ def load_settings(
     _check_statuses(settings.statuses(), values)
     for problem in static_problems(settings.static_values):
         _log.warning("check the configuration: %s", problem)
+    _warn_of_replication_factors(settings)
+    return settings
+
+
+def _warn_of_replication_factors(settings: Settings) -> None:
     for name in ("default", "offsets.topic", "transaction.state.log"):
         if (
             settings.integer(key := f"{name}.replication.factor") > 1
             and len(settings.strings("process.roles")) > 1
         ):
             _log.warning("%s is above 1: a single node cannot create the topics that use it", key)
-    return settings
 
 
 def _set_listeners(
-    values: Values, listen: str | None, container: tuple[str, int] | None, *, is_image: bool
+    values: Values, listen: str | None, container: tuple[str, int] | None, environment: Environment
 ) -> None:
-    if is_image and listen is None:
+    if environment.is_image and listen is None:
+        image.bind_legacy_port(values, environment)
         image.default_listeners(values)
     derived.derive_listeners(values)
     if listen is not None:
         derived.move_listener(values, listen)
-    if is_image:
+    if environment.is_image:
+        image.advertise_legacy_address(values, environment)
         image.default_advertised_listeners(values)
     if container is not None:
         derived.add_container_listener(values, *container)

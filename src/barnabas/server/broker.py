@@ -597,7 +597,7 @@ class Broker:
         advertised = {}
         for bound in self._bound:
             address = advertised_address(bound, self._settings.advertised_listeners)
-            warning = reach_warning(bound, address)
+            warning = reach_warning(bound, address, is_loopback_intended=self._settings.is_loopback_intended)
             if warning is not None:
                 _log.warning("%s", warning)
             advertised[bound.name] = Endpoint(

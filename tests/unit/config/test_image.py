@@ -127,3 +127,65 @@ def test_passwords_are_not_printed_and_unused_ones_get_a_warning(caplog):
     load(CLIENT_PASSWORDS="hunter2")
     assert "KAFKA_CLIENT_PASSWORDS is ignored: it needs a SASL listener" in caplog.text
     assert "hunter2" not in f"{list(settings.entries())}{caplog.text}"
+
+
+@pytest.mark.parametrize(
+    ("variables", "port", "advertised"),
+    [
+        ({}, 9092, "PLAINTEXT://k:9092"),
+        ({"ADVERTISED_PORT": "2"}, 9092, "PLAINTEXT://k:2"),
+        ({"PORT": "3"}, 3, "PLAINTEXT://k:3"),
+        ({"LISTENERS": "CONTROLLER://:5,SASL_PLAINTEXT://:4"}, 4, "SASL_PLAINTEXT://k:4"),
+        ({"ADVERTISED_LISTENERS": "PLAINTEXT://other:9092"}, 9092, "PLAINTEXT://other:9092"),
+    ],
+)
+def test_the_advertised_host_name_applies_without_a_warning(variables, port, advertised, caplog):
+    settings = load(ADVERTISED_HOST_NAME="k", **variables)
+    assert [listener.port for listener in settings.listeners] == [port]
+    assert list(map(str, settings.advertised_listeners)) == [advertised]
+    assert "is ignored" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    "host", ["_{HOSTNAME_COMMAND}", "${IP}", "$(hostname)", "<your-ip>", "{{ ip }}", "%IP%"]
+)
+def test_a_placeholder_in_an_address_is_refused(host):
+    address = f"PLAINTEXT://{host}:1"
+    for variables in (
+        {"ADVERTISED_HOST_NAME": host},
+        {"ADVERTISED_LISTENERS": address},
+        {"LISTENERS": address},
+    ):
+        with pytest.raises(SettingsError, match="placeholder"):
+            load(**variables)
+
+
+def test_only_a_loopback_address_that_the_user_chose_is_intended():
+    assert not load().is_loopback_intended
+    assert load(ADVERTISED_LISTENERS="PLAINTEXT://localhost:9092").is_loopback_intended
+    assert not load_settings(overrides=["advertised.listeners=PLAINTEXT://localhost:1"]).is_loopback_intended
+
+
+@pytest.mark.parametrize(
+    "mount", ["/kafka", "/kafka/kafka-logs-1", "/tmp/kraft-combined-logs", "/opt/kafka/data"]
+)
+def test_an_unused_volume_gets_a_warning_and_the_data_stays(mount, caplog):
+    mounted = {"/proc/self/mounts": f"a / ext4\na {mount} ext4\na /etc/kafka ext4\na /kafka-scripts ext4\n"}
+    load(mounted, LOG_DIRS=f"{mount}/below")
+    assert "the volume" not in caplog.text
+    assert load(mounted).log_dirs == ["/own"]
+    assert f"the volume of {mount} is not used" in caplog.text
+
+
+def test_init_scripts_and_logging_files_get_a_warning(caplog):
+    load({"/docker-entrypoint-initdb.d": IsADirectoryError(), "/proc/self/mounts": "a /etc/log4j2.yaml ext4"})
+    assert "/docker-entrypoint-initdb.d are not run" in caplog.text
+    assert "/etc/log4j2.yaml is ignored" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "name", ["BITNAMI_DEBUG", "LOG4J_LOGGER_KAFKA", "KAFKA_LOG4J_OPTS", "HOSTNAME_COMMAND", "KAFKA_JMX_PORT"]
+)
+def test_a_variable_of_another_image_gets_one_warning(name, caplog):
+    load_settings(environ={"BARNABAS_IMAGE": "1", name: "1"})
+    assert caplog.text.count(f"{name} is ignored") == 1

@@ -77,6 +77,7 @@ def test_advertising_loopback_on_a_wildcard_listener_warns():
     assert warning is not None
     assert "advertised.listeners" in warning
     assert reach_warning(_at("localhost", 9092), _at("localhost", 9092)) is None
+    assert reach_warning(_at("0.0.0.0", 9092), _at("localhost", 9092), is_loopback_intended=True) is None
 
 
 @pytest.mark.parametrize("told", [_at("localhost", 29092), _at("broker.example", 9092)])
