@@ -11,16 +11,24 @@ RUN python -m venv --without-pip /opt/barnabas \
  && /opt/barnabas/bin/python -c "import barnabas.native._speedups"
 
 FROM docker.io/library/python:${PYTHON}-slim
+# Health checks in compose files call nc.
+RUN apt-get update \
+ && apt-get install --yes --no-install-recommends netcat-openbsd \
+ && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/barnabas /opt/barnabas
-# A new volume takes the owner of its mount point. Compose files for other Kafka images use the last five.
-RUN useradd --uid 10001 --user-group barnabas \
+# A new volume takes the owner of its mount point. Compose files for other Kafka images use the last six.
+RUN /opt/barnabas/bin/python -m barnabas._image.links / \
+ && useradd --uid 10001 --user-group barnabas \
  && install -d -o barnabas -g root -m 770 /var/lib/barnabas \
- && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data
+ && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data /kafka
 USER 10001
 ENV PATH=/opt/barnabas/bin:$PATH \
     XDG_DATA_HOME=/var/lib \
+    KAFKA_HOME=/opt/kafka \
     BARNABAS_IMAGE=1
 VOLUME /var/lib/barnabas
 EXPOSE 9092
-ENTRYPOINT ["barnabas"]
+# The start period allows for log recovery. It ends with the first check that passes.
+HEALTHCHECK --interval=10s --start-period=10m CMD ["/opt/barnabas/libexec/healthcheck"]
+ENTRYPOINT ["/opt/barnabas/libexec/entrypoint"]
 CMD ["serve"]

@@ -71,6 +71,7 @@ nav:
   - Reference:
       - docs/reference/configuration.md
       - docs/reference/cli.md
+      - docs/reference/container.md
       - docs/reference/metrics.md
       - docs/reference/python-api.md
       - docs/reference/test-brokers.md

@@ -4,6 +4,7 @@ It needs neither a container engine nor a registry: buildah runs in a chroot, an
 from debootstrap, stands in for the two python base images.
 """
 
+import json
 import os
 import re
 import shlex
@@ -41,6 +42,9 @@ trap 'kill "$(cat "$0/pid-$$")"' TERM
 wait $! || wait $!
 """
 """Passes SIGTERM on as a container engine does; buildah would send SIGKILL. $0 is a shared folder."""
+
+OWN_PROCESSES = ["unshare", "--pid", "--fork", "--mount-proc"]
+"""Hides the brokers of other tests from the health check."""
 
 SERVICES = yaml.safe_load((release.ROOT / "tests/release/compose.yml").read_text())["services"]
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -112,7 +116,9 @@ def call(buildah):
 @pytest.fixture(scope="module")
 def image(call):
     arguments = ["--build-arg=PYTHON=stand-in", "--build-arg=EXTRAS=web,registry,pkcs12,testing"]
-    call("build", "--pull-never", "--file=Containerfile", "--tag=barnabas", *arguments, ".")
+    call(
+        "build", "--pull-never", "--file=Containerfile", "--format=docker", "--tag=barnabas", *arguments, "."
+    )
     return "barnabas"
 
 
@@ -131,6 +137,31 @@ def test_the_smoke_suite_passes_in_the_image(buildah, call, container):
         options = [f"--volume={shared}:{shared}", f"--env=TMPDIR={shared}"]
         inside = shlex.join([*buildah, "run", *options, container, "--"])
         release.smoke("sh", "-c", FORWARDING_SIGTERM.replace("INSIDE", inside), shared)
+
+
+def test_the_entrypoint_runs_an_init_step_with_the_scripts_of_each_vendor(buildah, call, container, image):
+    config = json.loads(call("inspect", "--type=image", image))["Docker"]["config"]
+    entrypoint, check = shlex.join(config["Entrypoint"]), shlex.join(config["Healthcheck"]["Test"][1:])
+    script = f"""
+        server="--bootstrap-server 127.0.0.1:9092"
+        nc -z 127.0.0.1 9092 || echo closed
+        {check} || echo starting
+        KAFKA_ADVERTISED_HOST_NAME=127.0.0.1 {entrypoint} {shlex.join(config["Cmd"])} >&2 &
+        cub kafka-ready -b 127.0.0.1:9092 1 60
+        nc -z 127.0.0.1 9092
+        {check}
+        /opt/kafka/bin/kafka-topics.sh $server --create --topic t
+        echo sent | /opt/bitnami/kafka/bin/kafka-console-producer.sh $server --topic t
+        /bin/kafka-console-consumer $server --topic t --from-beginning --max-messages 1
+        {entrypoint} topics list -b 127.0.0.1
+        kill $!; wait $!
+    """
+    with Namespaces() as network:
+        network.add(1)
+        run = [*network.prefix(1), *OWN_PROCESSES, *buildah, "run", container, "--", *config["Entrypoint"]]
+        subprocess.run([*run, "bash", "-c", check], check=True)  # as in an init container
+        output = subprocess.check_output([*run, "bash", "-ec", script], text=True)
+    assert output.splitlines() == ["closed", "starting", "Created topic t.", "sent", "t"]
 
 
 def write_mounts(folder, protocol):
@@ -200,6 +231,13 @@ def test_a_compose_service_for_another_image_works_unchanged(buildah, container,
                 script = "barnabas topics create t; echo sent | barnabas produce t; "
                 script += "barnabas consume t --from-beginning --exit-at-end"
                 assert client("known", script).stdout == "created t\nsent\n"
+                script = f"kafka-topics --bootstrap-server {address} --command-config /test/known --list; "
+                script += f"echo again | kafka-console-producer --bootstrap-server {address} --topic t "
+                script += "--producer.config /test/known; echo done"
+                assert client("anonymous", script).stdout.split()[-2:] == ["t", "done"]
+                subprocess.run(
+                    [*run, *options, container, "--", "/opt/barnabas/libexec/healthcheck"], check=True
+                )
                 if protocol != "PLAINTEXT":
                     assert client("anonymous", "barnabas topics create u --timeout 3").returncode == 1
             finally:

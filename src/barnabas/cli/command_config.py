@@ -22,7 +22,7 @@ def command_config_option(command: Command) -> Command:
         metavar="FILE",
         envvar="BARNABAS_COMMAND_CONFIG",
         expose_value=False,
-        callback=_read,
+        callback=read_command_config,
         help="Client properties for TLS and SASL.",
     )(command)
 
@@ -33,7 +33,8 @@ def client_options(context: click.Context | None = None) -> dict[str, Any]:
     return {} if context is None else dict(context.meta.get(__name__, {}))
 
 
-def _read(context: click.Context, _: click.Parameter, path: str | None) -> None:
+def read_command_config(context: click.Context, _: click.Parameter, path: str | None) -> None:
+    """The option's callback: read the file, and keep its settings for `client_options`."""
     if path is None:
         return
     from barnabas.config.derived import resolve_values

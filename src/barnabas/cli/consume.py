@@ -231,14 +231,45 @@ def command(
         raise click.UsageError("--ack requires --share-group")
     if offset is None and from_time is None:
         offset = "earliest" if from_beginning else "latest"
-    read_committed = isolation == "read_committed"
-    progress = Progress("consumed", quiet=quiet)
+    read_topic(
+        partial(connect, bootstrap_server, timeout),
+        topic,
+        render,
+        partitions=partitions,
+        group=group,
+        start=Start(offset=offset, time_ms=from_time),
+        read_committed=isolation == "read_committed",
+        records_max=max_messages,
+        idle_s=idle_exit,
+        progress=Progress("consumed", quiet=quiet),
+        exits_at_end=follow is False,
+        check_crc=check_crc,
+        fetch_bytes=fetch_bytes,
+    )
+
+
+def read_topic(
+    new_client: Callable[[], Cluster],
+    topic: str,
+    render: Callable[[ConsumedRecord], bytes],
+    *,
+    partitions: tuple[int, ...],
+    group: str | None,
+    start: Start,
+    read_committed: bool,
+    records_max: int | None,
+    idle_s: float | None,
+    progress: Progress,
+    exits_at_end: bool = False,
+    check_crc: bool = True,
+    fetch_bytes: int = DEFAULT_FETCH_BYTES,
+) -> None:
+    """Write a topic's records to standard output, alone or as a member of `group`."""
     read = partial(Consumer, check_crc=check_crc, max_wait_ms=_FOLLOW_WAIT_MS, fetch_bytes=fetch_bytes)
-    write = partial(_consume, render, records_max=max_messages, idle_s=idle_exit, progress=progress)
-    start = Start(offset=offset, time_ms=from_time)
-    with connect(bootstrap_server, timeout) as cluster, ExitStack() as cleanup:
+    write = partial(_consume, render, records_max=records_max, idle_s=idle_s, progress=progress)
+    with new_client() as cluster, ExitStack() as cleanup:
         wanted = _wanted_partitions(topic, partitions, len(cluster.topic(topic).partitions))
-        member = None if group is None else Membership(connect(bootstrap_server, timeout), group, topic)
+        member = None if group is None else Membership(new_client(), group, topic)
         cleanup.callback(progress.finish)
         if member is not None:
             cleanup.push(lambda raised, *_: member.leave(interrupted=raised is not None))
@@ -246,7 +277,7 @@ def command(
             committed = dict.fromkeys(wanted) if member is None else member.join()
             positions = start.resume(cluster, topic, committed, read_committed=read_committed)
             ends = None
-            if follow is False:
+            if exits_at_end:
                 ends = admin.list_offsets(
                     cluster, topic, [*positions], admin.LATEST, read_committed=read_committed
                 )

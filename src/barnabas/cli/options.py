@@ -1,5 +1,6 @@
 """Options and argument types that several commands share."""
 
+import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -214,14 +215,15 @@ def filter_option(
     )
 
 
-def connect(bootstrap_server: Bootstrap, timeout: float) -> Cluster:
-    """Return a client of the cluster; nothing is connected yet."""
+def connect(bootstrap_server: Bootstrap, timeout: float, *, hint: str = "; see --timeout") -> Cluster:
+    """Return a client of the cluster; nothing is connected yet. `hint` ends the notice of a retry."""
     warn = warn_once()
+    limit = "" if math.isinf(timeout) else f" for up to {timeout:g} s"
 
     def on_retry(error: ClientError) -> None:
         # Connection errors are retried because scripts run commands while their broker is starting.
         if isinstance(error, ConnectionLostError):
-            warn(f"{error} (retrying for up to {timeout:g} s; see --timeout)")
+            warn(f"{error} (retrying{limit}{hint})")
 
     return Cluster(
         bootstrap_server,

@@ -51,6 +51,10 @@ _COMMANDS = {
 }
 
 
+def is_command(name: str) -> bool:
+    return name in _COMMANDS
+
+
 class CommandFailed(click.ClickException):
     """A failure that is printed as one line on standard error, with exit code 1."""
 

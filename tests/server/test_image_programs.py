@@ -1,0 +1,115 @@
+"""The image's entrypoint, health check and scripts, installed in a folder and run without a container."""
+
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from barnabas._image import health
+from barnabas._image.links import install
+from barnabas._image.options import run_tool
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the image is Linux")
+
+SERVER = "--bootstrap-server=127.0.0.1:0"
+
+
+@pytest.fixture(scope="module")
+def root(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("image")
+    install(folder)
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("line", "culprit", "own_command"),
+    [
+        ("kafka-topics --list --zookeeper z", "--zookeeper", "topics"),
+        (f"kafka-topics {SERVER} --delete", "needs --topic", "topics"),
+        (f"kafka-topics {SERVER} --delete --topic a --topic b", "only once", "topics"),
+        (f"kafka-topics {SERVER} --delete --topic (", "--topic", "topics"),
+        (f"kafka-topics {SERVER} --alter --topic a --config a=b", "configs alter", "topics"),
+        (
+            f"kafka-console-producer {SERVER} --topic a --property ignore.error=true",
+            "ignore.error",
+            "produce",
+        ),
+        (f"kafka-console-consumer {SERVER} --topic a --property print.key=1", "true or false", "consume"),
+        ("kafka-cluster unregister", "unregister", "cluster describe"),
+        ("cub kafka-ready -z z 1 1", "-z", "wait"),
+    ],
+)
+def test_a_refusal_names_the_option_and_our_command(line, culprit, own_command, capsys):
+    name, *arguments = line.split()
+    assert run_tool(name, arguments) == 1
+    error = capsys.readouterr().err
+    assert culprit in error
+    assert f"`barnabas {own_command} --help`" in error
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("brokers", "status"), [("1", 0), ("2", 1)])
+def test_cub_counts_the_brokers(barnabas, brokers, status):
+    assert run_tool("cub", ["kafka-ready", "-b", barnabas.bootstrap, brokers, "1"]) == status
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("arguments", "status", "text"),
+    [
+        (["--version"], 0, "barnabas, version"),
+        (["groups", "--help"], 0, "Usage: barnabas groups"),
+        (["topcis"], 2, "No such command"),
+        (["bash", "-c", "yes | true; echo $PIPESTATUS; exit 7"], 7, "141"),
+        (["/missing.sh"], 127, "cannot run /missing.sh"),
+    ],
+)
+def test_the_entrypoint_runs_our_commands_and_other_programs(root, arguments, status, text):
+    command = [root / "opt/barnabas/libexec/entrypoint", *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == status
+    assert text in done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    ("command", "is_healthy"),
+    [
+        ("bash\0-c\0kafka-topics --list", True),
+        ("python\0/opt/barnabas/bin/barnabas\0serve\0", False),
+        ("sh\0-c\0sleep 9; /etc/confluent/docker/run", False),
+    ],
+)
+def test_only_a_container_that_starts_a_broker_must_have_one(tmp_path, command, is_healthy):
+    (tmp_path / "1/fd").mkdir(parents=True)
+    (tmp_path / "1/cmdline").write_text(command)
+    assert (health.health_problem(tmp_path) is None) == is_healthy
+
+
+@pytest.mark.slow
+def test_a_start_script_applies_log_levels_and_a_frozen_broker_is_unhealthy(root, tmp_path, monkeypatch):
+    variables = {
+        "BARNABAS_IMAGE": "1",
+        "KAFKA_LOG4J_ROOT_LOGLEVEL": "warn",
+        "KAFKA_LOG4J_LOGGERS": "kafka.controller=INFO, kafka.request.logger=ERROR,barnabas=LOUD",
+    }
+    command = [root / "etc/confluent/docker/run", "--ephemeral", "--listen=127.0.0.1:0"]
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command, env=os.environ | variables, text=True, **pipes) as broker:
+        try:
+            address = broker.stdout.readline().split()[-1]
+            describe = ["configs", "describe", "broker-loggers", "1", "-b", address]
+            levels = subprocess.check_output([sys.executable, "-m", "barnabas", *describe], text=True).split()
+            assert levels[levels.index("root") + 1] == "WARN"
+            assert levels[levels.index("kafka.request.logger") + 1] == "ERROR"
+            (tmp_path / "1").symlink_to(f"/proc/{broker.pid}")
+            assert health.health_problem(tmp_path) is None
+            monkeypatch.setattr(health, "_TIMEOUT_S", 0.2)
+            broker.send_signal(signal.SIGSTOP)
+            assert "no response" in health.health_problem(tmp_path)
+        finally:
+            broker.send_signal(signal.SIGCONT)
+            broker.terminate()
+        ignored = [line.split()[2] for line in broker.stderr if "is ignored" in line]
+    assert ignored == ["kafka.controller=INFO", "barnabas=LOUD"]
