@@ -19,6 +19,7 @@ barnabas backup --wait 600 "$data" "$new"
 
 # The new one stays even if the clock was set back.
 ls -dr $named | grep -vx "$new" | tail -n "+$keep" | while read -r old; do
+  [ ! -L "$old" ] || continue  # a backup that was moved elsewhere must not be marked
   mkdir -p "$old/INCOMPLETE_BACKUP"
   mv "$old" "$old.old.incomplete"
   rm -r "$old.old.incomplete"

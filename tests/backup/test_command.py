@@ -268,3 +268,38 @@ def test_a_disk_that_fills_ends_the_backup_and_a_small_destination_is_refused(tm
         with pytest.raises(BackupError, match="free bytes"):
             Destination(OsDisk(), str(small / "copy")).create(shutil.disk_usage(small).free)
         assert os.listdir(copy.parent) == []
+
+
+@slow
+def test_a_backup_by_root_leaves_a_lock_file_that_the_brokers_user_can_open(broker, copy):
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    broker.stop()
+    lock = broker.data_dir / ".lock"
+    lock.unlink()
+    os.chown(broker.data_dir, 10001, 10002)
+    broker.data_dir.chmod(0o770)
+    assert run("backup", broker.data_dir, copy).returncode == 0
+    assert (lock.stat().st_uid, lock.stat().st_gid, lock.stat().st_mode & 0o777) == (10001, 10002, 0o660)
+
+
+@slow
+@pytest.mark.java
+@pytest.mark.timeout(600)
+def test_a_directory_that_apache_kafka_wrote_is_backed_up_before_and_after_its_takeover(tmp_path):
+    data, copies = tmp_path / "data", [tmp_path / "stopped", tmp_path / "running"]
+    with (
+        kafka.running(tmp_path, data_dir=data, overrides={"log.retention.ms": "-1"}) as other,
+        Wire(other.port) as wire,
+    ):
+        wire.make_topic("t", internal_segment_bytes="2000")
+        wait_until(lambda: not wire.fetch("t", 0).error_code, "the partition")
+        for batch in BATCHES:
+            wire.append("t", batch)
+        other.stop()
+    assert take([data], copies[0]).warnings == []
+    with BarnabasBroker(tmp_path, data_dir=data):
+        assert take([data], copies[1]).warnings == []
+    for one in copies:
+        with BarnabasBroker(tmp_path, data_dir=one) as restored, Wire(restored.port) as wire:
+            assert_filled(wire, "t")

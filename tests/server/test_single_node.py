@@ -166,16 +166,21 @@ def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
     earlier = {"20010101T000000Z", "29980101T000000Z", "29990101T000000Z", "mine", "mine.x.incomplete"}
     for name in (*earlier, "20010101T000000Z.x.incomplete"):
         (folder / name).mkdir(parents=True)
+    moved = "20000101T000000Z"
+    (folder / moved).symlink_to("mine")
+    earlier.add(moved)
     with serving(tmp_path, LISTENERS="PLAINTEXT://127.0.0.1:0"):
         assert run_shell(f"ulimit -f 0; {script} 2>&1", tmp_path).returncode == 1
         assert set(os.listdir(folder)) == earlier
         assert run_shell(script, tmp_path).returncode == 0
     (new,) = set(os.listdir(folder)) - earlier
-    assert set(os.listdir(folder)) == {new, "29990101T000000Z", "mine", "mine.x.incomplete"}
+    assert set(os.listdir(folder)) == {new, moved, "29990101T000000Z", "mine", "mine.x.incomplete"}
+    assert os.listdir(folder / "mine") == []
+    shutil.copytree(folder / new, tmp_path / "part", ignore=shutil.ignore_patterns("__cluster_metadata-0"))
     shutil.copytree(folder / new, tmp_path / "cut")
     os.truncate(next(tmp_path.glob("cut/*/*.log")), 200)
     (tmp_path / "data/newer").touch()
-    for name in ("", "missing", "cut", "backups", "backups/mine"):
+    for name in ("", "missing", "cut", "part", "data", "backups", "backups/mine"):
         assert run_restore(tmp_path, name) == []
         assert (tmp_path / "data/newer").exists()
     assert run_restore(tmp_path, f"backups/{new}") == ["stop", "start"]

@@ -158,6 +158,16 @@ def give_to_directory_owners(root: str, *, since_s: float) -> None:
                 os.chown(name, owner.st_uid, owner.st_gid, dir_fd=folder, follow_symlinks=False)
 
 
+def create_for_directory_owner(path: str) -> None:
+    """If this is root and the file is missing, create it empty and give it to its directory's owner."""
+    if sys.platform == "win32" or os.geteuid() != 0 or os.path.lexists(path):
+        return
+    owner = os.stat(os.path.dirname(path))
+    with open(path, "xb") as file:
+        os.fchmod(file.fileno(), owner.st_mode & 0o666)  # the broker may write there through its group
+        os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
+
+
 def read_into(fd: int, buffer: memoryview, position: int) -> int:
     """Read once at a position and return the number of bytes."""
     if features.HAS_VECTORED_IO:

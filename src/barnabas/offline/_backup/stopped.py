@@ -21,7 +21,7 @@ from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_directory import parse_future_name, parse_name
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
 from barnabas.system.disk import Disk
-from barnabas.system.file_calls import literal
+from barnabas.system.file_calls import create_for_directory_owner, literal
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
 _NOT_COPIED: Final = frozenset((SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, *OFFSET_FILES))
@@ -33,6 +33,7 @@ def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
     with ExitStack() as locks:
         directories = {}
         for root in roots:
+            create_for_directory_owner(f"{root}/{LOCK_FILE}")  # Apache Kafka deletes it at shutdown
             lock = disk.lock(f"{root}/{LOCK_FILE}")
             if lock is None:
                 raise BackupError(
