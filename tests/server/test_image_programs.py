@@ -78,6 +78,7 @@ def test_the_entrypoint_runs_our_commands_and_other_programs(root, arguments, st
     [
         ("bash\0-c\0kafka-topics --list", True),
         ("python\0/opt/barnabas/bin/barnabas\0serve\0", False),
+        ("python\0/opt/barnabas/bin/barnabas\0cluster\0up\0", False),
         ("sh\0-c\0sleep 9; /etc/confluent/docker/run", False),
     ],
 )
@@ -113,3 +114,16 @@ def test_a_start_script_applies_log_levels_and_a_frozen_broker_is_unhealthy(root
             broker.terminate()
         ignored = [line.split()[2] for line in broker.stderr if "is ignored" in line]
     assert ignored == ["kafka.controller=INFO", "barnabas=LOUD"]
+
+
+@pytest.mark.slow
+def test_a_local_cluster_is_healthy_once_it_is_ready(root, tmp_path):
+    command = [root / "opt/barnabas/libexec/entrypoint", "cluster", "up", "--controller=embedded", "--port=0"]
+    environ = os.environ | {"BARNABAS_IMAGE": "1"}
+    with subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, text=True) as cluster:
+        try:
+            assert any(line.startswith("ready:") for line in cluster.stdout)
+            (tmp_path / "1").symlink_to(f"/proc/{cluster.pid}")
+            assert health.health_problem(tmp_path) is None
+        finally:
+            cluster.terminate()

@@ -19,20 +19,28 @@ _STARTS_BROKER: Final = "|".join(
         *(path.removeprefix("/usr/bin/") for path in START_SCRIPTS),
     ]
 )
+_STARTS_CLUSTER: Final = r"(barnabas|libexec/entrypoint)[\0\s]+cluster[\0\s]+up\b"
 _TIMEOUT_S: Final = 20.0
 
 
 def health_problem(processes: Path = Path("/proc")) -> str | None:
     """Return why the container is not healthy, or None."""
-    problem = None
-    for process in processes.glob("[0-9]*"):
+    # A local cluster's first broker is ready before the others, so its launcher speaks for them all.
+    starters = _matching(processes, _STARTS_CLUSTER) or _matching(processes, _STARTS_BROKER)
+    for process in starters:
         with suppress(OSError):  # the process has ended
-            if not re.search(_STARTS_BROKER.encode(), (process / "cmdline").read_bytes()):
-                continue
-            problem = "the broker has not finished its startup"
             if (socket_path := read_ready_marker(process)) is not None:
                 return _broker_problem(socket_path) if socket_path else None
-    return problem
+    return "the broker has not finished its startup" if starters else None
+
+
+def _matching(processes: Path, pattern: str) -> list[Path]:
+    found = []
+    for process in processes.glob("[0-9]*"):
+        with suppress(OSError):  # the process has ended
+            if re.search(pattern.encode(), (process / "cmdline").read_bytes()):
+                found.append(process)
+    return found
 
 
 def _broker_problem(socket_path: str) -> str | None:

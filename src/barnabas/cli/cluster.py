@@ -37,6 +37,7 @@ from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, LocalCluster
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
+from barnabas.system._ready_marker import set_ready_marker
 from barnabas.system.disk import OsDisk
 from barnabas.system.features import PLATFORM_WARNING
 
@@ -115,6 +116,8 @@ def up(
         with suppress(KeyboardInterrupt), directory_context as directory, LocalCluster() as cluster:
             print_notice(f"starting a controller and {counted(brokers, 'broker')} in {directory}")
             cluster.start(Path(directory).absolute(), program, brokers, port, dict(overrides))
+            if os.environ.get("BARNABAS_IMAGE") == "1":
+                set_ready_marker("")
             _watch(cluster)
     except (LaunchError, MetadataError, OSError) as error:
         raise CommandFailed(str(error)) from error
