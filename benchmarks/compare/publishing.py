@@ -23,6 +23,9 @@ ROWS = {
     "The same with Java, synced before each response (`flush.messages=1`), records/s": Row(
         "java-synced", "12 partitions", "records_per_s"
     ),
+    "The same with Java, committing after each poll, records/s": Row(
+        "java-commits", "One group", "records_per_s"
+    ),
     "Startup, s": Row("lifecycle", lifecycle.CASE, "startup_s"),
     "Idle memory, MB": Row("lifecycle", lifecycle.CASE, "idle_mb"),
 }

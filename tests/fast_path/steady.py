@@ -12,6 +12,15 @@ PRODUCE, FETCH = 13, 17
 FAILED = (ErrorCode.KAFKA_STORAGE_ERROR, -1)
 
 
+def commit_request(offset, partition=0):
+    one = m.OffsetCommitRequestOffsetCommitRequestPartition(
+        partition_index=partition, committed_offset=offset, committed_metadata="ab"
+    )
+    return m.OffsetCommitRequest(
+        group_id="g", topics=[m.OffsetCommitRequestOffsetCommitRequestTopic(name="t", partitions=[one])]
+    )
+
+
 def latest_offsets_request(names, indexes, epoch=-1, **fields):
     partitions = [
         m.ListOffsetsRequestListOffsetsPartition(

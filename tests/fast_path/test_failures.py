@@ -10,6 +10,7 @@ import pytest
 
 from barnabas import native
 from barnabas.handlers.request import RequestContext
+from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
@@ -18,7 +19,7 @@ from barnabas.system.worker import run_inline
 from barnabas.timing.steps import StepRunner
 from harness import toolchain
 from tests.fast_path.stage import Client, Coordinator, running, sizes, surviving_a_failure
-from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady, latest_offsets_request
+from tests.fast_path.steady import FAILED, FETCH, PRODUCE, Steady, commit_request, latest_offsets_request
 from tests.support.efforts import amounts
 
 
@@ -222,6 +223,47 @@ def failing_allocations_of_a_synced_and_postponed_batch():
     assert outcomes == {(False, True), (False, False), (True, True)}
 
 
+def with_a_committed_offset(broker):
+    broker.make_topic("t")
+    broker.admin.ask(m.FindCoordinatorRequest(key="g"), 3)
+    broker.admin.ask(commit_request(1000), 9)
+    return broker.services.groups.runtime.idle_shard("g")
+
+
+def failing_allocations_of_a_commit():
+    outcomes, extension = set(), native.extension
+    settings = ["metadata.log.dir=/metadata", "offsets.topic.num.partitions=1"]
+    for number in range(1000):
+        with running(settings=settings) as broker:
+            hosted, grants = with_a_committed_offset(broker), broker.replicas.grants
+            log, now_ms = hosted.partition.log, broker.services.clock.wall_ms()
+            context, frame = object.__new__(RequestContext), bytes(commit_request(2000).encode(9))
+            context.api_version, context.correlation_id = 9, 1
+            committer = extension.decode_committer(frame, 0, 9)
+            assert with_failing_allocation(number, extension.decode_committer, frame, 0, 9) in (
+                None,
+                committer,
+            )
+            topics = hosted.shard.offsets.committed.by_group["g"]
+            arguments = grants, context, frame, committer[-1], "g", topics, None, now_ms
+            _, (stored,), encoded, _, _ = whole = extension.encode_commit(*arguments)
+            assert with_failing_allocation(number, extension.encode_commit, *arguments) in (None, whole)
+            with_failing_allocation(number, extension.replay_commit, [stored], encoded, now_ms, 500)
+            assert (stored.committed_offset, stored.record_offset) in ((1000, 0), (2000, 500))
+            served = with_failing_allocation(
+                number, extension.append_records, grants.issue(hosted.partition), encoded, now_ms
+            )
+            outcomes.add((served, log.directory.online))
+            if log.directory.online:
+                assert (log.log_end_offset, log.size) == (
+                    2 if served else 1,
+                    log.segments.active.leased.file.size(),
+                )
+        if served:
+            break
+    assert outcomes == {(None, True), (None, False), (True, True)}
+
+
 def failing_fetch(number, steady):
     fast, context = steady.broker.services.fast_path._fetches, steady.client
     frame = bytes(steady.fetch_request(max_bytes=1 << 20).encode(FETCH))
@@ -239,6 +281,7 @@ def failing_fetch(number, steady):
     "run",
     [
         failing_allocations,
+        failing_allocations_of_a_commit,
         failing_allocations_of_a_first_batch,
         failing_allocations_of_a_synced_and_postponed_batch,
     ],
@@ -313,6 +356,29 @@ def test_requests_leak_no_memory_or_references(tmp_path, requests):
 @pytest.mark.extended
 def test_synced_and_postponed_requests_leak_no_memory_or_references(tmp_path):
     in_process_of_its_own(leaks, str(tmp_path), 500, True)
+
+
+def leaks_of_commits(directory):
+    with running(directory, settings=["offsets.topic.num.partitions=1"]) as broker:
+        stored, counts = with_a_committed_offset(broker).shard.offsets.committed.get("g", "t", 0), []
+        for _ in range(2):
+            for offset in range(600):
+                broker.admin.ask(commit_request(offset), 9)
+                broker.admin.ask(commit_request(offset, partition=5), 9)
+                broker.admin.send(commit_request(offset), 9, lambda frame: frame[:20])
+            broker.admin.responses.clear()
+            gc.collect()
+            sys._clear_type_cache()
+            counts.append(
+                [sys.getallocatedblocks(), *map(sys.getrefcount, (None, "", "g", stored, stored.topic_id))]
+            )
+        assert broker.paths("OffsetCommit")[""] == 1200
+        assert max(abs(after - before) for before, after in zip(*counts, strict=True)) < 300, counts
+
+
+@pytest.mark.extended
+def test_commits_leak_no_memory_or_references(tmp_path):
+    in_process_of_its_own(leaks_of_commits, str(tmp_path))
 
 
 def test_a_fetch_skips_no_records_when_an_index_entry_points_past_its_offset(tmp_path):

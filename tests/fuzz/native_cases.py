@@ -238,7 +238,7 @@ def main(rounds="20000", seed="1"):
 
 def fuzz_fast_path(runs, first_seed):
     from barnabas.replica import grants
-    from tests.fast_path import traffic
+    from tests.fast_path import commits, traffic
 
     grants.extension, count = native.extension, 0
     for number in range(runs + (runs + 1) // 2):
@@ -252,6 +252,11 @@ def fuzz_fast_path(runs, first_seed):
                 quotas_from=1001 if number >= runs else 0,
             )
         count += paths["Produce"][""] + paths["Fetch"][""]
+    for number in range((runs + 1) // 2):
+        with tempfile.TemporaryDirectory() as directory:
+            count += commits.compare(
+                first_seed + number, 1000, Path(directory) if number % 2 else None, 0.25
+            )[""]
     return count
 
 

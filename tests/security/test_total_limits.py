@@ -328,7 +328,7 @@ def test_the_last_member_can_leave_and_its_group_be_deleted_in_a_full_coordinato
     with small_coordinators(tmp_path, {"group.initial.rebalance.delay.ms": "0"}) as secured:
         wire = secured.admin
         assert commit(wire, "g") == 0
-        secured.running.broker.services.groups._runtime.state_limit.used_bytes += 100_000
+        secured.running.broker.services.groups.runtime.state_limit.used_bytes += 100_000
         request = request_of(ApiKey.JOIN_GROUP, 3, 1, group_id="g", member_id="", session_timeout_ms=60_000)
         request.rebalance_timeout_ms = 60_000
         leave = m.LeaveGroupRequest(group_id="g", member_id=wire.ask(request, 3).member_id)
@@ -354,7 +354,7 @@ def test_transactional_offsets_count_against_the_state_limit_until_aborted_or_de
     tmp_path, group, ending
 ):
     def used_bytes():
-        return secured.running.broker.services.groups._runtime.state_limit.used_bytes
+        return secured.running.broker.services.groups.runtime.state_limit.used_bytes
 
     def stable_offsets():
         asked = [m.OffsetFetchRequestOffsetFetchRequestTopic(name="b", partition_indexes=[9])]

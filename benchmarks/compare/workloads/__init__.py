@@ -26,6 +26,7 @@ WORKLOADS = {
     "slow-latency": synced.LONE_PRODUCER,
     "librdkafka": clients.LIBRDKAFKA,
     "java": clients.JAVA,
+    "java-commits": clients.JAVA_COMMITS,
     "java-synced": synced.JAVA,
     "share": share.THROUGHPUT,
     "share-delay": share.LATENCY,

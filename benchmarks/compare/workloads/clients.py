@@ -81,6 +81,19 @@ JAVA = Workload(
     cases=cases(java=True),
     warm_up_s=55,
 )
+JAVA_COMMITS = Workload(
+    title="Java consumers that commit after each poll",
+    method="The same Java clients on 12 partitions. Each consumer calls `commitSync` with the offsets of every"
+    " poll that returns records, as Spring's listeners do by default. CPU is per produced record.",
+    metrics=METRICS,
+    cases={
+        "One group": partial(pipeline, java=True, setting="committing.groups=1"),
+        "Four groups, limited to 1,000 records/s": partial(
+            pipeline, java=True, setting="committing.groups=4 rate=1000"
+        ),
+    },
+    warm_up_s=40,
+)
 LATENCY = Workload(
     title="End-to-end latency",
     method="The librdkafka program produces to 12 partitions at a fixed rate. Latency runs from the time a"

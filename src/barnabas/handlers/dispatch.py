@@ -1,7 +1,7 @@
 """Decodes a request and calls its handler, within the limits of its route.
 
-Produce and Fetch are first offered to the fast path. An ApiError becomes an error response, and a
-ProtocolError closes the connection. Any other exception is logged and returned as UNKNOWN_SERVER_ERROR.
+Produce, Fetch and OffsetCommit are first offered to the fast path. An ApiError becomes an error response, and
+a ProtocolError closes the connection. Any other exception is logged and returned as UNKNOWN_SERVER_ERROR.
 """
 
 import logging

@@ -1,4 +1,4 @@
-"""Offers Produce and Fetch requests to the C extension, and counts which path served them.
+"""Offers Produce, Fetch and OffsetCommit requests to the C extension, and counts which path served them.
 
 See docs/internals/fast-path.md.
 """
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
 from barnabas.fetch.fast_fetch import FastFetches
+from barnabas.handlers._fast_commits import FastCommits
 from barnabas.handlers.fast_produce import FastProduces, PythonPath
 from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import Services
@@ -21,12 +22,14 @@ if TYPE_CHECKING:
 
 _FETCH_BYTES_MAX: Final = ENTRY_BYTES * INLINE_FETCH_PARTITIONS_MAX
 _PRODUCE: Final = int(ApiKey.PRODUCE)
+_FETCH: Final = int(ApiKey.FETCH)
+_COMMIT: Final = int(ApiKey.OFFSET_COMMIT)
 
-API_KEYS: Final = (_PRODUCE, int(ApiKey.FETCH))
+API_KEYS: Final = (_PRODUCE, _FETCH, _COMMIT)
 
 
 class FastPath:
-    """Serves one broker's Produce and Fetch requests in the C extension where it can.
+    """Serves one broker's Produce, Fetch and OffsetCommit requests in the C extension where it can.
 
     Args:
         native: the extension; without it every request is declined.
@@ -44,6 +47,12 @@ class FastPath:
         self.native = native
         self.produces = FastProduces(native, services, python_path, run_decompression)  # type: ignore[arg-type]
         self._fetches = FastFetches(native, services.replicas.grants, services.replicas, services.fetches)  # type: ignore[arg-type]
+        self._commits = FastCommits(native)  # type: ignore[arg-type]
+        self._paths = {
+            _PRODUCE: self.produces.paths,
+            _FETCH: self._fetches.paths,
+            _COMMIT: self._commits.paths,
+        }
         services.fetch_history.decode = self._fetches.decode_topics
 
     def serve(self, context: RequestContext, api_key: int, frame: memoryview, offset: int) -> bool:
@@ -54,11 +63,15 @@ class FastPath:
         """
         services = context.services
         if self.native is None or services.request_log.on:
-            (self.produces if api_key == _PRODUCE else self._fetches).paths[Decline.CONFIG] += 1
+            self._paths[api_key][Decline.CONFIG] += 1
             return False
         if api_key == _PRODUCE:
             self.produces.serve(context, frame, offset)
             return True
+        if api_key == _COMMIT:
+            decline = self._commits.serve(context, frame, offset)
+            self._commits.paths[decline] += 1
+            return decline is None
         if decline := self._fetches.serve(context, frame, offset, services.settings.fetch_max_bytes):
             self._fetches.paths[decline] += 1
             return False
@@ -72,5 +85,5 @@ class FastPath:
         """Return API name -> reason for declining -> request count; the reason "" means served in C."""
         return {
             name: {str(decline or ""): count for decline, count in counts.items()}
-            for name, counts in (("Produce", self.produces.paths), ("Fetch", self._fetches.paths))
+            for name, counts in zip(("Produce", "Fetch", "OffsetCommit"), self._paths.values(), strict=True)
         }

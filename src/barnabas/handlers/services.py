@@ -67,7 +67,7 @@ class Services:
         fetches: if omitted, `replicas` must serve fetches itself.
         authorizer: None allows everything.
         quotas, metering: None until a client quota is set. A controller does no metering.
-        fast_path: is offered Produce and Fetch requests first; None on a controller.
+        fast_path: is offered Produce, Fetch and OffsetCommit requests first; None on a controller.
         guarded_handle: runs in place of every handler when there are ACLs or quotas to check first.
         create_later: under compatibility.strict, creates topics after the response to Metadata.
         make_groups, make_transactions, make_shares: create `groups`, `transactions` and `shares` on first

@@ -1,4 +1,4 @@
-"""The optional C extension: record and message codecs, socket sends, and the Produce and Fetch fast paths.
+"""The optional C extension: record and message codecs, socket sends, and the fast path for requests.
 
 It reads and appends to logs within limits that Python sets. Python code gives the same results without it,
 and `BARNABAS_PURE=1` selects that code even where the extension is built.

@@ -3,8 +3,10 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol, type_check_only
 
+from barnabas.coordinator.offsets.committed import CommittedOffset, TopicOffsets
 from barnabas.fetch.permissions import Permitted
 from barnabas.handlers.fast_produce import DeferredProduce
+from barnabas.handlers.request import RequestContext
 from barnabas.handlers.request_times import RequestTimes
 from barnabas.net.bulk_send import Span
 from barnabas.net.listener_traffic import ListenerTraffic
@@ -45,8 +47,34 @@ class Extension(Protocol):
         encode_one: Callable[[messages.ListOffsetsRequestListOffsetsPartition], bytes],
         /,
     ) -> bytes: ...
+    def decode_committer(
+        self, frame: Buffer, offset: int, version: int, /
+    ) -> tuple[str, str, str | None, int, int] | None: ...
+    def encode_commit(
+        self,
+        grants: Grants,
+        context: RequestContext,
+        frame: Buffer,
+        topics_offset: int,
+        group_id: str,
+        topics: TopicOffsets,
+        readable: Mapping[str, bool] | None,
+        now_ms: int,
+        /,
+    ) -> tuple[bytes, list[CommittedOffset], list[tuple[bytes, bytes | None]], int, int] | str: ...
+    def replay_commit(
+        self,
+        offsets: list[CommittedOffset],
+        encoded: list[tuple[bytes, bytes | None]],
+        now_ms: int,
+        base_offset: int,
+        /,
+    ) -> None: ...
     def append_fetched(self, grants: Grants, partition: Partition, records: Buffer, /) -> int: ...
     def append_built(self, grant: Grant, batch: bytes, marker: EndTransactionMarker | None, /) -> bool: ...
+    def append_records(
+        self, grant: Grant, pairs: list[tuple[bytes, bytes | None]], now_ms: int, /
+    ) -> bool: ...
     def decode_fetch(
         self, grants: Grants, frame: Buffer, offset: int, version: int, fetch_max_bytes: int, /
     ) -> DecodedFetch | str: ...

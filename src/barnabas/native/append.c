@@ -158,6 +158,14 @@ void end_notes(PyObject *grant, const Batch *last) {
     Py_XDECREF(end_before);
 }
 
+void count_traffic(PyObject *grant, const Batch *batch) {
+    PyObject *traffic = SLOT(SLOT(grant, partition), traffic);
+    ADD(traffic, produces, 1);
+    ADD(traffic, messages_in, batch->count);
+    ADD(traffic, bytes_in, batch->size);
+    if (PyErr_Occurred()) abandon_log(grant);
+}
+
 void abandon_log(PyObject *grant) {
     PyObject *type, *value, *traceback;
     PyErr_Fetch(&type, &value, &traceback);

@@ -1,5 +1,5 @@
 /* A leader's append of a batch that the broker itself has built. The reference is Log.append. */
-#include "fast_path.h"
+#include "commits.h"
 
 static bool append(PyObject *grant, Batch *batch) {
     Write write = {.grant = grant, .position = INT(SLOT(grant, segment), size)};
@@ -24,5 +24,20 @@ PyObject *append_built(PyObject *Py_UNUSED(module), PyObject *args) {
     batch.marker = marker;
     bool is_appended = is_whole && append(grant, &batch);
     PyBuffer_Release(&view);
+    return PyErr_Occurred() ? NULL : PyBool_FromLong(is_appended);
+}
+
+PyObject *append_records(PyObject *Py_UNUSED(module), PyObject *args) {
+    PyObject *grant, *pairs;
+    long long now_ms;
+    if (!PyArg_ParseTuple(args, "OO!L", &grant, &PyList_Type, &pairs, &now_ms)) return NULL;
+    Writer w = {0};
+    put_batch(&w, pairs, now_ms, SLOT(SLOT(grant, grants), crc32c));
+    Batch batch;
+    bool is_appended = !PyErr_Occurred() && w.size <= INT(grant, built_bytes_max) &&
+                       read_batch(&(Cursor){(uint8_t *)w.bytes, (uint8_t *)w.bytes + w.size}, &batch) &&
+                       append(grant, &batch);
+    if (is_appended) count_traffic(grant, &batch);
+    PyMem_Free(w.bytes);
     return PyErr_Occurred() ? NULL : PyBool_FromLong(is_appended);
 }

@@ -1,9 +1,6 @@
 /* The records that coordinators write. The references are in coordinator/groups/record_codec.py and
  * protocol/record_batch_builder.py. */
-#include "objects.h"
-#include "wire.h"
-
-enum { KEY_TYPE = 1, VALUE_VERSION = 4, TOPIC_ID_BYTES = 16, SHORT_METADATA_MAX = 126 };
+#include "commits.h"
 
 /* Returns the size of the string. */
 static Py_ssize_t put_text(Writer *w, PyObject *text) {
@@ -40,7 +37,7 @@ static bool put_value(Writer *w, PyObject *value) {
     if (memcmp(PyBytes_AsString(topic_id), no_topic_id, TOPIC_ID_BYTES) == 0) {
         put_no_tags(w);
     } else {
-        put(w, "\x01\x00\x10", 3); /* one tagged field: tag 0, 16 bytes */
+        put(w, TOPIC_ID_TAG, 3);
         put_topic(w, topic_id);
     }
     return SLOT(value, unknown_tags) == Py_None;
@@ -62,40 +59,59 @@ PyObject *encode_offset_commit(PyObject *Py_UNUSED(module), PyObject *args) {
 
 static void put_varint(Writer *w, int64_t value) { put_uvarint(w, (uint64_t)value << 1 ^ (uint64_t)(value >> 63)); }
 
-/* Bytes or None. */
-static void put_field(Writer *w, PyObject *field) {
-    char *bytes = NULL;
-    Py_ssize_t size = -1;
-    w->failed |= field != Py_None && PyBytes_AsStringAndSize(field, &bytes, &size) < 0;
-    put_varint(w, size);
-    if (bytes) put(w, bytes, size);
-}
+static int varint_size(int64_t value) { return value < 64 ? 1 : (71 - __builtin_clzll(value)) / 7; }
 
-static PyObject *encode_one(Writer *body, Writer *record, PyObject *pair, int64_t offset_delta) {
-    PyObject *key, *value;
-    if (!pair || !PyArg_ParseTuple(pair, "OO", &key, &value)) return NULL;
-    body->size = 0;
-    put_int(body, 2, 0); /* attributes and timestamp delta */
-    put_varint(body, offset_delta);
-    put_field(body, key);
-    put_field(body, value);
-    put_varint(body, 0); /* headers */
-    record->failed |= body->failed;
-    put_varint(record, body->size);
-    put(record, body->bytes, body->size);
-    return take_bytes(record);
+/* Appends a (key, value) pair as a record. The value may be None. */
+static void put_record(Writer *w, PyObject *pair, int64_t offset_delta) {
+    char *bytes[2] = {NULL, NULL};
+    Py_ssize_t sizes[2] = {-1, -1}, size = 3 + varint_size(offset_delta);
+    for (int i = 0; i < 2; i++) {
+        PyObject *field = pair && !w->failed ? PyTuple_GetItem(pair, i) : NULL;
+        w->failed |= !field || (field != Py_None && PyBytes_AsStringAndSize(field, &bytes[i], &sizes[i]) < 0);
+        size += varint_size(sizes[i]) + Py_MAX(sizes[i], 0);
+    }
+    put_varint(w, size);
+    put_int(w, 2, 0); /* attributes and timestamp delta */
+    put_varint(w, offset_delta);
+    for (int i = 0; i < 2; i++) {
+        put_varint(w, sizes[i]);
+        if (bytes[i]) put(w, bytes[i], sizes[i]);
+    }
+    put_varint(w, 0); /* headers */
 }
 
 PyObject *encode_records(PyObject *Py_UNUSED(module), PyObject *pairs) {
-    Writer body = {0}, record = {0};
+    Writer w = {0};
     Py_ssize_t count = PySequence_Size(pairs);
     PyObject *records = count < 0 ? NULL : PyList_New(0);
     for (Py_ssize_t i = 0; records && i < count; i++) {
         PyObject *pair = PySequence_GetItem(pairs, i);
-        if (!append_new(records, encode_one(&body, &record, pair, i))) Py_CLEAR(records);
+        put_record(&w, pair, i);
+        if (!append_new(records, take_bytes(&w))) Py_CLEAR(records);
         Py_XDECREF(pair);
     }
-    PyMem_Free(body.bytes);
-    PyMem_Free(record.bytes);
+    PyMem_Free(w.bytes);
     return records;
+}
+
+void put_batch(Writer *w, PyObject *pairs, int64_t timestamp, PyObject *crc32c) {
+    Py_ssize_t count = PyList_Size(pairs);
+    grow(w, 64 * count);
+    put_int(w, 8, 0);  /* base offset */
+    put_int(w, 4, 0);  /* length, set below */
+    put_int(w, 4, -1); /* leader epoch */
+    put_int(w, 1, MAGIC);
+    put_int(w, 6, 0); /* CRC, set below, and attributes */
+    put_int(w, 4, count - 1);
+    put_int(w, 8, timestamp);
+    put_int(w, 8, timestamp);
+    put_int(w, 8, -1); /* producer id */
+    put_int(w, 6, -1); /* producer epoch and base sequence */
+    put_int(w, 4, count);
+    for (Py_ssize_t i = 0; i < count && !w->failed; i++) put_record(w, PyList_GetItem(pairs, i), i);
+    if (w->failed) return;
+    PyObject *crc = call_with(crc32c, view_of((uint8_t *)w->bytes + ATTRIBUTES_AT, w->size - ATTRIBUTES_AT));
+    write_int(w->bytes + 8, 4, w->size - LEADER_EPOCH_AT);
+    write_int(w->bytes + CRC_AT, 4, as_int(crc));
+    Py_XDECREF(crc);
 }

@@ -78,6 +78,9 @@ void begin_notes(PyObject *grant);
 void note_batch(PyObject *grant, const Batch *batch);
 void end_notes(PyObject *grant, const Batch *last);
 
+/* The last step of a leader's append. After an exception in any step, it abandons the log. */
+void count_traffic(PyObject *grant, const Batch *batch);
+
 /* Takes a log offline whose state may be half updated, and keeps the exception. */
 void abandon_log(PyObject *grant);
 

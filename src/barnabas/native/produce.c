@@ -322,17 +322,14 @@ static PyObject *prepare(Produce *p, PyObject *request) {
 }
 
 static void note_appended(const Write *write, const Batch *batch) {
-    PyObject *grant = write->grant, *partition = SLOT(grant, partition), *traffic = SLOT(partition, traffic);
+    PyObject *grant = write->grant, *partition = SLOT(grant, partition);
     begin_notes(grant);
     note_batch(grant, batch);
     bool syncs = IS_TRUE(grant, syncs);
     if (!write->is_followed || syncs) end_notes(grant, batch);
     if (!write->is_followed && !syncs && IS_TRUE(grant, is_only_replica) && !PyErr_Occurred())
         SET(partition, _high_watermark, Py_XNewRef(SLOT(SLOT(grant, log), log_end_offset_metadata)));
-    ADD(traffic, produces, 1);
-    ADD(traffic, messages_in, batch->count);
-    ADD(traffic, bytes_in, batch->size);
-    if (PyErr_Occurred()) abandon_log(grant);
+    count_traffic(grant, batch);
 }
 
 static PyObject *serve(Produce *p, PyObject *requests, PyObject *results) {

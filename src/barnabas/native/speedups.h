@@ -97,3 +97,7 @@ PyObject *decode_fetch(PyObject *module, PyObject *args);
 PyObject *decode_fetch_topics(PyObject *module, PyObject *args);
 PyObject *fetch(PyObject *module, PyObject *args);
 PyObject *available_bytes(PyObject *module, PyObject *args);
+PyObject *decode_committer(PyObject *module, PyObject *args);
+PyObject *encode_commit(PyObject *module, PyObject *args);
+PyObject *replay_commit(PyObject *module, PyObject *args);
+PyObject *append_records(PyObject *module, PyObject *args);

@@ -169,6 +169,20 @@ class Appends:
         end_offset = log.log_end_offset
         return AppendPartitionResult(_NO_ERROR, end_offset - built.count, end_offset - 1)
 
+    def append_records(self, partition: Partition, pairs: list[tuple[bytes, bytes | None]]) -> bool:
+        """Append (key, value) pairs like an uncompressed `append_built`, unless the extension declines."""
+        if self._grants is None or not self._grants.append_records(partition, pairs):
+            return False
+        self._wake(partition, len(partition.replica_set.isr) < 2 and partition.maybe_advance_high_watermark())
+        return True
+
+    @staticmethod
+    def is_committed(partition: Partition, required_offset: int) -> bool:
+        """Whether `respond_when_durable` with acks=all would succeed at once, so that it can be skipped."""
+        return (
+            partition.log.durability.held is None and partition.has_replicated(required_offset) is _NO_ERROR
+        )
+
     def respond_when_durable(  # noqa: PLR0917 - the arguments of `append`
         self,
         acks: int,
@@ -180,7 +194,7 @@ class Appends:
     ) -> None:
         """Respond once the batches are synced and replicated, as far as `flush.messages` and acks require.
 
-        This is the only place that decides whether an append waits.
+        Only this and `is_committed` decide whether an append waits.
         """
         waiting, is_held = [], False
         for entry in appended if acks else ():

@@ -56,6 +56,7 @@ class Decline(StrEnum):
 
     ACL = "acl"
     CONFIG = "config"
+    GROUP = "group"
     LOOKUP = "lookup"
     OFFSET = "offset"
     PARTITION = "partition"
@@ -79,6 +80,7 @@ class Grant:
         produce_decline: why producers' batches are left to Python; None if they are not.
         may_replicate: whether this follower may append batches of its log's latest leader epoch.
         may_build: whether this leader may append the broker's own batches as they are.
+        built_bytes_max: the largest batch that the extension may build; 0 if the topic would change it.
         size_max, offset_max, timestamp_max: the limits beyond which the segment must roll.
         codec: the one that batches must have; -1 for any.
         stamps_time: batches get LogAppendTime.
@@ -88,11 +90,32 @@ class Grant:
     """
 
     __slots__ = (
-        "after_max_ms", "batch_bytes_max", "before_max_ms", "codec", "config", "followers", "grants",
-        "is_leader", "is_only_replica", "leader_epoch", "log", "may_build", "may_have_aborts",
+        "after_max_ms",
+        "batch_bytes_max",
+        "before_max_ms",
+        "built_bytes_max",
+        "codec",
+        "config",
+        "followers",
+        "grants",
+        "is_leader",
+        "is_only_replica",
+        "leader_epoch",
+        "log",
+        "may_build",
+        "may_have_aborts",
         "may_replicate",
-        "needs_keys", "offset_max", "partition", "produce_decline", "record_bytes_max", "segment", "size_max",
-        "stamps_time", "syncs", "timestamp_max", "visit",
+        "needs_keys",
+        "offset_max",
+        "partition",
+        "produce_decline",
+        "record_bytes_max",
+        "segment",
+        "size_max",
+        "stamps_time",
+        "syncs",
+        "timestamp_max",
+        "visit",
     )  # fmt: skip
 
     def __init__(self, grants: Grants, partition: Partition) -> None:
@@ -110,6 +133,9 @@ class Grant:
         self.may_replicate = not decline and not self.is_leader
         self.produce_decline = decline or self._allow_producers()
         self.may_build = not decline and self.is_leader and not partition.is_under_min_isr
+        self.built_bytes_max = 0
+        if self.may_build and self.config.message_timestamp_type is not TimestampType.LOG_APPEND_TIME:
+            self.built_bytes_max = 0 if partition.validation_rules().codec else self.config.max_message_bytes
 
     def _allow_appends(self) -> Decline | None:
         """Set the limits within which the fast path may append, or return why it may not.
@@ -287,11 +313,9 @@ class Grants:
             ApiError: its producer or coordinator is fenced.
         """
         log, head, marker = partition.log, built.head, built.marker
-        if extension is None or not log.directory.online or (marker is not None and not marker.commit):
+        if extension is None or (marker is not None and not marker.commit):
             return False
-        grant: Grant | None = log.watch.grant  # type: ignore[assignment]
-        if grant is None or grant.config is not log.config:
-            grant = self.issue(partition)
+        grant = self._grant_of(partition)
         if grant is None or not grant.may_build:
             return False
         if head is not None:
@@ -302,6 +326,24 @@ class Grants:
             log.watch.notify()  # see `awaits_high_watermark`
         log.watch.advanced()
         return True
+
+    def append_records(self, partition: Partition, pairs: list[tuple[bytes, bytes | None]]) -> bool:
+        """Build and append a plain batch of (key, value) pairs in the C extension; False if it declines."""
+        if extension is None or (grant := self._grant_of(partition)) is None:
+            return False
+        if not extension.append_records(grant, pairs, self._clock.wall_ms()):
+            return False
+        partition.log.watch.advanced()
+        return True
+
+    def _grant_of(self, partition: Partition) -> Grant | None:
+        log = partition.log
+        if log.directory.failure is not None:
+            return None
+        grant: Grant | None = log.watch.grant  # type: ignore[assignment]
+        if grant is None or grant.config is not log.config:
+            grant = self.issue(partition)
+        return grant
 
     # Called by the extension
 

@@ -64,7 +64,7 @@ def txn_commit(
 
 
 def end(groups: Groups, producer_id: int = 7, *, committed: bool = True) -> None:
-    runtime = groups.coordinator._runtime
+    runtime = groups.coordinator.runtime
     told: list[Any] = []
     ending = TransactionEnd(
         producer_id=producer_id, producer_epoch=0, coordinator_epoch=0, committed=committed
@@ -185,10 +185,10 @@ def test_the_memory_charged_for_offsets_is_the_same_after_a_restart() -> None:
     for producer_id, metadata in enumerate(["", "", "a", "b", "c" * 100, "d" * 100]):
         commit(groups, {0: 1, 1: 1}, topic_id=NULL_UUID, metadata=metadata)
         txn_commit(groups, 2, producer_id=producer_id)
-        live = groups.coordinator._runtime.state_limit.used_bytes
+        live = groups.coordinator.runtime.state_limit.used_bytes
         groups.restart()
         groups.shard(G)
-        assert groups.coordinator._runtime.state_limit.used_bytes == live > 0
+        assert groups.coordinator.runtime.state_limit.used_bytes == live > 0
 
 
 def test_a_committed_offset_keeps_its_topic_id_across_a_restart() -> None:

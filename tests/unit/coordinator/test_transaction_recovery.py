@@ -23,6 +23,8 @@ class FailingAppends:
         self.manager: Any = transactions.broker.manager
         self.appends = self.manager.appends
         self.respond_when_durable = self.appends.respond_when_durable
+        self.is_committed = self.appends.is_committed
+        self.append_records = lambda *_: False  # so that every append reaches append_built
         self.manager.appends = self
 
     def append_built(self, partition: Any, built: Any) -> AppendPartitionResult:

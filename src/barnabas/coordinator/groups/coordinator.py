@@ -66,7 +66,7 @@ class GroupCoordinator:
         self._clock = clock
         self._entropy = entropy
         self._steps = replicas.steps
-        self._runtime = CoordinatorRuntime(
+        self.runtime = CoordinatorRuntime(
             config=config,
             codec=GroupRecordCodec(),
             replicas=replicas,
@@ -99,7 +99,7 @@ class GroupCoordinator:
             steps=self._steps,
             history=self._history,
             admit_member=self._members.admit,
-            state_refusal=self._runtime.state_limit.refusal,
+            state_refusal=self.runtime.state_limit.refusal,
             assignor_runs=self._assignor_runs,
             streams_report_bytes=self._streams_report_bytes,
             metadata_offset=lambda: self._controller.metadata_offset,
@@ -112,7 +112,7 @@ class GroupCoordinator:
         self._topic.ensure()
 
     def partition_of(self, group_id: str) -> int:
-        return self._runtime.partition_of(group_id)
+        return self.runtime.partition_of(group_id)
 
     def leader_of(self, group_id: str) -> int:
         """Return the id of a group's coordinator, or raise COORDINATOR_NOT_AVAILABLE if there is none."""
@@ -132,7 +132,7 @@ class GroupCoordinator:
         See `CoordinatorRuntime.write`. An empty group id maps to a partition like any other; operations that
         forbid it must reject it themselves.
         """
-        self._runtime.write(group_id, operation, reply, failed)
+        self.runtime.write(group_id, operation, reply, failed)
 
     def read(
         self,
@@ -142,7 +142,7 @@ class GroupCoordinator:
         failed: Callable[[ApiError], None],
     ) -> None:
         """Run a read-only operation on a group's shard; respond once the state that it read is committed."""
-        self._runtime.read(group_id, operation, reply, failed)
+        self.runtime.read(group_id, operation, reply, failed)
 
     def end_transaction(
         self, partition: int, end: TransactionEnd, ended: Callable[[ApiError | None], None]
@@ -151,21 +151,21 @@ class GroupCoordinator:
 
         `ended` gets None once it is committed, or the error.
         """
-        self._runtime.end_transaction(partition, end, ended)
+        self.runtime.end_transaction(partition, end, ended)
 
     def active_shards(self) -> Iterator[GroupShard]:
-        return self._runtime.active_shards()
+        return self.runtime.active_shards()
 
     @property
     def is_loading(self) -> bool:
         """Whether a shard is still loading, in which case a list of groups is incomplete."""
-        return self._runtime.is_loading
+        return self.runtime.is_loading
 
     # Broker lifecycle
 
     def load_all(self) -> None:
         """Start loading all groups in later event loop iterations."""
-        self._runtime.load_all()
+        self.runtime.load_all()
 
     def metadata_changed(self, delta: MetadataDelta) -> None:
         """Unload shards no longer led here, and pass a metadata change to the others.
@@ -173,9 +173,9 @@ class GroupCoordinator:
         The image and the local partitions already reflect it.
         """
         self._follow_topic()
-        self._runtime.partitions_changed()
+        self.runtime.partitions_changed()
         now_ms = self._clock.wall_ms()
-        for shard in self._runtime.active_shards():
+        for shard in self.runtime.active_shards():
             try:
                 shard.metadata_changed(delta, now_ms)
             except Exception:
@@ -186,16 +186,16 @@ class GroupCoordinator:
 
     def partitions_changed(self) -> None:
         """Unload shards whose partition went offline or changed its leader or leader epoch."""
-        self._runtime.partitions_changed()
+        self.runtime.partitions_changed()
 
     def stop(self) -> None:
         """Fail pending requests with NOT_COORDINATOR and reject new ones."""
-        self._runtime.stop()
+        self.runtime.stop()
 
     def statistics(self) -> RuntimeStatistics:
-        return self._runtime.statistics()
+        return self.runtime.statistics()
 
     def _follow_topic(self) -> None:
         topic = self._topic.image
         if topic is not None:
-            self._runtime.set_topic(topic.topic_id, len(topic.partitions))
+            self.runtime.set_topic(topic.topic_id, len(topic.partitions))

@@ -8,7 +8,6 @@ record then creates a simple group.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -17,9 +16,6 @@ from barnabas.coordinator.offsets.committed import NO_EXPIRE_TIMESTAMP
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets, offset_tombstone
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.protocol import messages
-
-_NONE: Final = ErrorCode.NONE
-_METADATA_TOO_LARGE: Final = ErrorCode.OFFSET_METADATA_TOO_LARGE
 
 VALUE_VERSION: Final = 4
 """The OffsetCommitValue version with topic ids, which Apache Kafka 4.4 writes."""
@@ -81,30 +77,14 @@ def commit_offsets(
     )
     topics = [
         messages.OffsetCommitResponseOffsetCommitResponseTopic(
-            name=topic.name, topic_id=topic.topic_id, partitions=commit.add(topic, _partition_result)
+            name=topic.name,
+            topic_id=topic.topic_id,
+            partitions=commit.add(topic, messages.OffsetCommitResponseOffsetCommitResponsePartition),
         )
         for topic in request.topics
     ]
     offsets.commits += len(commit.records)
     return Outcome(records=commit.records, response=messages.OffsetCommitResponse(topics=topics))
-
-
-@lru_cache(maxsize=1024)
-def _partition_result(
-    index: int, error: ErrorCode = _NONE
-) -> messages.OffsetCommitResponseOffsetCommitResponsePartition:
-    """Return a partition's OffsetCommit response entry. It is cached and shared, so do not modify it."""
-    return messages.OffsetCommitResponseOffsetCommitResponsePartition(partition_index=index, error_code=error)
-
-
-@lru_cache(maxsize=1024)
-def _transactional_result(
-    index: int, error: ErrorCode = _NONE
-) -> messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition:
-    """Return a partition's TxnOffsetCommit response entry. It is cached and shared, so do not modify it."""
-    return messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition(
-        partition_index=index, error_code=error
-    )
 
 
 def commit_transactional_offsets(
@@ -138,7 +118,9 @@ def commit_transactional_offsets(
         )
         response = messages.TxnOffsetCommitResponse()
         for topic in request.topics:
-            topic_response = commit.add(topic, _transactional_result)
+            topic_response = commit.add(
+                topic, messages.TxnOffsetCommitResponseTxnOffsetCommitResponsePartition
+            )
             response.topics.append(
                 messages.TxnOffsetCommitResponseTxnOffsetCommitResponseTopic(
                     name=topic.name, topic_id=topic.topic_id, partitions=topic_response
@@ -179,7 +161,7 @@ class _Commit:
         """Add a record for each partition that may be committed; return every partition's response entry.
 
         Args:
-            result: returns the entry for a partition index and, if it was refused, an error code.
+            result: the class of a partition's entry.
 
         Raises:
             ApiError: STALE_MEMBER_EPOCH if any partition fails the epoch check; nothing is committed.
@@ -188,35 +170,26 @@ class _Commit:
         version = VALUE_VERSION
         if self._expire_timestamp_ms != NO_EXPIRE_TIMESTAMP:
             version = _VALUE_VERSION_WITH_EXPIRY
-        new, key_class, value_class = object.__new__, messages.OffsetCommitKey, messages.OffsetCommitValue
         results = []
         for partition in topic.partitions:
             index = partition.partition_index
             metadata = partition.committed_metadata or ""
             if len(metadata) * 2 > self._metadata_max and _java_length(metadata) > self._metadata_max:
-                results.append(result(index, _METADATA_TOO_LARGE))
+                results.append(result(partition_index=index, error_code=ErrorCode.OFFSET_METADATA_TOO_LARGE))
                 continue
             if check is not None:
                 check(name, topic_id, index)
-            # Bypass the constructors, as the decoders do: they take three times as long.
-            key = new(key_class)
-            key.group = self._group_id
-            key.topic = name
-            key.partition = index
-            value = new(value_class)
-            value.offset = partition.committed_offset
-            value.leader_epoch = partition.committed_leader_epoch
-            value.metadata = metadata
-            value.commit_timestamp = self._now_ms
-            value.expire_timestamp = self._expire_timestamp_ms
-            value.topic_id = topic_id
-            key.unknown_tags = value.unknown_tags = None
-            record = new(CoordinatorRecord)
-            record.key = key
-            record.value = value
-            record.value_version = version
-            self.records.append(record)
-            results.append(result(index))
+            key = messages.OffsetCommitKey(group=self._group_id, topic=name, partition=index)
+            value = messages.OffsetCommitValue(
+                offset=partition.committed_offset,
+                leader_epoch=partition.committed_leader_epoch,
+                metadata=metadata,
+                commit_timestamp=self._now_ms,
+                expire_timestamp=self._expire_timestamp_ms,
+                topic_id=topic_id,
+            )
+            self.records.append(CoordinatorRecord(key, value, version))
+            results.append(result(partition_index=index))
         return results
 
 

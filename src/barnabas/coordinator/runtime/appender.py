@@ -41,6 +41,12 @@ _log = logging.getLogger(__name__)
 _RECORD_OVERHEAD_BYTES = 32
 """Upper bound on a record's size beyond key and value: lengths, deltas and header count."""
 
+_CLOSED = ShardState.CLOSED
+
+Encoded = list[tuple[bytes, bytes | None]]
+Replay = Callable[[int], ApiError | None]
+"""Applies records to a shard, given the offset of the first; returns an error or None."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransactionEnd:
@@ -123,16 +129,8 @@ class Appender:
             self.failures += 1
             ended(refusal)
             return
-        size_bytes += _RECORD_OVERHEAD_BYTES * len(encoded)
-        shared = None if outcome.producer else hosted.shared or self._begin_sharing(hosted)
-        if shared is not None and size_bytes <= shared.room_bytes:
-            base_offset = hosted.partition.log.log_end_offset + len(shared.encoded)
-            shared.encoded += encoded
-            shared.room_bytes -= size_bytes
-            shared.follows.append(ended)
-            place = len(shared.follows) - 1
-            if failed := self._replay(hosted, records, encoded, outcome, base_offset):
-                shared.follows[place] = lambda error: ended(error or failed)
+        replay = partial(self._replay, hosted, records, encoded, outcome)
+        if not outcome.producer and self.share(hosted, encoded, size_bytes, replay, ended):
             return
         if outcome.is_atomic:
             runs = [range(len(encoded))]
@@ -141,9 +139,40 @@ class Appender:
             ended = _after_all(len(runs), ended)
         for run in runs:
             part = encoded[run.start : run.stop]
-            batch = build_batch(part, self._clock.wall_ms(), self._config.codec, outcome.producer)
             replay = partial(self._replay, hosted, records[run.start : run.stop], part, outcome)
-            self._append(hosted, BuiltBatch(batch), replay, ended)
+            self.append_alone(hosted, part, outcome.producer, replay, ended)
+
+    def share(
+        self, hosted: AnyHosted, encoded: Encoded, size_bytes: int, replay: Replay, ended: Committed
+    ) -> bool:
+        """Add records to the shard's shared batch and replay them, or return False. `ended` is called later.
+
+        Args:
+            size_bytes: of all keys and values.
+        """
+        size_bytes += _RECORD_OVERHEAD_BYTES * len(encoded)
+        shared = hosted.shared or self._begin_sharing(hosted)
+        if shared is None or size_bytes > shared.room_bytes:
+            return False
+        base_offset = hosted.partition.log.log_end_offset + len(shared.encoded)
+        shared.encoded += encoded
+        shared.room_bytes -= size_bytes
+        self.records += len(encoded)
+        _replay_and_wait(hosted, replay, base_offset, shared.follows, ended)
+        return True
+
+    def append_alone(
+        self,
+        hosted: AnyHosted,
+        encoded: Encoded,
+        producer: tuple[int, int] | None,
+        replay: Replay,
+        ended: Committed,
+    ) -> None:
+        """Append records as a batch of their own, and then replay them."""
+        self._append(
+            hosted, partial(self._write_records, hosted, encoded, producer), len(encoded), replay, ended
+        )
 
     def append_marker(self, hosted: AnyHosted, marker: TransactionEnd, ended: Committed) -> None:
         """Append the marker that ends a producer's transaction on the partition, and replay it (KIP-98)."""
@@ -152,7 +181,9 @@ class Appender:
             hosted.size.end_transaction(marker.producer_id, committed=marker.committed)
             hosted.shard.replay_transaction_end(marker.producer_id, committed=marker.committed)
 
-        self._append(hosted, marker.batch(self._clock.wall_ms()), replay, ended)
+        self._append(
+            hosted, partial(self._write, hosted, marker.batch(self._clock.wall_ms())), 0, replay, ended
+        )
 
     def write_shared(self) -> None:
         """Write every shard's shared batch. No operation may be running."""
@@ -197,58 +228,74 @@ class Appender:
         if not shared.encoded:  # the first operation did not fit
             hosted.uncommitted.pop()
             return
-        result = None
         try:
-            if hosted.is_current(hosted.partition):
-                batch = build_batch(shared.encoded, self._clock.wall_ms(), self._config.codec, None)
-                result = self._write(hosted, BuiltBatch(batch))
+            is_written = hosted.is_current(hosted.partition) and not self._write_records(
+                hosted, shared.encoded, None
+            )
         except Exception:  # the other shards' batches must still be written
             _log.exception("%s: internal error in an append", hosted)
-        if result is None or result.error_code:
-            self._discard(hosted)
+            is_written = False
+        if is_written:
+            self._await_commit(hosted, shared.follows)
         else:
-            self._await_commit(hosted, result, shared.follows)
+            self._discard(hosted)
 
     def _append(
-        self, hosted: AnyHosted, built: BuiltBatch, replay: Callable[[int], ApiError | None], ended: Committed
+        self,
+        hosted: AnyHosted,
+        write: Callable[[], ApiError | None],
+        record_count: int,
+        replay: Replay,
+        ended: Committed,
     ) -> None:
-        """Append a batch of its own, and replay it as soon as it is in the local log.
-
-        Args:
-            replay: takes the batch's base offset; returns an error or None.
-        """
+        """Append a batch of its own, and replay it as soon as it is in the local log."""
         self._write_shared(hosted)
-        if hosted.state is ShardState.CLOSED:
-            result = AppendPartitionResult(ErrorCode.NOT_COORDINATOR)
-        else:
-            result = self._write(hosted, built)
-        if result.error_code:
+        base_offset = hosted.partition.log.log_end_offset
+        error = ApiError(ErrorCode.NOT_COORDINATOR) if hosted.state is _CLOSED else write()
+        if error is not None:
             self._report()
-            ended(ApiError(client_error(result.error_code), result.error_message))
+            ended(error)
             return
-        follows = [ended]
+        follows: list[Committed] = []
         hosted.uncommitted.append(follows)
-        try:
-            failed = replay(result.base_offset)
-        except Exception:  # later requests wait for `follows`
-            _log.exception("%s: the batch at offset %d could not be replayed", hosted, result.base_offset)
-            failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
-        if failed:
-            follows[0] = lambda error: ended(error or failed)
-        self._await_commit(hosted, result, follows)
+        self.records += record_count
+        _replay_and_wait(hosted, replay, base_offset, follows, ended)
+        self._await_commit(hosted, follows)
         self._report()
 
-    def _write(self, hosted: AnyHosted, built: BuiltBatch) -> AppendPartitionResult:
+    def _write_records(
+        self, hosted: AnyHosted, encoded: Encoded, producer: tuple[int, int] | None
+    ) -> ApiError | None:
+        codec = self._config.codec
+        if (
+            producer is None
+            and not codec
+            and self._replicas.appends.append_records(hosted.partition, encoded)
+        ):
+            hosted.is_writable = True
+            self.appends += 1
+            return None
+        return self._write(hosted, BuiltBatch(build_batch(encoded, self._clock.wall_ms(), codec, producer)))
+
+    def _write(self, hosted: AnyHosted, built: BuiltBatch) -> ApiError | None:
         result = self._replicas.appends.append_built(hosted.partition, built)
         hosted.is_writable = not result.error_code
-        self.appends += hosted.is_writable
-        self.failures += not hosted.is_writable
-        return result
+        if result.error_code:
+            self.failures += 1
+            return ApiError(client_error(result.error_code), result.error_message)
+        self.appends += 1
+        return None
 
-    def _await_commit(
-        self, hosted: AnyHosted, result: AppendPartitionResult, follows: list[Committed]
-    ) -> None:
-        """Wait for a written batch. An immediate result is left to `_report`: an operation may be running."""
+    def _await_commit(self, hosted: AnyHosted, follows: list[Committed]) -> None:
+        """Wait for the last batch. An immediate result is left to `_report`: an operation may be running."""
+        end_offset = hosted.partition.log.log_end_offset
+        if self._replicas.appends.is_committed(hosted.partition, end_offset):
+            self._decided.append((hosted, follows, None))
+        else:
+            self._wait(hosted, end_offset, follows)
+
+    def _wait(self, hosted: AnyHosted, end_offset: int, follows: list[Committed]) -> None:
+        result = AppendPartitionResult()
         is_immediate = True
 
         def respond(_: AppendOutcome) -> None:
@@ -258,7 +305,7 @@ class Appender:
             else:
                 _commit(hosted, follows, error)
 
-        appended = ((result, hosted.partition, result.last_offset + 1),)
+        appended = ((result, hosted.partition, end_offset),)
         self._replicas.appends.respond_when_durable(
             -1, self._config.commit_timeout_ms, appended, [result], respond
         )
@@ -276,7 +323,6 @@ class Appender:
         outcome: Outcome[Any],
         base_offset: int,
     ) -> ApiError | None:
-        self.records += len(records)
         producer_id = NO_PRODUCER_ID if outcome.producer is None else outcome.producer[0]
         hosted.size.add_all(records, encoded, producer_id)
         replay = hosted.shard.replay
@@ -297,6 +343,25 @@ class Appender:
         return failed
 
 
+def _replay_and_wait(
+    hosted: AnyHosted, replay: Replay, base_offset: int, follows: list[Committed], ended: Committed
+) -> None:
+    """Replay records, and add `ended` to the callbacks of their batch. It also gets the replay's error."""
+    place = len(follows)
+    follows.append(ended)
+    try:
+        failed = replay(base_offset)
+    except Exception:  # later requests wait for `follows`
+        _log.exception("%s: the batch at offset %d could not be replayed", hosted, base_offset)
+        failed = ApiError(ErrorCode.UNKNOWN_SERVER_ERROR)
+    if failed:
+        follows[place] = partial(_end_with, ended, failed)
+
+
+def _end_with(ended: Committed, failed: ApiError, error: ApiError | None) -> None:
+    ended(error or failed)
+
+
 def _after_all(count: int, ended: Committed) -> Committed:
     """Return a callback for each of several batches. The last call passes on the first error."""
     errors: list[ApiError | None] = []
@@ -312,7 +377,7 @@ def _after_all(count: int, ended: Committed) -> Committed:
 def _commit(hosted: AnyHosted, appended: list[Committed], error: ApiError | None) -> None:
     """Remove a committed or failed append from the pending ones, and call its callbacks with `error`."""
     pending = hosted.uncommitted
-    if hosted.state is ShardState.CLOSED:
+    if hosted.state is _CLOSED:
         return  # they have failed already
     if pending[0] is appended:
         pending.popleft()

@@ -25,9 +25,9 @@ from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.retries import is_passing
 from barnabas.base.uuids import NULL_UUID
-from barnabas.coordinator.runtime.appender import Appender, TransactionEnd
+from barnabas.coordinator.runtime.appender import Appender, Encoded, Replay, TransactionEnd
 from barnabas.coordinator.runtime.config import RuntimeConfig
-from barnabas.coordinator.runtime.hosted_shard import HostedShard, ShardState
+from barnabas.coordinator.runtime.hosted_shard import Committed, HostedShard, ShardState
 from barnabas.coordinator.runtime.log_loader import LoadProgress, LogLoader
 from barnabas.coordinator.runtime.outcome import Outcome, Reply, Timers
 from barnabas.coordinator.runtime.partition_for import partition_for
@@ -201,6 +201,25 @@ class CoordinatorRuntime(Generic[ShardT]):
             self._fail_when_committed(hosted, error, failed)
             return
         self._appender.when_committed(hosted, lambda lost: failed(lost) if lost else reply(response))
+
+    def idle_shard(self, key: str) -> HostedShard[ShardT] | None:
+        """Return a key's shard if an operation on it would run at once. This never loads a shard."""
+        number = self.partition_of(key)
+        hosted = self._hosted.get(number)
+        if hosted is None or hosted.state is not _ACTIVE or self._is_running or self._waiting:
+            return None
+        partition = self._replicas.partitions.by_name.get((self.config.topic, number))
+        return hosted if hosted.is_current(partition) else None
+
+    def overwrite(
+        self, hosted: HostedShard[ShardT], encoded: Encoded, size_bytes: int, replay: Replay, ended: Committed
+    ) -> None:
+        """Append records that replace values of the same size, to a shard straight from `idle_shard`.
+
+        They cannot grow the state, so the memory limit does not apply. See `Appender.share`.
+        """
+        if not self._appender.share(hosted, encoded, size_bytes, replay, ended):
+            self._run_in_order(self._appender.append_alone, hosted, encoded, None, replay, ended)
 
     def _fail_when_committed(
         self, hosted: HostedShard[ShardT], error: ApiError, failed: Callable[[ApiError], None]
