@@ -80,6 +80,7 @@ class Barnabas(BarnabasBroker):
     def __init__(self, environment: Path, directory: Path, settings: dict[str, str], *, shared: bool) -> None:
         prefix = slow_disk.command_prefix(directory) if shared else []
         super().__init__(directory, program=[*prefix, *ISOLATED, str(environment / "bin" / "barnabas")])
+        self.environment = environment
         self.port, self.tls_port = free_ports(2)
         plaintext = {"listeners": f"PLAINTEXT://{self.bootstrap}"}
         self._overrides = SETTINGS | settings | (tls_settings(self) if shared else plaintext)

@@ -49,14 +49,22 @@ def jit_cpu_s(pid: int) -> float:
     return ticks / os.sysconf("SC_CLK_TCK")
 
 
+def children(pid: int) -> list[int]:
+    found = []
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            if stat.read_text().rpartition(")")[2].split()[1] == str(pid):
+                found.append(int(stat.parent.name))
+    return found
+
+
 def cpu_s(pid: int) -> float:
     """Return the CPU time of a process, and of its running and finished children."""
     total = time.clock_gettime(~pid << 3 | 2)  # the clock id of clock_getcpuclockid(3)
     reaped = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[13:15]
-    for stat in Path("/proc").glob("[0-9]*/stat"):
+    for child in children(pid):
         with contextlib.suppress(OSError):
-            if stat.read_text().rpartition(")")[2].split()[1] == str(pid):
-                total += cpu_s(int(stat.parent.name))
+            total += cpu_s(child)
     return total + sum(map(int, reaped)) / os.sysconf("SC_CLK_TCK")
 
 

@@ -85,6 +85,10 @@ def readme_section(results: Results) -> str:
         named[f"Our worst result, {unit} ({case})"] = found[1]
     rows = [cells(results, label, row) for label, row in named.items()]
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
+    if web_mb := results.median("web_mb", server=OURS, workload="lifecycle", case=lifecycle.CASE):
+        notes.insert(
+            0, f"The web console and the metrics endpoint are optional, and add {number(web_mb)} MB."
+        )
     if any(row[0].endswith("†") for row in rows):
         notes.append("† Kafka was still warming up, which may favour Barnabas.")
     if failed := results.failed_workloads():

@@ -73,7 +73,7 @@ def geometric_mean(results: Results) -> list[str]:
 
 def rows(results: Results, name: str) -> list[list[str]]:
     """Return a row per case or, if the workload has only one case, a row per metric."""
-    metrics = WORKLOADS[name].metrics
+    metrics, own = WORKLOADS[name].metrics, WORKLOADS[name].own_metrics
     labels = {
         case: case + ("" if results.is_warm(workload=name, case=case) else " †")
         for case in results.select("case", workload=name)
@@ -82,11 +82,13 @@ def rows(results: Results, name: str) -> list[list[str]]:
     if len(WORKLOADS[name].cases) == 1:
         case, label = next(iter(labels.items()))
         body = [[heading, *cells(results, name, case, metric)] for metric, heading in metrics.items()]
+        for metric, heading in own.items():
+            if rounds := results.rounds(metric, workload=name, case=case, server=OURS):
+                body.append([heading, summary(rounds), "", "", ""])
         return [[label, OURS, "Kafka", "Ratio", "Target"], *body]
     head = [
         cell for heading in metrics.values() for cell in (f"{heading}: {OURS}", "Kafka", "Ratio", "Target")
     ]
-    own = WORKLOADS[name].own_metrics
     return [["Case", *head, *own.values()]] + [
         [
             label,

@@ -88,7 +88,7 @@ def prepare(options: argparse.Namespace, scratch: Path, setup: dict[str, str]) -
     launchers: list[Launcher] = []
     if "barnabas" in options.brokers:
         try:
-            setup[OURS] = brokers.install(options.python, scratch / "venv")
+            setup[OURS] = brokers.install(options.python, scratch / "venv", "[web]")
         except subprocess.CalledProcessError:
             sys.exit(f"cannot install Barnabas with {options.python}")
         launchers.append(partial(brokers.Barnabas, scratch / "venv"))

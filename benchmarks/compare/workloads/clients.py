@@ -83,8 +83,8 @@ JAVA = Workload(
 )
 JAVA_COMMITS = Workload(
     title="Java consumers that commit after each poll",
-    method="The same Java clients on 12 partitions. Each consumer calls `commitSync` with the offsets of every"
-    " poll that returns records, as Spring's listeners do by default. CPU is per produced record.",
+    method="The same Java clients on 12 partitions. Each consumer calls `commitSync` with the offsets of"
+    " every poll that returns records, as Spring's listeners do by default. CPU is per produced record.",
     metrics=METRICS,
     cases={
         "One group": partial(pipeline, java=True, setting="committing.groups=1"),

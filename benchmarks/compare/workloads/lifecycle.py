@@ -6,17 +6,30 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from benchmarks.compare.brokers import Broker, Kafka
+from benchmarks.compare.brokers import Barnabas, Broker, Kafka
 from benchmarks.compare.comparison import Measure, Workload
-from benchmarks.compare.host import resident_mb
+from benchmarks.compare.host import children, resident_mb
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import create_topic, wait_for_success, wait_until
 from benchmarks.traffic import BenchmarkError, Fetch
+from harness.console import Visitor, reserved_port
 from harness.kafka import is_serving
 from harness.wire import Wire
 
 CASE = "Single node"
 LOG = Fetch(12, records=80, batches=2_600)
+
+
+def memory_with_web_mb(plain: Barnabas) -> float:
+    """Return the resident memory of another broker and its web process, after a page and a scrape."""
+    with reserved_port() as console, reserved_port() as metrics:
+        settings = {"console.listener": f"127.0.0.1:{console}", "metrics.listener": f"127.0.0.1:{metrics}"}
+        with Barnabas(plain.environment, plain.directory / "web", settings, shared=False) as broker:
+            for address, path in zip(settings.values(), ("/", "/metrics"), strict=True):
+                if (status := Visitor(address)(path)[0]) != 200:
+                    raise BenchmarkError(f"{path} has the status {status}")
+            time.sleep(1)
+            return sum(map(resident_mb, (broker.pid, *children(broker.pid))))
 
 
 @contextmanager
@@ -47,6 +60,8 @@ def lifecycle(broker: Broker) -> Iterator[Measure]:
         broker.kill()
         if ends != {LOG.records * LOG.batches}:
             raise BenchmarkError(f"records were lost: the end offsets are {ends}")
+        if isinstance(broker, Barnabas):
+            figures["web_mb"] = memory_with_web_mb(broker) - figures["idle_mb"]
         return figures
 
     yield measure
@@ -58,12 +73,14 @@ WORKLOAD = Workload(
     " Kafka) to the first Metadata response. Resident memory is read one second later. The broker then"
     " receives 500 MB in 16 KB batches on 12 partitions and is killed. The restart lasts until each partition"
     " serves a fetch, with the logs in the page cache. Apache Kafka's includes a wait for the killed broker's"
-    " controller session to expire.",
+    " controller session to expire. The console and the metrics share a second process; their memory is read"
+    " after one page and one scrape.",
     metrics={
         "startup_s": "Startup, s",
         "idle_mb": "Idle memory, MB",
         "recovery_s": "Restart after kill -9, s",
     },
+    own_metrics={"web_mb": "Memory that the console and metrics add, MB"},
     cases={CASE: lifecycle},
     starts_brokers=True,
 )

@@ -114,7 +114,7 @@ BROKER_ROWS: Final = (
     MetricInfo(
         "barnabas_request_paths",
         "counter",
-        "Produce and Fetch requests by path (fast or python) and the reason for leaving one to Python.",
+        "Produce, Fetch and OffsetCommit requests by path (fast or python) and the reason for python.",
     ),
     MetricInfo(
         "barnabas_produce_requests_postponed", "counter", "Produce requests decompressed by a worker thread."
