@@ -52,6 +52,24 @@ def test_the_response_waits_for_the_high_watermark(broker):
     assert (len(client.responses), partition.high_watermark) == (1, 3)
 
 
+def test_a_shard_takes_no_commit_until_its_predecessors_records_are_committed(broker):
+    partition = broker.partition(commits.OFFSETS)
+    broker.assign(partition, 1, [1, 2], [1, 2], is_new_epoch=False)
+    Client(broker, "client").send(commit_request(3), 9)
+    broker.settle()
+    broker.assign(partition, 1, [1, 2], [1, 2])
+    assert [commit(broker, 4), commit(broker, 5)] == [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS] * 2
+    assert partition.log.log_end_offset == 3
+
+
+def test_nothing_is_appended_below_min_isr(broker):
+    partition = broker.partition(commits.OFFSETS)
+    broker.configure(commits.OFFSETS, "min.insync.replicas", "2")
+    broker.assign(partition, 1, [1, 2], [1], is_new_epoch=False)
+    assert commit(broker, 3) == ErrorCode.COORDINATOR_NOT_AVAILABLE
+    assert (stored(broker).committed_offset, partition.log.log_end_offset) == (2, 2)
+
+
 def test_a_refused_write_changes_nothing(broker):
     broker.configure(commits.OFFSETS, "max.message.bytes", "70")
     assert commit(broker, 3) == ErrorCode.UNKNOWN_SERVER_ERROR

@@ -1,4 +1,4 @@
-"""Builds the plans (field layouts) with which `native/messages.c` decodes messages with many partitions.
+"""Builds the plans (field layouts) with which `native/messages.c` decodes frequent or large messages.
 
 A plan is derived from the catalogue, like the generated decoder that is its reference and its fallback.
 """
@@ -15,6 +15,7 @@ from barnabas.protocol.schema import FieldSpec, StructSpec
 from barnabas.protocol.structures import UNSET
 
 MESSAGES = (
+    "ConsumerGroupHeartbeatRequest",
     "FetchRequest",
     "FetchResponse",
     "ListOffsetsRequest",
