@@ -246,7 +246,7 @@ def failing_allocations_of_a_commit():
             )
             topics = hosted.shard.offsets.committed.by_group["g"]
             arguments = grants, context, frame, committer[-1], "g", topics, None, now_ms
-            _, (stored,), encoded, _, _ = whole = extension.encode_commit(*arguments)
+            _, _, (stored,), encoded, _, _ = whole = extension.encode_commit(*arguments)
             assert with_failing_allocation(number, extension.encode_commit, *arguments) in (None, whole)
             with_failing_allocation(number, extension.replay_commit, [stored], encoded, now_ms, 500)
             assert (stored.committed_offset, stored.record_offset) in ((1000, 0), (2000, 500))

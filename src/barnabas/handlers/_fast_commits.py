@@ -70,7 +70,7 @@ class FastCommits:
         commit = native.encode_commit(grants, context, frame, offset, group_id, topics, readable, now_ms)
         if isinstance(commit, str):
             return commit
-        response, stored, encoded, size_bytes, longest_metadata = commit
+        response, names, stored, encoded, size_bytes, longest_metadata = commit
         if longest_metadata and longest_metadata > coordinator.config_of(group_id).offset_metadata_max_bytes:
             return Decline.SIZE
 
@@ -80,7 +80,7 @@ class FastCommits:
         offsets.commits += len(encoded)
         replay = partial(native.replay_commit, stored, encoded, now_ms)
         coordinator.runtime.overwrite(
-            hosted, encoded, size_bytes, replay, partial(_respond, context, response)
+            hosted, encoded, size_bytes, replay, partial(_respond, context, response, names)
         )
         if connection.requests_in_flight:
             context.parked_us = services.clock.monotonic_us()
@@ -89,13 +89,14 @@ class FastCommits:
         return None
 
 
-def _respond(context: RequestContext, success: bytes, error: ApiError | None) -> None:
+def _respond(context: RequestContext, success: bytes, names: list[str], error: ApiError | None) -> None:
     if error is None:
         context.respond_parts((success,))
         return
     body_offset = len(context.served.pack_header(context.correlation_id))
     response = messages.OffsetCommitResponse.decode(success, context.api_version, body_offset)
-    for topic in response.topics:
+    for topic, name in zip(response.topics, names, strict=True):
+        topic.name = name  # for `explain group`: v10 has only the id, and the topic may be gone by now
         for partition in topic.partitions:
             partition.error_code = error.code
     context.respond(response)

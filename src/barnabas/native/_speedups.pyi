@@ -61,7 +61,7 @@ class Extension(Protocol):
         readable: Mapping[str, bool] | None,
         now_ms: int,
         /,
-    ) -> tuple[bytes, list[CommittedOffset], list[tuple[bytes, bytes | None]], int, int] | str: ...
+    ) -> tuple[bytes, list[str], list[CommittedOffset], list[tuple[bytes, bytes | None]], int, int] | str: ...
     def replay_commit(
         self,
         offsets: list[CommittedOffset],

@@ -13,6 +13,7 @@ enum { RECORDS_BYTES_MAX = 256 * 1024 };
 typedef struct {
     PyObject *grants, *group_id, *topics, *readable;
     PyObject *offsets, *encoded; /* for each partition, its CommittedOffset and its (key, value) */
+    PyObject *names;             /* of the request's topics */
     int version;
     long long now_ms;
     Py_ssize_t size_bytes, longest_metadata;
@@ -116,6 +117,7 @@ static Decline check_topic(Commit *c) {
     if (!topic) return TEXT("partition");
     if (!is_permitted(c->readable, SLOT(topic, name))) return TEXT("acl");
     if (PyList_Size(c->offsets) + count > INT(c->grants, appends_max)) return TEXT("size");
+    if (!append_new(c->names, Py_XNewRef(SLOT(topic, name)))) return TEXT("request");
     PyObject *partitions = look_up(c->topics, Py_XNewRef(SLOT(topic, name)));
     put_int(&c->key, 2, KEY_TYPE);
     put_topic(&c->key, c->group_id);
@@ -156,13 +158,15 @@ PyObject *encode_commit(PyObject *Py_UNUSED(module), PyObject *args) {
     c.version = (int)INT(context, api_version);
     c.in = reader_of(&frame, offset, c.version >= FIRST_FLEXIBLE);
     c.out.compact = c.in.compact;
+    c.names = PyList_New(0);
     c.offsets = PyList_New(0);
     c.encoded = PyList_New(0);
     Decline decline = PyErr_Occurred() ? NULL : check_request(&c, context);
     if (!PyErr_Occurred())
         result = decline ? Py_NewRef(decline)
-                         : Py_BuildValue("y#OOnn", c.out.bytes, c.out.size, c.offsets, c.encoded, c.size_bytes,
-                                         c.longest_metadata);
+                         : Py_BuildValue("y#OOOnn", c.out.bytes, c.out.size, c.names, c.offsets, c.encoded,
+                                         c.size_bytes, c.longest_metadata);
+    Py_XDECREF(c.names);
     Py_XDECREF(c.offsets);
     Py_XDECREF(c.encoded);
     PyMem_Free(c.out.bytes);
