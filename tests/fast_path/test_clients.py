@@ -4,20 +4,20 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from itertools import cycle, islice
 
 import pytest
-from confluent_kafka import Consumer, Producer
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from harness import toolchain
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
-from harness.cluster import Cluster
+from harness.cluster import Cluster, start_together
 from harness.jvm import java
 from harness.kafka import free_ports
 from harness.security import AUTHORIZER, PASSWORD, add_acls, client_properties, sasl_listener
-from harness.waiting import wait_until
+from harness.waiting import retry, wait_until
 from harness.wire import Wire
 from tests.fast_path.paths import counts_of_brokers, statistics
 from tests.interop.streams.word_count import Processor, lines_of, word_count
@@ -27,22 +27,23 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 SECURED = AUTHORIZER | sasl_listener("USERS", "alice")
 SECURED["listener.security.protocol.map"] = "PLAINTEXT:PLAINTEXT,USERS:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT"
 SECURED["inter.broker.listener.name"] = "PLAINTEXT"
+ALLOWED = "alice allow read topic *", "alice allow write topic *", "alice allow read group *"
 
 
 @contextmanager
 def process(command):
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as running:
         try:
-            yield
+            yield running
         finally:
             running.kill()
 
 
-def client_processes(bootstrap, topic, is_secured):
+def client_processes(bootstrap, topic, is_secured, *options, pause_us=2000):
     classes = toolchain.compiled_java(toolchain.HARNESS / "java" / "checked")
-    command = java("CheckedClients", bootstrap, topic, "3", "2000", topic, classes=classes)
+    command = java("CheckedClients", bootstrap, topic, "3", str(pause_us), topic, classes=classes)
     login = [f"-Dclient.{name}={value}" for name, value in client_properties("alice").items() if is_secured]
-    return process([command[0], *login, *command[1:]])
+    return process([command[0], *login, *options, *command[1:]])
 
 
 def franz_go(bootstrap, topic, is_secured):
@@ -50,12 +51,17 @@ def franz_go(bootstrap, topic, is_secured):
     return process([program, "franz-go", "steady", bootstrap, topic, *["alice", PASSWORD] * is_secured])
 
 
-@contextmanager
-def librdkafka(bootstrap, topic, is_secured):
-    settings, stop = {"bootstrap.servers": bootstrap}, threading.Event()
+def librdkafka_settings(bootstrap, is_secured):
+    settings = {"bootstrap.servers": bootstrap}
     if is_secured:
         settings |= {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"}
         settings |= {"sasl.username": "alice", "sasl.password": PASSWORD}
+    return settings
+
+
+@contextmanager
+def librdkafka(bootstrap, topic, is_secured):
+    settings, stop = librdkafka_settings(bootstrap, is_secured), threading.Event()
 
     def run():
         producer, consumer = Producer(settings), Consumer(settings | {"group.id": topic})
@@ -79,7 +85,7 @@ def librdkafka(bootstrap, topic, is_secured):
 
 @contextmanager
 def standalone(directory, is_secured):
-    """Yield an admin connection, the clients' port, the data directories and a topic-creating function."""
+    """Yield an admin connection, the clients' port, the brokers and a topic-creating function."""
     admin, users = free_ports(2)
     settings = {"group.initial.rebalance.delay.ms": "0"}
     if is_secured:
@@ -92,7 +98,7 @@ def standalone(directory, is_secured):
         yield (
             wire,
             users if is_secured else broker.port,
-            [broker.data_dir],
+            [broker],
             lambda name: wire.make_topic(name, 3),
         )
 
@@ -106,11 +112,10 @@ def three_brokers(directory, is_secured):
         port = cluster.reserve_port() if is_secured else node.port
         node.properties["listeners"] += f",USERS://127.0.0.1:{port}" * is_secured
     with cluster, Wire(cluster.brokers[1].port) as wire:
-        directories = [node.data_dir for node in cluster.brokers.values()]
         yield (
             wire,
             port,
-            directories,
+            list(cluster.brokers.values()),
             lambda name: cluster.create_topic(name, [[1, 2, 3], [2, 3, 1], [3, 1, 2]]),
         )
 
@@ -130,11 +135,10 @@ def of(api, counted):
     ],
 )
 def test_95_percent_of_real_clients_steady_requests_take_the_fast_path(tmp_path, brokers, is_secured):
-    with brokers(tmp_path, is_secured) as (wire, port, directories, make_topic):
+    with brokers(tmp_path, is_secured) as (wire, port, nodes, make_topic):
+        directories = [node.data_dir for node in nodes]
         if is_secured:
-            add_acls(
-                wire, "alice allow read topic *", "alice allow write topic *", "alice allow read group *"
-            )
+            add_acls(wire, *ALLOWED)
         for client in (client_processes, librdkafka, franz_go):
             make_topic(client.__name__)
             with client(f"127.0.0.1:{port}", client.__name__, is_secured):
@@ -146,9 +150,63 @@ def test_95_percent_of_real_clients_steady_requests_take_the_fast_path(tmp_path,
 
 @pytest.mark.slow
 @pytest.mark.java
+@pytest.mark.parametrize(("brokers", "is_secured"), [(standalone, False), (three_brokers, True)])
+def test_automatic_commits_take_the_fast_path_and_survive_a_kill(tmp_path, brokers, is_secured):
+    names = "classic", "consumer", "librdkafka"  # each is a group and its topic
+    with brokers(tmp_path, is_secured) as (wire, port, nodes, make_topic):
+        bootstrap, directories = f"127.0.0.1:{port}", [node.data_dir for node in nodes]
+        if is_secured:
+            add_acls(wire, *ALLOWED)
+        for name in names:
+            make_topic(name)
+
+        def offsets():
+            return [one for name in names for one in committed_and_end_offsets(bootstrap, name, is_secured)]
+
+        def wait_for_commits_beyond(earlier):
+            def moved():
+                found = [committed for committed, _ in offsets()]
+                return all(new > old for new, old in zip(found, earlier, strict=True)) and found
+
+            return wait_until(moved, "a commit of every partition", 300)
+
+        with ExitStack() as stack:
+            programs = [
+                stack.enter_context(
+                    client_processes(
+                        bootstrap, name, is_secured, f"-Dclient.group.protocol={name}", pause_us=20_000
+                    )
+                )
+                for name in names[:2]
+            ]
+            with librdkafka(bootstrap, "librdkafka", is_secured):
+                first = wait_for_commits_beyond([0] * 9)
+                before = counts_of_brokers(directories)
+                wait_for_commits_beyond(wait_for_commits_beyond(first))
+                counted = counts_of_brokers(directories) - before
+            for program in programs:  # this stops its producer
+                program.stdin.write(b"\n")
+                program.stdin.flush()
+            wait_until(lambda: all(one == end for one, end in offsets()[:6]), "Java's last commits", 300)
+        print(dict(counted))
+        assert counted["OffsetCommit", ""] == of("OffsetCommit", counted) >= len(names), counted
+
+        expected = [committed for committed, _ in offsets()]
+        for node in nodes:
+            node.kill()
+        if len(nodes) == 1:
+            nodes[0].start()
+        else:
+            start_together(nodes)
+        assert [committed for committed, _ in offsets()] == expected
+
+
+@pytest.mark.slow
+@pytest.mark.java
 @pytest.mark.parametrize("brokers", [standalone, three_brokers])
 def test_kafka_streams_with_exactly_once_takes_the_fast_path(tmp_path, brokers):
-    with brokers(tmp_path, False) as (_, port, directories, make_topic):
+    with brokers(tmp_path, False) as (_, port, nodes, make_topic):
+        directories = [node.data_dir for node in nodes]
         for topic in ("lines", "counts"):
             make_topic(topic)
         bootstrap = f"127.0.0.1:{port}"
@@ -199,6 +257,18 @@ def test_a_follower_that_is_catching_up_takes_the_fast_path(tmp_path):
         counted = counts_of_brokers([leader.data_dir]) - before
     print(dict(counted))
     assert counted["Fetch", ""] >= max(950, 0.95 * of("Fetch", counted)), counted
+
+
+def committed_and_end_offsets(bootstrap, name, is_secured):
+    """Return both for each partition of a topic, whose group has the same name."""
+    consumer = Consumer(librdkafka_settings(bootstrap, is_secured) | {"group.id": name})
+
+    def ask():
+        found = consumer.committed([TopicPartition(name, number) for number in range(3)], timeout=10)
+        return [(one.offset, consumer.get_watermark_offsets(one, timeout=10)[1]) for one in found]
+
+    with closing(consumer):
+        return retry(ask, KafkaException, 120)
 
 
 def steady_requests(directories, topic):
