@@ -235,7 +235,7 @@ class Workload:
 
     def _has_offset(self, group):
         found = eventually(partial(self._ask_coordinator, group, requests.offsets_of(group)), group)
-        return bool(found.topics)
+        return bool(found.topics) and found.topics[0].partitions[0].committed_offset == 1
 
     def _check(self, logs, has_offset):
         self.history.acknowledged.update(*self.written.values())
@@ -341,11 +341,17 @@ class Workload:
         return None if found.error_code else found
 
     def _commit(self):
-        """Commit offsets until stopped, each to a new group so that no later commit can hide its loss."""
+        """Commit offsets until stopped, each to a new group so that no later commit can hide its loss.
+
+        Every other group commits offset 0 first, so that the checked commit takes the fast path.
+        """
         for number in self._rounds(0.3):
             group = f"group-{number}"
             with suppress(ClientError):
-                if self._ask_coordinator(group, requests.commit(self.topic_ids[TOPIC], group)):
+                commit = partial(requests.commit, self.topic_ids[TOPIC], group)
+                if number % 2 and not self._ask_coordinator(group, commit(0)):
+                    continue
+                if self._ask_coordinator(group, commit(1)):
                     self.history.groups.add(group)
 
     def _consume(self, group, config):

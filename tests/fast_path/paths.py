@@ -9,6 +9,7 @@ from barnabas.handlers.fast_path import FastPath
 from barnabas.net.local_client import ask, socket_path
 
 APIS = ("Produce", "Fetch")
+WITH_COMMITS = (*APIS, "OffsetCommit")
 
 
 def statistics(data_dir):
@@ -27,7 +28,7 @@ def counts_of_brokers(data_dirs):
     return counts(statistics(one)["request_paths"] for one in data_dirs)
 
 
-def is_taken(counted, apis=APIS):
+def is_taken(counted, apis=WITH_COMMITS):
     return native.extension is None or all(counted[api, ""] > 0 for api in apis)
 
 

@@ -48,7 +48,8 @@ def test_a_durability_mutation_is_detected(rule: str) -> None:
 
 @pytest.mark.extended
 def test_the_simulation_exercises_the_fast_path() -> None:
-    with taking_the_fast_path():
+    with taking_the_fast_path() as apis:
+        apis.add("OffsetCommit")
         for seed in range(5):
             run_seed(seed)
 
