@@ -2,11 +2,11 @@
 
 import os
 import shutil
-import signal
 import sys
 from typing import NoReturn
 
 from barnabas._image.links import TOOLS, UNTRANSLATED
+from barnabas.system.signals import restore_ignored_signals
 
 
 def main() -> NoReturn:
@@ -40,9 +40,7 @@ def _is_program(word: str) -> bool:
 
 
 def _execute(arguments: list[str]) -> NoReturn:
-    if sys.platform != "win32":
-        for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them, and exec would pass that on
-            signal.signal(number, signal.SIG_DFL)
+    restore_ignored_signals()
     try:
         os.execvp(arguments[0], arguments)
     except OSError as error:

@@ -164,7 +164,7 @@ PyObject *encode_commit(PyObject *Py_UNUSED(module), PyObject *args) {
     Decline decline = PyErr_Occurred() ? NULL : check_request(&c, context);
     if (!PyErr_Occurred())
         result = decline ? Py_NewRef(decline)
-                         : Py_BuildValue("y#OOOnn", c.out.bytes, c.out.size, c.names, c.offsets, c.encoded,
+                         : Py_BuildValue("NOOOnn", take_bytes(&c.out), c.names, c.offsets, c.encoded,
                                          c.size_bytes, c.longest_metadata);
     Py_XDECREF(c.names);
     Py_XDECREF(c.offsets);

@@ -16,6 +16,13 @@ else:
 """The signals besides Ctrl-C that ask a process to end."""
 
 
+def restore_ignored_signals() -> None:
+    """Before exec, reset the signals that Python ignores, or the new program would ignore them too."""
+    if sys.platform != "win32":
+        for number in (signal.SIGPIPE, signal.SIGXFSZ):
+            signal.signal(number, signal.SIG_DFL)
+
+
 @contextmanager
 def alarm(seconds: float, again_s: float, handler: Callable[[], object]) -> Iterator[None]:
     """In the main thread: interrupt the block with `handler` after `seconds`, and then every `again_s`."""

@@ -13,6 +13,7 @@ from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch import iter_batches
+from barnabas.replica.grants import Grants
 from barnabas.replica.partition import Partition
 from barnabas.storage.log_config import LogConfig
 from harness.threaded_broker import ThreadedBroker
@@ -164,7 +165,8 @@ def test_a_load_skips_no_record_for_lack_of_memory():
     assert toy.read("first").reply == "0"
 
 
-def test_a_batch_that_cannot_be_built_fails_its_operations_and_no_others():
+@pytest.mark.parametrize("is_built_in_c", [True, False])
+def test_a_batch_that_cannot_be_built_fails_its_operations_and_no_others(is_built_in_c):
     toy = Sharing()
     toy.broker.replay(toy.broker.partition_record(1, OFFSETS_TOPIC_ID))
     toy.runtime.set_topic(bytes(15) + b"1", 2)
@@ -172,7 +174,15 @@ def test_a_batch_that_cannot_be_built_fails_its_operations_and_no_others():
     toy.put("a", "0")
     effects = [MemoryError, mock.DEFAULT]
     with (
-        mock.patch.object(appender, "build_batch", wraps=appender.build_batch, side_effect=effects),
+        mock.patch.object(
+            Grants, "append_records", return_value=False, side_effect=effects if is_built_in_c else None
+        ),
+        mock.patch.object(
+            appender,
+            "build_batch",
+            wraps=appender.build_batch,
+            side_effect=None if is_built_in_c else effects,
+        ),
         toy.together(),
     ):
         written, lost = toy.put("b", "1"), toy.put("a", "1")

@@ -191,6 +191,7 @@ def statistics():
         "log_cleaner": dict(CLEANER),
         "fetch_verification": dict(FETCH_VERIFICATION),
         "flushes": {"times": phase(1_000, 3_000, 3_000), "group_commit": dict(GROUP_COMMIT)},
+        "last_backup_s": 0,
         "log_directories": [["/a", True], ["/b", False]],
         "metadata_log": {"end_offset": 50, "epoch": 3},
         "brokers": {"active": 1, "fenced": 0},
