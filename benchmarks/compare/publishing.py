@@ -82,7 +82,7 @@ def readme_section(results: Results) -> str:
         workload, (_, case, metric) = WORKLOADS[found[1].workload], found[1]
         unit = workload.metrics[metric]
         unit = unit if unit[:2].isupper() else unit[0].lower() + unit[1:]
-        named[f"Our worst result, {unit} ({case})"] = found[1]
+        named[f"Our worst result, {unit} ({workload.title}: {case})"] = found[1]
     rows = [cells(results, label, row) for label, row in named.items()]
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
     if web_mb := results.median("web_mb", server=OURS, workload="lifecycle", case=lifecycle.CASE):

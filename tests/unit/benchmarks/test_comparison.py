@@ -110,7 +110,8 @@ def test_the_readme_gets_absolute_figures_the_worst_loss_and_no_ratio_that_the_p
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
     assert "| Java producer and consumer group, records/s † | 2,000 | 1,000 | 2.00 |" in after
     assert "| The same with librdkafka, records/s | 3,000 | 1,000 |  |" in after
-    assert "| Our worst result, requests/s (One record, 16 producers) | 500 | 1,000 | 0.50 |" in after
+    worst = "Our worst result, requests/s (Synced Produce: One record, 16 producers)"
+    assert f"| {worst} | 500 | 1,000 | 0.50 |" in after
     assert "† Kafka was still warming up" in " ".join(after.split())
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
