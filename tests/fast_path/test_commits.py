@@ -86,13 +86,19 @@ def test_a_commit_that_arrives_inside_an_operation_waits_for_it(broker):
     assert (seen, stored(broker).committed_offset) == ([2], 3)
 
 
-def test_metadata_that_was_stored_under_a_higher_limit_is_refused(broker):
-    groups = broker.services.groups
-    lower = replace(groups.config_of("g"), offset_metadata_max_bytes=1)
+@pytest.mark.parametrize(("metadata", "limit"), [("ab", 1), ("", -1)])
+def test_metadata_that_was_stored_under_a_higher_limit_is_refused(broker, metadata, limit):
+    def code():
+        return broker.admin.ask(request, 9).topics[0].partitions[0].error_code
+
+    groups, request = broker.services.groups, commit_request(3)
+    request.topics[0].partitions[0].committed_metadata = metadata
+    assert code() == 0
+    lower = replace(groups.config_of("g"), offset_metadata_max_bytes=limit)
     groups.config_of = lambda _: lower
     groups.runtime._unload(0)
-    assert commit(broker, 3) == ErrorCode.OFFSET_METADATA_TOO_LARGE  # loads the shard
-    assert commit(broker, 3) == ErrorCode.OFFSET_METADATA_TOO_LARGE
+    assert code() == ErrorCode.OFFSET_METADATA_TOO_LARGE  # loads the shard
+    assert code() == ErrorCode.OFFSET_METADATA_TOO_LARGE
 
 
 def test_an_offset_of_an_earlier_topic_of_that_name_gets_the_new_topic_id(broker):

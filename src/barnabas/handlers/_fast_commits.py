@@ -71,7 +71,7 @@ class FastCommits:
         if isinstance(commit, str):
             return commit
         response, names, stored, encoded, size_bytes, longest_metadata = commit
-        if longest_metadata and longest_metadata > coordinator.config_of(group_id).offset_metadata_max_bytes:
+        if longest_metadata > coordinator.config_of(group_id).offset_metadata_max_bytes:
             return Decline.SIZE
 
         context.group_id = group_id

@@ -1,7 +1,8 @@
 """Decodes a request and calls its handler, within the limits of its route.
 
 Produce, Fetch and OffsetCommit are first offered to the fast path. An ApiError becomes an error response, and
-a ProtocolError closes the connection. Any other exception is logged and returned as UNKNOWN_SERVER_ERROR.
+a ProtocolError closes the connection. Any other exception is logged. A handler's is returned as
+UNKNOWN_SERVER_ERROR, and one that escapes from the fast path closes the connection.
 """
 
 import logging
