@@ -90,10 +90,10 @@ class Script:
             body = corrupted(frame[17:], rng) if rng.random() < self.corruption_rate else frame[17:]
             return unpadded(bytes(frame[:17]) + bytes(body))
 
-        before = self.fast_count()
+        before, group = self.fast_count(), self.group(name)  # a failed write unloads the group
         self.send(request, version, change, "User:app")
         if self.fast_count() > before and member_id:
-            self.served[self.group(name).type.value] += 1
+            self.served[group.type.value] += 1
 
     def fast_count(self):
         return self.broker.paths("OffsetCommit").get("", 0) if self.broker.services.fast_path else 0
