@@ -116,6 +116,8 @@ class Log:
         findings: what is or may be corrupt, by (segment's base offset, position); see WHOLE_LOG and HOLE.
         on_damage: called when a finding is added; see `report_damage`.
         repairs: rises with each repair, after which what failed on the log may try again.
+        moves: rises whenever its files get another path. Work that waited compares this and not the path,
+            because a log can move away and back.
         hole_is_final: no replica has what a HOLE lacks, so followers may copy the gap.
         lost_offsets: the ranges of which the last repair found no intact batch.
         hands_over: this replica has handed over, and will again if it is elected. Consumers wait for that.
@@ -142,6 +144,7 @@ class Log:
         "log_end_offset_metadata",
         "log_start_offset",
         "lost_offsets",
+        "moves",
         "on_damage",
         "partition",
         "places_from",
@@ -207,6 +210,7 @@ class Log:
         self.damage: str | None = None
         self.findings: Mapping[tuple[int, int], str] = _NO_FINDINGS
         self.repairs = 0
+        self.moves = 0
         self.epochs_fit = True
         self.hole_is_final = self.hands_over = False
         self.lost_offsets: Sequence[range] = ()
@@ -670,10 +674,11 @@ class Log:
         if self.topic_id_durable or self.topic_id is None:
             return
         directory, path, files = self.directory, self.path, FileReplacements(self.directory.disk)
+        moves = self.moves
         directory.check()
 
         def is_needed() -> bool:
-            return is_wanted() and self.path == path and not self.topic_id_durable
+            return is_wanted() and self.moves == moves and not self.topic_id_durable
 
         try:
             files.add(f"{path}/{PARTITION_METADATA_FILE}", topic_id_content(self.topic_id))
@@ -859,6 +864,7 @@ class Log:
         self.durability.continue_in(directory.path, self.log_end_offset)
 
     def _update_paths(self, path: str) -> None:
+        self.moves += 1
         self._close_synced_file()
         self.producers.move(path)
         self.leader_epochs.move(f"{path}/{LEADER_EPOCH_FILE}")

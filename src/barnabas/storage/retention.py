@@ -245,7 +245,7 @@ class Retention:
 
     def _read_ages(self, key: TopicPartition, known: Log, segments: list[LogSegment]) -> Steps[bool]:
         """Read the segments' largest timestamps on a worker thread; return False if that failed."""
-        disk, ages = self._disk, list[MaxTimestamp]()
+        disk, moves, ages = self._disk, known.moves, list[MaxTimestamp]()
         files = [(segment.directory, segment.base_offset, segment.size) for segment in segments]
         error = yield from wait_for(
             partial(
@@ -254,6 +254,8 @@ class Retention:
         )
         if self._logs.get(key) is not known or not known.directory.online:
             return False
+        if known.moves != moves:
+            return True  # the thread may have looked at the old path, so the caller reads again
         for segment, age in zip(segments, ages, strict=False):
             segment.learn_age(*age)
         if error is not None and (failed := segments[len(ages)]) in known.segments:  # else deleted meanwhile

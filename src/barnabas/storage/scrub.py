@@ -45,7 +45,7 @@ class _SegmentCheck:
     def __init__(self, disk: Disk, source: Log, segment: LogSegment, aborts: AbortsCheck | None) -> None:
         higher = source.segments.higher(segment.base_offset)
         self.log, self.segment, self.size, self.aborts = source, segment, segment.size, aborts
-        self._cuts, self._directory = source.durability.cuts, segment.directory
+        self._cuts, self._moves = source.durability.cuts, source.moves
         self.limit = source.log_end_offset if higher is None else higher.base_offset
         self._request = scan_request(disk, segment, self.limit)
         self.is_sealed = segment.sealed
@@ -72,7 +72,7 @@ class _SegmentCheck:
         """Whether the log still has the bytes that are being verified."""
         source, segment = self.log, self.segment
         is_there = source.segments.floor(segment.base_offset) is segment and source.directory.online
-        return is_there and (self._cuts, self._directory) == (source.durability.cuts, segment.directory)
+        return is_there and (self._cuts, self._moves) == (source.durability.cuts, source.moves)
 
     def run(self, budget: int) -> int:
         """Verify about `budget` bytes, and return what that cost."""

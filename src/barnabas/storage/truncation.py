@@ -43,7 +43,7 @@ class LogTruncation:
             is_wanted: checked after each step. It must be false once the log is appended to or truncated.
         """
         log = self._log
-        first_offset, path = log.segments.first.base_offset, log.path
+        first_offset, moves = log.segments.first.base_offset, log.moves
         if not first_offset <= offset < log.log_end_offset:
             return None
         end = offset if (later := log.segments.higher(offset)) is None else later.base_offset
@@ -52,7 +52,7 @@ class LogTruncation:
             producers, loading = log.producers.earlier_in_steps(first_offset, end, now_ms)
             for _ in chain(loading, replay_in_steps(producers, log.segments, end)):
                 yield None
-                if not is_wanted() or (first_offset, path) != (log.segments.first.base_offset, log.path):
+                if not is_wanted() or (first_offset, moves) != (log.segments.first.base_offset, log.moves):
                     return None  # retention or a move may have intervened
             producers.take_snapshot()
         except OSError as error:
@@ -175,13 +175,13 @@ class LogTruncation:
         becomes false. Calls must not overlap.
         """
         log = self._log
-        directory, path, end = log.directory, log.path, log.log_end_offset_metadata
+        directory, path, moves, end = log.directory, log.path, log.moves, log.log_end_offset_metadata
         # The log keeps an empty instance meanwhile, so that no checkpoint writes the file.
         log.leader_epochs, restored = (LeaderEpochs(f"{path}/{LEADER_EPOCH_FILE}") for _ in range(2))
 
         def is_unchanged() -> bool:
             is_empty = log.log_end_offset_metadata is end and not log.leader_epochs.dirty
-            return is_wanted() and is_empty and log.path == path and directory.online
+            return is_wanted() and is_empty and log.moves == moves and directory.online
 
         if work := log.begin_cut_sync():
             log.finish_flush(work, (yield from in_thread(work.try_run)))
@@ -197,7 +197,7 @@ class LogTruncation:
                 files.add(log.producers.batches_path(offset), batches)
             files.add(log.producers.path(offset), snapshot)
             if not (yield from replace_durably(directory.disk, path, files, is_unchanged)):
-                if log.path == path:
+                if log.moves == moves:
                     self._abandon_restore(offset)
                 return
             # The segment comes last. After a crash without it, or with the old one too, the log is empty.

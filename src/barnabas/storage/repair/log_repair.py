@@ -229,11 +229,12 @@ class LogRepair:
         return []
 
     def _ranges(self, key: TopicPartition, known: Log, segment: LogSegment) -> RangeRepair:
-        cuts, path, logs = known.durability.cuts, known.path, self._logs
+        cuts, moves, path, logs = known.durability.cuts, known.moves, known.path, self._logs
 
         def is_current() -> bool:
             is_there = logs.logs.get(key) is known and known.segments.floor(segment.base_offset) is segment
-            return is_there and known.directory.online and (cuts, path) == (known.durability.cuts, known.path)
+            is_unchanged = (cuts, moves) == (known.durability.cuts, known.moves)
+            return is_there and is_unchanged and known.directory.online
 
         return RangeRepair(
             disk=known.directory.disk, directory=path, epochs=tuple(known.leader_epochs.entries),

@@ -18,8 +18,13 @@ from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.log_moves.future_logs import FutureLogs
+from barnabas.storage.partition_metadata import read_topic_id
 from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.storage.retention import Retention
+from barnabas.storage.scrub import Scrub
 from barnabas.storage.topic_partition import TopicPartition
+from barnabas.system.worker import run_inline
+from barnabas.timing.steps import StepRunner
 from tests.support.case_insensitive_disk import CaseInsensitiveDisk
 from tests.support.storage_setup import FIRST_TIMESTAMP, TOPIC_ID, batch, marker
 
@@ -252,6 +257,67 @@ def test_a_move_does_not_undo_a_repair_of_bytes_that_it_has_copied() -> None:
     log.repairs += 1
     machine.run()
     assert (log.directory.path, records(log)) == ("/b", sound)
+
+
+class OvertakenWorker:
+    """Runs its first job after the log has moved to /b, and reports the result after a move to `last`."""
+
+    def __init__(self, machine: MoveHarness, log: Log, last: str) -> None:
+        self.machine, self.log, self.moves = machine, log, ["/b", last]
+
+    def __call__(self, work: Callable[[], None], done: Callable[[OSError | None], None]) -> None:
+        results: list[OSError | None] = []
+        self._move()
+        run_inline(work, results.append)
+        self._move()
+        done(*results)
+
+    def _move(self) -> None:
+        if self.moves:
+            self.machine.move(self.log, self.moves.pop(0))
+            self.machine.run()
+
+
+@pytest.mark.parametrize("last", ["/b", "/a"])
+def test_retention_reads_again_if_the_log_moved_during_its_read(last: str) -> None:
+    machine = MoveHarness(retention_ms=60_000)
+    machine.log(6)
+    machine.clock.advance_ms(100_000)
+    machine.log(2)
+    assert machine.manager.shutdown()
+    logs = machine.start().logs  # the ages of sealed segments are now unknown
+    retention = Retention(
+        disk=machine.disk, clock=machine.clock, logs=logs, high_watermark=lambda _: logs[KEY].log_end_offset,
+        run_blocking=OvertakenWorker(machine, logs[KEY], last),
+    )  # fmt: skip
+    retention.begin()
+    StepRunner().run(retention.expire())
+    assert (machine.failed, logs[KEY].damage) == ([], None)
+    assert (logs[KEY].directory.path, logs[KEY].log_start_offset) == (
+        last,
+        logs[KEY].segments.active.base_offset,
+    )
+
+
+@pytest.mark.parametrize("last", ["/b", "/a"])
+def test_the_scrub_does_not_take_a_move_for_corruption(last: str) -> None:
+    machine = MoveHarness()
+    log = machine.log(4)
+    scrub = Scrub(machine.disk, machine.manager.logs, OvertakenWorker(machine, log, last), lambda _: 0)
+    scrub.begin()
+    scrub.step(1 << 30)
+    assert (log.directory.path, machine.failed, log.damage) == (last, [], None)
+
+
+@pytest.mark.parametrize("last", ["/b", "/a"])
+def test_a_move_during_the_sync_of_a_topic_id_fails_no_directory(last: str) -> None:
+    machine = MoveHarness()
+    log = machine.log()
+    assert not log.topic_id_durable
+    StepRunner(run_blocking=OvertakenWorker(machine, log, last)).run(log.store_topic_id(lambda: True))
+    machine.append(log, 1)
+    assert (log.directory.path, machine.failed) == (last, [])
+    assert read_topic_id(machine.disk, log.path) == TOPIC_ID
 
 
 def test_slices_in_flight_and_open_transactions_survive_a_move() -> None:
