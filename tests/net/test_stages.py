@@ -1,16 +1,17 @@
 """The stages of an event loop iteration: receive, handle, respond. One failure does not affect others.
 
 The test steps the reactor, so everything that the clients have sent by then belongs to one iteration.
+The reactor's clock stands still, because an iteration that takes long postpones its remaining requests.
 """
 
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
-from barnabas.base.clock import SystemClock
 from barnabas.net.connection import GATHERED_RESPONSES_MAX, Connection
 from barnabas.net.listener_config import ListenerConfig
 from barnabas.net.reactor import STAGE_REQUESTS_MAX, Reactor
+from barnabas.sim.clock import ManualClock
 from barnabas.timing.timer_wheel import TimerWheel
 from harness.waiting import wait_until
 from tests.net.running import TIMEOUT_S, Client, Handler, echo
@@ -20,7 +21,7 @@ class Stepped:
     """A reactor that the test steps by hand, and its clients in connection order."""
 
     def __init__(self, clients: int, answer: Callable[[Connection, bytes], None] | None) -> None:
-        self.reactor = Reactor(timers=TimerWheel(SystemClock().monotonic_ms()))
+        self.reactor = Reactor(timers=TimerWheel(0), clock=ManualClock())
         self.handler = Handler(answer)
         self.listener = self.reactor.listen(ListenerConfig(host="127.0.0.1", port=0), self.handler)
         self.clients = []
