@@ -12,7 +12,6 @@ from click.testing import CliRunner
 from barnabas.base.errors import ErrorCode
 from barnabas.cli.root import root
 from barnabas.protocol import messages as m
-from barnabas.protocol.record_batch import iter_batches
 from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.client import Credentials
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
@@ -323,13 +322,10 @@ def test_tokens_survive_snapshots_and_moving_the_directory_to_apache_kafka_and_b
         alice = broker.connect("alice")
         kept, removed, gone = (create(alice, "User:bob") for _ in range(3))
         expire(alice, gone)
-        log = min(tmp_path.glob("data/__cluster_metadata-0/*.log"))
-        end_offset = max(header.next_offset for _, header in iter_batches(log.read_bytes()))
-        # A change during one snapshot is in the next, which a periodic task writes.
-        wait_until(lambda: list(log.parent.glob(f"{end_offset:020}-*.checkpoint")), "the last snapshot")
-    snapshot = max(log.parent.glob("*.checkpoint"))
+    snapshot = max(tmp_path.glob("data/__cluster_metadata-0/*.checkpoint"))
     dumped = dump_log(snapshot, extra=("--cluster-metadata-decoder",))
     assert [one.token_id in dumped for one in (kept, removed, gone)] == [True, True, False]
+    log = min(tmp_path.glob("data/__cluster_metadata-0/*.log"))
     payloads = re.findall(
         r"payload: (.*DELEGATION_TOKEN.*)", dump_log(log, extra=("--cluster-metadata-decoder",))
     )
