@@ -39,7 +39,18 @@ def check_calls(function, released):
 
 
 @pytest.mark.parametrize(
-    "release", ["d6a6e17", "e4a9968", "7977f995", "aee2a7b4", "feb5ee0e", "b98008d3", "4ddc44d9", "13dea403"]
+    "release",
+    [
+        "d6a6e17",
+        "e4a9968",
+        "7977f995",
+        "aee2a7b4",
+        "feb5ee0e",
+        "b98008d3",
+        "4ddc44d9",
+        "13dea403",
+        "36c4382e",
+    ],
 )
 def test_released_names_resolve_and_take_their_arguments(release):
     broken = []
