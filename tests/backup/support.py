@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from barnabas.offline._backup.steps import back_up
+from barnabas.backup.taking import back_up
 from barnabas.offline.doctor.examination import examine
 from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch

@@ -10,9 +10,9 @@ from contextlib import ExitStack, closing
 
 import pytest
 
+from barnabas.backup.destination import Destination
+from barnabas.backup.source import BackupError
 from barnabas.net.local_client import LocalConnection, ask, socket_path
-from barnabas.offline._backup.destination import Destination
-from barnabas.offline._backup.source import BackupError
 from barnabas.system.disk import OsDisk, OsFile
 from harness import kafka
 from harness.broker import BarnabasBroker

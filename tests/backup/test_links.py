@@ -9,8 +9,8 @@ import pytest
 
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
-from barnabas.storage._backup_links import HeldLog, Links
-from barnabas.storage._backup_marks import LAST_BACKUP_FILE, last_backup_s
+from barnabas.storage.backup_links import HeldLog, Links
+from barnabas.storage.backup_marks import LAST_BACKUP_FILE, last_backup_s
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.disk import OsDisk

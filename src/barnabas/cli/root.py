@@ -22,7 +22,7 @@ _COMMANDS = {
         "Run a local cluster, describe or recover a cluster, or prepare a broker to join one.",
     ),
     "acls": ("barnabas.cli.acls", "List, add and remove ACLs."),
-    "backup": ("barnabas.cli._backup", "Back up a standalone broker, running or stopped."),
+    "backup": ("barnabas.cli.backup", "Back up a standalone broker, running or stopped."),
     "configs": ("barnabas.cli.configs", "List, describe and alter configuration."),
     "consume": ("barnabas.cli.consume", "Read records from a topic."),
     "doctor": ("barnabas.cli.doctor_command", "Check and repair data directories."),

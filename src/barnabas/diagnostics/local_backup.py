@@ -13,7 +13,7 @@ from barnabas.diagnostics.group_statistics import _json
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT, META_PROPERTIES
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
 from barnabas.metadata.snapshots import list_snapshots
-from barnabas.storage._backup_links import HeldLog, Links, spare_bytes
+from barnabas.storage.backup_links import HeldLog, Links, spare_bytes
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import file_calls
 from barnabas.tiered import topics as tiered_topics
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices
     from barnabas.handlers.services import Services
 
-_CLUSTER_PROCEDURE: Final = (
+CLUSTER_PROCEDURE: Final = (
     "this node belongs to a cluster. Stop all brokers and then all controllers, and copy the directories of "
     'every node; see "Backup and restore" in the manual'
 )
@@ -55,7 +55,7 @@ def backup_check(local: LocalServices, _arguments: Mapping[str, Any]) -> None:
 def _obstacle(services: Services) -> str | None:
     """Return why a backup would not be whole, or None."""
     if services.replication is not None:
-        return _CLUSTER_PROCEDURE
+        return CLUSTER_PROCEDURE
     if reason := _disk_obstacle(services):
         return reason
     for key, reason in services.logs.registry.damaged().items():

@@ -16,7 +16,7 @@ from barnabas.diagnostics.group_statistics import _json, group_statistics, json_
 from barnabas.diagnostics.lag_times import lag_time_rows
 from barnabas.diagnostics.transaction_statistics import transaction_statistics
 from barnabas.replica.partition_state import PartitionState
-from barnabas.storage._backup_marks import last_backup_s
+from barnabas.storage.backup_marks import last_backup_s
 
 if TYPE_CHECKING:
     from barnabas.diagnostics.local_commands import LocalServices

@@ -29,7 +29,7 @@ from barnabas.metadata.snapshots import (
     write_snapshot_file,
 )
 from barnabas.protocol import messages
-from barnabas.storage._backup_marks import incomplete_reason
+from barnabas.storage.backup_marks import incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file

@@ -21,7 +21,7 @@ from barnabas.offline.doctor.directory import (
 )
 from barnabas.offline.doctor.findings import Finding, Fix, PartitionReport, Severity
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine, examine_partition
-from barnabas.storage._backup_marks import incomplete_reason
+from barnabas.storage.backup_marks import incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.loading.directory_check import check_formats
 from barnabas.storage.loading.segment_check import UnsupportedLogError

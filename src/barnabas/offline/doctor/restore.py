@@ -30,7 +30,7 @@ from barnabas.offline.doctor.repair import (
 from barnabas.offline.doctor.scope import UNLIMITED, Scope
 from barnabas.offline.doctor.sources import stage_lost
 from barnabas.storage import log_notes
-from barnabas.storage._backup_marks import incomplete_reason
+from barnabas.storage.backup_marks import incomplete_reason
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.partition_directory import delete_name, parse_name, stray_name

@@ -1,12 +1,12 @@
 """Turns several log directories into one data directory, which keeps the id of the metadata directory."""
 
+from barnabas.backup.source import BackupError, Directory, Source
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.controller.directory_changes import assignment_records
 from barnabas.metadata.formatting import read_bootstrap_checkpoint, read_meta_properties
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.metadata_log import MetadataLog, MetadataLogConfig
-from barnabas.offline._backup.source import BackupError, Directory, Source
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.log_directory import LogDirectory

@@ -6,15 +6,15 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Final
 
+from barnabas.backup.source import BackupError, Directory, Files, FileStart, Source
 from barnabas.base.uuids import uuid_text
 from barnabas.controller.directory_changes import directory_of
-from barnabas.diagnostics.local_backup import _CLUSTER_PROCEDURE
+from barnabas.diagnostics.local_backup import CLUSTER_PROCEDURE
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.net.local_listener import SOCKET_FILE
-from barnabas.offline._backup.source import BackupError, Directory, Files, FileStart, Source
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import OFFSET_FILES
-from barnabas.storage._backup_marks import LAST_BACKUP_FILE
+from barnabas.storage.backup_marks import LAST_BACKUP_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
@@ -38,7 +38,7 @@ def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
             if lock is None:
                 raise BackupError(
                     f"{root} is in use, but no broker responds there. Name the first of log.dirs, and use "
-                    f"--wait for a broker that is starting. If it is a controller, {_CLUSTER_PROCEDURE}"
+                    f"--wait for a broker that is starting. If it is a controller, {CLUSTER_PROCEDURE}"
                 )
             locks.enter_context(closing(lock))
             directories[root] = _describe(disk, root)
@@ -47,7 +47,7 @@ def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
         if cluster.metadata_root is None:
             raise BackupError(
                 "there is no metadata log. Name all of log.dirs, and metadata.log.dir if it is set. "
-                f"If you did, {_CLUSTER_PROCEDURE}"
+                f"If you did, {CLUSTER_PROCEDURE}"
             )
         _require_whole(cluster)
         _forget_deleted(cluster, list(directories.values()))
@@ -66,7 +66,7 @@ def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
 def _require_whole(cluster: Cluster) -> None:
     """Raise BackupError unless these are all the directories of a standalone broker's last run."""
     for finding in cluster.findings:
-        raise BackupError(f"{finding.file}: {finding.cause}. If it is a controller, {_CLUSTER_PROCEDURE}")
+        raise BackupError(f"{finding.file}: {finding.cause}. If it is a controller, {CLUSTER_PROCEDURE}")
     assert cluster.image is not None
     node_id = next(iter(cluster.properties.values())).node_id
     partitions = (one for topic in cluster.image.topics.values() for one in topic.partitions.values())

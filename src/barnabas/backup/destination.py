@@ -11,9 +11,9 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
-from barnabas.offline._backup.source import BackupError, Directory, FileStart
-from barnabas.storage._backup_links import spare_bytes
-from barnabas.storage._backup_marks import INCOMPLETE, incomplete_reason
+from barnabas.backup.source import BackupError, Directory, FileStart
+from barnabas.storage.backup_links import spare_bytes
+from barnabas.storage.backup_marks import INCOMPLETE, incomplete_reason
 from barnabas.storage.checkpoints.checkpoint_file import write_offsets
 from barnabas.storage.deletions import remove_tree
 from barnabas.storage.segment_files import sync_files

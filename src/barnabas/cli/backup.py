@@ -8,14 +8,14 @@ from datetime import UTC, datetime
 
 import click
 
+from barnabas.backup.source import BackupError
+from barnabas.backup.taking import Backup, back_up
 from barnabas.cli.doctor_command import _silence_logging
 from barnabas.cli.options import output_option
 from barnabas.cli.output import counted, print_json, print_line, print_notice, print_warnings
 from barnabas.cli.progress import draw, size_text
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
-from barnabas.offline._backup.source import BackupError
-from barnabas.offline._backup.steps import Backup, back_up
 
 
 @click.command()

@@ -12,9 +12,9 @@ from contextlib import contextmanager
 from itertools import pairwise
 from typing import Any, Final
 
+from barnabas.backup.source import BackupError, Directory, Files, FileStart, Source
 from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
 from barnabas.net.local_client import CommandError, LocalConnection, NoBrokerError
-from barnabas.offline._backup.source import BackupError, Directory, Files, FileStart, Source
 from barnabas.storage import log_notes, partition_metadata
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.loading.directory_check import use_note

@@ -9,19 +9,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from barnabas.backup import merging, running, stopped
+from barnabas.backup.destination import Destination, require_unused
+from barnabas.backup.source import BackupError, Directory, Source
 from barnabas.base.errors import ApiError
 from barnabas.metadata.formatting import META_PROPERTIES
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
 from barnabas.metadata.records import MetadataError
 from barnabas.net.local_client import LocalConnection, NoBrokerError, socket_path
-from barnabas.offline._backup import merging, running, stopped
-from barnabas.offline._backup.destination import Destination, require_unused
-from barnabas.offline._backup.source import BackupError, Directory, Source
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
 from barnabas.offline.doctor.findings import Severity
-from barnabas.storage._backup_marks import INCOMPLETE, LAST_BACKUP_FILE, incomplete_reason
+from barnabas.storage.backup_marks import INCOMPLETE, LAST_BACKUP_FILE, incomplete_reason
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
