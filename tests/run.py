@@ -101,8 +101,9 @@ TOOLCHAINS = (
     Toolchain(
         "Apache Kafka's jars and the Java helper",
         (
-            "cluster", "crash/test_kill.py", "damage/test_real_brokers.py", "fast_path/test_clients.py",
-            "interop", "oracle", "security", "server/test_share_groups.py", "tiered/test_apache_kafka.py",
+            "backup/test_running_clients.py", "cluster", "crash/test_kill.py", "damage/test_real_brokers.py",
+            "fast_path/test_clients.py", "interop", "oracle", "security", "server/test_share_groups.py",
+            "tiered/test_apache_kafka.py",
         ),
         ("javac", "mvn"),
         lambda: (toolchain.kafka_classpath(), toolchain.compiled_java(INTEROP / "java")),
@@ -118,7 +119,10 @@ TOOLCHAINS = (
     ),
     Toolchain(
         "the Go clients",
-        ("cluster", "fast_path/test_clients.py", "interop", "security/test_clients.py"),
+        (
+            "backup/test_running_clients.py", "cluster", "fast_path/test_clients.py", "interop",
+            "security/test_clients.py",
+        ),
         ("go",),
         lambda: toolchain.built_go(INTEROP / "go"),
     ),

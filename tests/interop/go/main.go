@@ -12,6 +12,7 @@
 //
 // With `member` as the second argument it is a member of a consumer group instead: member.go. With `copier` it
 // copies a topic within transactions: copier_franz.go. With `checked` it produces for a fault run: checked.go.
+// With `driven` it runs many franz-go clients on command: driven.go.
 package main
 
 import (
@@ -57,6 +58,10 @@ func main() {
 	}
 	if len(os.Args) > 2 && os.Args[2] == "copier" {
 		runCopier(os.Args[3:])
+		return
+	}
+	if len(os.Args) > 2 && os.Args[2] == "driven" {
+		runDriven()
 		return
 	}
 	if len(os.Args) > 2 && os.Args[2] == "member" {
