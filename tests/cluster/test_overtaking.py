@@ -7,6 +7,7 @@ import pytest
 from barnabas import native
 from barnabas.base.errors import ErrorCode as E
 from barnabas.protocol import messages as m
+from barnabas.replica.produce import AppendPartition
 from harness.batches import build_batch
 from harness.cluster import topic_request
 from tests.cluster import requests
@@ -22,14 +23,18 @@ class Producer:
 
     def __init__(self, stage, producer_id=7):
         self.stage, self.channel, self.producer_id = stage, stage.channel(), producer_id
+        self.transactional_id = None
 
     def send(self, *sequences, epoch=0, values=None):
         """Send a batch for each sequence without waiting, and return their error codes."""
         stage, responses = self.stage, []
         ids = {"producer_id": self.producer_id, "producer_epoch": epoch, "timestamp": stage.clock.wall_ms()}
+        ids["is_transactional"] = self.transactional_id is not None
         for sequence in sequences:
             batch = build_batch(values or [b"%d" % sequence], base_sequence=sequence, **ids)
-            request = requests.produce(stage.topic_id, 0, batch, timeout_ms=5000)
+            request = requests.produce(
+                stage.topic_id, 0, batch, timeout_ms=5000, transactional_id=self.transactional_id
+            )
             self.channel.send(("localhost", 1), request, responses.append, 50_000)
         stage.run_until(lambda: len(responses) == len(sequences))
         return [requests.result(one).error_code for one in responses]
@@ -106,6 +111,44 @@ def test_r29_the_halves_of_an_oversized_batch_come_first(stage):
     producer = Producer(stage)
     assert producer.send(0, values=[bytes(600)] * 2) == [E.MESSAGE_TOO_LARGE]
     assert producer.send(2, 0, 1, 2) == [HELD, E.NONE, E.NONE, E.NONE]
+
+
+@pytest.mark.parametrize("was_refused_before", [False, True])
+def test_r29_after_a_transactions_oversized_batch_the_error_is_kafkas(stage, was_refused_before):
+    stage.ask(1, requests.find_coordinator("x", 1)), stage.run_for(500)
+    request = m.InitProducerIdRequest(transactional_id="x", transaction_timeout_ms=60_000)
+    coordinator = stage.image.partition("__transaction_state", 0).leader
+    producer = Producer(stage, stage.result(coordinator, request).producer_id)
+    producer.transactional_id, oversized = "x", [bytes(600)] * 2
+    if was_refused_before:
+        with not_leading(stage):
+            assert producer.send(0, values=oversized) == [E.NOT_LEADER_OR_FOLLOWER]
+    assert producer.send(0, values=oversized) == [E.MESSAGE_TOO_LARGE]
+    assert producer.send(2, 0, 1, 2) == [E.OUT_OF_ORDER_SEQUENCE_NUMBER, E.NONE, E.NONE, E.NONE]
+
+
+def test_r29_a_permanent_error_releases_only_its_own_successor(stage):
+    producer = Producer(stage)
+    with not_leading(stage):
+        producer.send(0, 1)
+    assert producer.send(0, values=[bytes(1200)]) == [E.MESSAGE_TOO_LARGE]
+    assert producer.send(2, 1, 2) == [HELD, E.NONE, E.NONE]
+
+
+def test_r29_refusals_end_with_their_connection_whose_late_batch_still_does_not_overtake(stage):
+    producer, appends, outcomes = Producer(stage), stage.brokers[1].services.replicas.appends, []
+    with not_leading(stage):
+        producer.send(0)
+    (connection,) = appends.refused_batches.successors
+    producer.channel.close(), stage.run_for(100)
+    assert not appends.refused_batches.successors
+    batch = build_batch(
+        [b"1"], producer_id=7, producer_epoch=0, base_sequence=1, timestamp=stage.clock.wall_ms()
+    )
+    late = AppendPartition(TOPIC, stage.topic_id, 0, batch)
+    appends.append(acks=1, timeout_ms=0, partitions=[late], respond=outcomes.append, owner=connection)
+    assert (outcomes[0].results[0].error_code, appends.refused_batches.successors) == (HELD, {})
+    assert Producer(stage).send(0, 1) == [E.NONE] * 2
 
 
 def test_r29_a_producer_that_gave_up_its_first_batch_goes_on_with_one_retry(stage):

@@ -97,6 +97,7 @@ class Appends:
         appended: list[Undecided] = []
         by_name = self._partitions.by_name
         now_ms = self._clock.wall_ms()
+        is_closed = not getattr(owner, "is_open", True)  # faster than `is_gone`
         for request in partitions:
             refusal_key = None
             try:
@@ -107,7 +108,7 @@ class Appends:
                     or (request.topic in INTERNAL_TOPICS and origin is AppendOrigin.CLIENT)
                 ):
                     raise self._no_such_partition(request, partition)
-                if self.refused_batches.successors and partition.is_leader:
+                if (is_closed or owner in self.refused_batches.successors) and partition.is_leader:
                     refusal_key = self.refused_batches.check(owner, request)
                 info, high_watermark_moved = partition.append_as_leader(
                     request.records,
