@@ -472,14 +472,14 @@ class MetadataLog:
         self._deletions.run(self._clock.monotonic_ms())
 
     def close(self, image: MetadataImage | None = None) -> None:
-        """Flush and close. Given the image, first write a snapshot if startup would have much to replay."""
+        """Flush and close. Given the image, first write a snapshot that is due or would speed up startup."""
         if self._log is None:
             return
         if (
             image is not None
             and not image.in_transaction
             and self._directory.online
-            and self._bytes_since_snapshot > self._config.clean_stop_snapshot_bytes
+            and (self.snapshot_due() or self._bytes_since_snapshot > self._config.clean_stop_snapshot_bytes)
         ):
             self.write_snapshot(image)
         self._write_back_if_removed()

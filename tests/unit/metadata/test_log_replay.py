@@ -190,3 +190,16 @@ def test_batches_larger_than_a_read_chunk_are_read_whole() -> None:
     ]
     assert len(data) > 4_500_000
     assert found == expected
+
+
+def test_a_shutdown_writes_the_snapshot_that_is_due() -> None:
+    node = Node(config=MetadataLogConfig(max_record_bytes_between_snapshots=1))
+    controller = node.start()
+    controller._steps.run_blocking = lambda *_: None  # the worker thread never finishes its snapshot
+    for name in ("before", "during"):
+        controller.create_topics([TopicCreation(name=name)])
+    controller.stop()
+    image = MetadataImage()
+    replay = MetadataReplay(node.disk, PATH, image)
+    replay.run()
+    assert (set(image.topics), replay.bytes_since_snapshot) == ({"before", "during"}, 0)
