@@ -80,6 +80,32 @@ def test_a_shutdown_writes_back_what_nothing_has_noticed():
         assert consume(stage) == (VALUES, E.NONE)
 
 
+def test_it_is_written_back_in_a_log_that_is_unused_since_its_recovery():
+    with filled((1,)) as stage:
+        stage.kill(1), stage.start(1)
+        remove_segment(stage, 1, 20), stage.run_for(1500)
+        assert stored(stage, 1) == VALUES
+
+
+def test_recovery_keeps_to_the_limit_on_open_files():
+    cache, harnesses = SegmentCache(files_max=2), [LogHarness(topic=topic) for topic in "abcde"]
+    for harness in harnesses:
+        harness.open().append([batch()], leader_epoch=0)
+        harness.cache = cache
+    recovered = [harness.open() for harness in harnesses]
+    assert [log.log_end_offset for log in recovered] == [1] * 5
+    assert sum(log.segments.active.has_descriptor for log in recovered) == 2
+
+
+def test_it_is_written_back_in_a_log_that_is_unused_since_its_move():
+    harness = LogHarness()
+    log = harness.open()
+    log.append([batch()], leader_epoch=0)
+    log.continue_in(log.directory, log.path)
+    harness.disk.unlink(log.segments.active.path(".log"))
+    assert log.segments.active.needs_write_back()
+
+
 def test_its_indexes_come_back_too_so_aborted_records_stay_hidden(tmp_path):
     with filled((1,)) as stage:
         stage.ask(1, requests.find_coordinator("x", 1)), stage.run_for(500)

@@ -15,6 +15,7 @@ method reports an OSError to the log directory and raises ApiError KAFKA_STORAGE
 import errno
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from types import MappingProxyType
 from typing import Protocol
 
@@ -862,6 +863,8 @@ class Log:
             segment.continue_in(path)
         self._update_paths(path)
         self.durability.continue_in(directory.path, self.log_end_offset)
+        with suppress(OSError):  # its next use reports the error
+            _ = self.segments.active.leased  # only an open file can be written back if it is removed
 
     def _update_paths(self, path: str) -> None:
         self.moves += 1

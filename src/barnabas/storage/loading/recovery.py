@@ -253,6 +253,8 @@ class OpeningLog:
                 self._producers, self._segments, start, end, self._factory.clock.wall_ms(),
                 clean=evidence.clean and not self._fresh and not self._segments.size,
             )  # fmt: skip
+            if self._segments.active.size:
+                _ = self._segments.active.leased  # only an open file can be written back if it is removed
             result = self._result(start, end)
             if log_notes.DAMAGED_FILE in (self._names or ()) or start == verdict.lost_from:
                 self._recall_findings(result.log)
