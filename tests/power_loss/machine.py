@@ -57,6 +57,11 @@ class SimulatedLoop:
         self.cold_reads: Any = None
         self.listeners: tuple[Any, ...] = ()
         self.is_stopping = False
+        self.is_holding = False
+        self.while_holding: Callable[[], object] = lambda: None
+
+    def hold_connections(self, is_holding: bool) -> None:
+        self.is_holding = is_holding
 
     def listen(self, config: Any, handler: Any) -> Any:
         return SimpleNamespace(port=9092, traffic=SimpleNamespace(tls=None), handler=handler)
@@ -96,6 +101,8 @@ class SimulatedLoop:
 
     def run_turn(self) -> None:
         """Run what is due. An exception in a call fails the simulation, where a reactor would log it."""
+        if self.is_holding:
+            self.while_holding()
         for _ in range(len(self._calls)):
             self._calls.popleft()()
         deadline_ms = self._timers.next_deadline_ms()
@@ -249,6 +256,8 @@ class SimulatedBroker(Broker):
         machine.threads.clear()
         super().__init__(settings, clock=machine.clock, disk=machine.disk, entropy=machine.entropy)
         self.loop = self._reactor  # type: ignore[assignment]
+        # Startup runs the loop itself after a restore, and then waits for time and for the workers.
+        self.loop.while_holding = lambda: machine.step_threads() or machine.clock.advance_ms(10)
 
     def _log_config(self, topic: str) -> LogConfig:
         config = super()._log_config(topic)

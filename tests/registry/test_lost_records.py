@@ -38,7 +38,7 @@ class Topic:
     """`_schemas` in memory: offset -> a record, or the range of a loss."""
 
     def __init__(self):
-        self.log, self.end, self.state = {}, 0, State()
+        self.log, self.end, self.history, self.state = {}, 0, 0, State()
 
     def write(self, decide):
         result, decided = decide(self.state)
@@ -46,6 +46,7 @@ class Topic:
             self.log[self.end] = one
             self.state.read(*one, 1, self.end)
             self.end += 1
+        self.state.next_offset = self.end
         return result
 
     def register(self, *arguments):
@@ -66,7 +67,8 @@ class Topic:
         self.restart()
 
     def restart(self):
-        self.state = State()
+        self.state = State(self.history)
+        self.state.next_offset = self.end
         for at, one in sorted(self.log.items()):
             self.state.losses.add(one) if isinstance(one, range) else self.state.read(*one, 1, at)
 
@@ -79,6 +81,22 @@ def test_lost_ids_and_versions_are_skipped_once(keeps_losses):
     assert topic.register("a", 3) == (5, 4)
     topic.compact(keeps_losses=keeps_losses)
     assert [topic.register(subject, n) for n, subject in enumerate("abb", 4)] == [(6, 5), (7, 3), (8, 4)]
+
+
+def test_each_restore_skips_ids_and_versions_once():
+    topic = Topic()
+    assert topic.register("a", 0) == (1, 1)
+    backup, issued = (dict(topic.log), topic.end), []
+    for topic.history in (40_000_001, 40_000_002):
+        topic.log, topic.end = dict(backup[0]), backup[1]
+        topic.restart()
+        issued += [topic.register("a", 1), topic.register("b", 2)]
+        topic.compact()
+        issued.append(topic.register("a", 3))
+    assert issued == [
+        (101_002, 101_002), (101_003, 101_001), (101_004, 101_003),
+        (102_002, 102_002), (102_003, 102_001), (102_004, 102_003),
+    ]  # fmt: skip
 
 
 def test_a_lost_schema_can_be_imported_with_its_id_and_version():

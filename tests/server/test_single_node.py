@@ -153,9 +153,10 @@ def run_restore(root, backup):
     page = (ROOT / "docs/guides/single-node.md").read_text()
     script = re.search("(?s)## Restore\n.*?```sh\n(.*?)```", page)[1]
     script = script.replace("/var/lib/barnabas", "data").replace("/var/backups", ".").replace("/etc/", "./")
+    script = script.replace("--owner barnabas", f"--owner {os.getuid()}:{os.getgid()}")
     stand_ins = """
-        systemctl() { echo $1; }; chown() { :; }
-        barnabas() { [ $1 != doctor ] || command barnabas "$@" >&2; }
+        systemctl() { echo $1; }
+        barnabas() { [ $1 != restore ] || command barnabas "$@" >&2; }
     """
     return run_shell(f"{stand_ins}\nbackup={backup}\n{script}", root).stdout.split()
 
@@ -181,10 +182,11 @@ def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
     os.truncate(next(tmp_path.glob("cut/*/*.log")), 200)
     (tmp_path / "data/newer").touch()
     for name in ("", "missing", "cut", "part", "data", "backups", "backups/mine"):
-        assert run_restore(tmp_path, name) == []
+        assert run_restore(tmp_path, name) == ["stop"]
         assert (tmp_path / "data/newer").exists()
     assert run_restore(tmp_path, f"backups/{new}") == ["stop", "start"]
-    assert run_shell(f"diff -r data backups/{new} && ls barnabas-replaced-*/newer", tmp_path).returncode == 0
+    compare = f"diff -r -x '*-stray' -x .barnabas-backup data backups/{new} && ls data/*-stray/newer"
+    assert run_shell(compare, tmp_path).returncode == 0
 
 
 def status(name, cause="none", instance="a"):

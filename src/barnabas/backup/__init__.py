@@ -1,1 +1,5 @@
-"""`barnabas backup`: `running` or `stopped` describes the source, and `destination` writes the copy."""
+"""`barnabas backup` (`taking`) and `barnabas restore` (`restoring`).
+
+`running` or `stopped` describes the source, and `copying` writes it to a `destination` and verifies it. The
+broker's parts are `diagnostics/local_backup.py` and `server/new_history.py`.
+"""

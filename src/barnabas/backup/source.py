@@ -9,7 +9,7 @@ from barnabas.storage.topic_partition import TopicPartition
 
 
 class BackupError(Exception):
-    """No backup was made. The message is one line for the user."""
+    """No backup was made or restored. The message is one line for the user."""
 
 
 class FileStart(NamedTuple):

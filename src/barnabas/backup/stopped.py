@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Final
 
@@ -12,15 +12,17 @@ from barnabas.controller.directory_changes import directory_of
 from barnabas.diagnostics.local_backup import CLUSTER_PROCEDURE
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.net.local_listener import SOCKET_FILE
+from barnabas.offline.doctor.backup_mark import compare_mark
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import OFFSET_FILES
+from barnabas.offline.doctor.findings import Severity
 from barnabas.storage.backup_marks import LAST_BACKUP_FILE
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE, read_if_there
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_directory import parse_future_name, parse_name
 from barnabas.storage.quarantine import SUFFIX as QUARANTINE_SUFFIX
-from barnabas.system.disk import Disk
+from barnabas.system.disk import Disk, DiskFile
 from barnabas.system.file_calls import create_for_directory_owner, literal
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
 
@@ -30,8 +32,8 @@ _NOT_COPIED: Final = frozenset((SOCKET_FILE, FULL_MARKER, LAST_BACKUP_FILE, *OFF
 @contextmanager
 def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
     """Lock all of a standalone broker's directories, and describe them. Raises BackupError, OSError."""
-    with ExitStack() as locks:
-        directories = {}
+    with ExitStack() as stack:
+        locks = {}
         for root in roots:
             create_for_directory_owner(f"{root}/{LOCK_FILE}")  # Apache Kafka deletes it at shutdown
             lock = disk.lock(f"{root}/{LOCK_FILE}")
@@ -40,27 +42,44 @@ def locked(disk: Disk, roots: Sequence[str]) -> Iterator[Source]:
                     f"{root} is in use, but no broker responds there. Name the first of log.dirs, and use "
                     f"--wait for a broker that is starting. If it is a controller, {CLUSTER_PROCEDURE}"
                 )
-            locks.enter_context(closing(lock))
-            directories[root] = _describe(disk, root)
+            locks[root] = stack.enter_context(closing(lock))
+        yield describe(disk, locks)
+
+
+def describe(disk: Disk, locks: Mapping[str, DiskFile | None]) -> Source:
+    """Describe directories, given each one's lock if that is held. Raises BackupError, OSError."""
+    directories = {root: _describe(disk, root) for root in locks}
+    for root, lock in locks.items():
+        if lock is not None:  # opening the file again can release the lock
             directories[root].files[LOCK_FILE] = lock.read_at(0, lock.size())
-        cluster = read_cluster(disk, roots)
-        if cluster.metadata_root is None:
-            raise BackupError(
-                "there is no metadata log. Name all of log.dirs, and metadata.log.dir if it is set. "
-                f"If you did, {CLUSTER_PROCEDURE}"
-            )
-        _require_whole(cluster)
-        _forget_deleted(cluster, list(directories.values()))
-        _settle_moves(list(directories.values()))
-        yield Source(
-            directories=list(directories.values()),
-            metadata=directories[cluster.metadata_root],
-            time_s=int(time.time()),
-            has_crashed=any(
-                one.logs.keys() - {DIRECTORY_NAME} and CLEAN_SHUTDOWN_FILE not in one.files
-                for one in directories.values()
-            ),
+    cluster = read_cluster(disk, list(locks))
+    _require_marked_logs(disk, cluster, list(directories.values()))
+    if cluster.metadata_root is None:
+        raise BackupError(
+            "there is no metadata log. Name all of log.dirs, and metadata.log.dir if it is set. "
+            f"If you did, {CLUSTER_PROCEDURE}"
         )
+    _require_whole(cluster)
+    _forget_deleted(cluster, list(directories.values()))
+    _settle_moves(list(directories.values()))
+    return Source(
+        directories=list(directories.values()),
+        metadata=directories[cluster.metadata_root],
+        time_s=int(time.time()),
+        has_crashed=any(
+            one.logs.keys() - {DIRECTORY_NAME} and CLEAN_SHUTDOWN_FILE not in one.files
+            for one in directories.values()
+        ),
+    )
+
+
+def _require_marked_logs(disk: Disk, cluster: Cluster, directories: Sequence[Directory]) -> None:
+    """Raise BackupError if a backup has lost a partition. The copy's new mark would hide that."""
+    for directory in directories:
+        for finding in compare_mark(disk, directory.path, cluster.image):
+            has_moved = any(os.path.basename(finding.file) in other.logs for other in directories)
+            if finding.severity is Severity.DAMAGE and not has_moved:
+                raise BackupError(f"{finding.file} {finding.cause}")
 
 
 def _require_whole(cluster: Cluster) -> None:

@@ -3,34 +3,26 @@
 import os
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from barnabas.backup import merging, running, stopped
+from barnabas.backup.copying import FAILURES, Copy, OnProgress, partition_count, verify, write_copies
 from barnabas.backup.destination import Destination, require_unused
-from barnabas.backup.source import BackupError, Directory, Source
-from barnabas.base.errors import ApiError
+from barnabas.backup.source import BackupError, Source
 from barnabas.metadata.formatting import META_PROPERTIES
 from barnabas.metadata.image import ConfigResourceType
-from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
-from barnabas.metadata.records import MetadataError
 from barnabas.net.local_client import LocalConnection, NoBrokerError, socket_path
-from barnabas.offline.doctor.directory import RootReport
-from barnabas.offline.doctor.examination import Examination, examine_locked
-from barnabas.offline.doctor.findings import Severity
-from barnabas.storage.backup_marks import INCOMPLETE, LAST_BACKUP_FILE, incomplete_reason
-from barnabas.storage.loading.segment_check import UnsupportedLogError
+from barnabas.offline.doctor.examination import Examination
+from barnabas.storage.backup_marks import LAST_BACKUP_FILE, incomplete_reason
 from barnabas.storage.segment import LOG_SUFFIX
 from barnabas.storage.swap_files import is_offset
 from barnabas.system.disk import Disk, OsDisk
 
 _RESPONSE_TIMEOUT_S: Final = 600
-
-OnProgress = Callable[[str, int, int], None]
-"""Receives the stage, and how much of how much is done: bytes when "copying", logs when "verifying"."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,16 +63,21 @@ def back_up(
             is_merged = len(source.directories) > 1 and not separate
             directories = [merging.merged(source)] if is_merged else source.directories
             places = [f"/{number + 1}" if separate else "" for number in range(len(source.directories))]
-            size_bytes = _copy(source, dict(zip(places, directories, strict=False)), destination, on_progress)
+            destination.create(sum(directory.size_bytes for directory in directories))
+            copies = [
+                Copy(directory, destination, destination.path + place)
+                for directory, place in zip(directories, places, strict=False)
+            ]
+            size_bytes = write_copies(source, copies, on_progress)
         if is_merged:
             merging.assign_all_partitions(disk, destination.path)
-        found = Examination(roots=[RootReport(path=destination.path + one) for one in dict.fromkeys(places)])
-        examine_locked(found, jobs=1, tell=lambda _, done, count: on_progress("verifying", done, count))
-        warnings = list(_judge(found, destination.path))
+        found, warnings = verify(
+            copies, on_progress, advice="Check the original with `barnabas doctor --live`"
+        )
         remote_offsets = _remote_offsets(disk, found)
         on_progress("syncing", 0, 0)
         destination.publish()
-    except (OSError, MetadataError, ApiError, UnsupportedLogError) as error:
+    except FAILURES as error:
         raise BackupError(str(error)) from error
     finally:
         destination.discard()
@@ -91,7 +88,7 @@ def back_up(
     return Backup(
         time_s=source.time_s,
         directories={one.path: path + place for one, place in zip(source.directories, places, strict=True)},
-        partitions=sum(target.topic != METADATA_TOPIC for target, _ in found.partitions),
+        partitions=partition_count(found),
         size_bytes=size_bytes,
         remote_offsets=remote_offsets,
         warnings=warnings,
@@ -129,36 +126,6 @@ def _check_paths(source: Source, roots: Sequence[str], path: str) -> None:
     for root in own:
         if Path(path).resolve().is_relative_to(Path(root).resolve()):
             raise BackupError(f"{path} is inside the data directory {root}; name one outside")
-
-
-def _copy(
-    source: Source, places: dict[str, Directory], destination: Destination, on_progress: OnProgress
-) -> int:
-    total_bytes, done_bytes = sum(directory.size_bytes for directory in places.values()), 0
-
-    def on_copied(size_bytes: int) -> None:
-        nonlocal done_bytes
-        done_bytes += size_bytes
-        on_progress("copying", done_bytes, total_bytes)
-        source.keep_alive()
-
-    destination.create(total_bytes)
-    for place, directory in places.items():
-        destination.write(directory, destination.path + place, on_copied)
-    return total_bytes
-
-
-def _judge(found: Examination, path: str) -> Iterator[str]:
-    """Raise BackupError if the copy is damaged. Yield a warning for each file that can be rebuilt."""
-    for finding in found.all_findings():
-        if finding.severity is Severity.NOTE or os.path.basename(finding.file) == INCOMPLETE:
-            continue
-        text = f"{finding.file}: {finding.cause}".replace(f"{path}/", "")
-        if finding.severity is not Severity.DERIVED:
-            raise BackupError(
-                f"the copy is damaged: {text}. Check the original with `barnabas doctor --live`"
-            )
-        yield f"{text}; `barnabas doctor --repair lossless` rebuilds it"
 
 
 def _remote_offsets(disk: Disk, found: Examination) -> dict[str, range]:

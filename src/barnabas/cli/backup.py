@@ -1,13 +1,16 @@
-"""`barnabas backup`: its options, its progress and its report."""
+"""`barnabas backup` and `barnabas restore`: their options, their progress and their reports."""
 
 import os
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict
-from datetime import UTC, datetime
 
 import click
 
+from barnabas.backup.copying import OnProgress
+from barnabas.backup.restoring import Restored, restore
 from barnabas.backup.source import BackupError
 from barnabas.backup.taking import Backup, back_up
 from barnabas.cli.doctor_command import _silence_logging
@@ -16,9 +19,11 @@ from barnabas.cli.output import counted, print_json, print_line, print_notice, p
 from barnabas.cli.progress import draw, size_text
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.signals import termination_as_interrupt
+from barnabas.storage.backup_marks import moment_text
+from barnabas.system.owners import parse_owner
 
 
-@click.command()
+@click.command("backup")
 @click.argument("paths", metavar="DATA_DIR...", nargs=-1, required=True, type=click.Path(file_okay=False))
 @click.argument("destination", type=click.Path())
 @click.option(
@@ -51,25 +56,70 @@ def command(
     """
     if not destination or not all(paths):
         raise click.UsageError("a path is empty")
-    _silence_logging(click.get_current_context())
     roots = list(dict.fromkeys(map(os.path.abspath, paths)))
+    with _copying("backup", quiet=quiet) as on_progress:
+        made = back_up(
+            roots, os.path.abspath(destination), separate=separate, wait_s=wait_s, on_progress=on_progress
+        )
+    _report(made, output)
+
+
+@click.command("restore")
+@click.argument("backup", type=click.Path())
+@click.argument("paths", metavar="DATA_DIR...", nargs=-1, required=True, type=click.Path())
+@click.option(
+    "--owner",
+    metavar="USER[:GROUP]",
+    help="Who gets the files. Default: the owner of DATA_DIR or, if that is root, the owner of BACKUP.",
+)
+@click.option("--quiet", "-q", is_flag=True, help="No progress.")
+@output_option
+def restore_command(
+    *, backup: str, paths: tuple[str, ...], owner: str | None, quiet: bool, output: str
+) -> None:
+    """Return a stopped standalone broker to the moment of a backup.
+
+    BACKUP may also be a plain copy of a stopped broker's directory. For a broker with several directories,
+    give all of them. Nothing is replaced until the copy is verified and synced, and nothing is deleted: the
+    old contents move to a folder inside DATA_DIR. Run it as the broker's user or as root.
+
+    \b
+    Examples:
+      barnabas restore /mnt/backups/monday /var/lib/barnabas
+      barnabas restore /mnt/backups/monday /disk1/kafka /disk2/kafka --owner barnabas
+    """
+    if not backup or not all(paths):
+        raise click.UsageError("a path is empty")
+    try:
+        wanted = None if owner is None else parse_owner(owner)
+    except ValueError as error:
+        raise click.BadParameter(str(error), param_hint="--owner") from error
+    roots = list(dict.fromkeys(map(os.path.realpath, paths)))
+    with _copying("restore", quiet=quiet) as on_progress:
+        done = restore(os.path.realpath(backup), roots, owner=wanted, on_progress=on_progress)
+    print_warnings(done.warnings)
+    if output == "json":
+        print_json(asdict(done))
+        return
+    print_line(f"restored {_summary(done)}")
+    print_line(f"  the files belong to {done.owner}")
+    for folder in done.replaced:
+        print_line(f"  the replaced data is in {folder}")
+
+
+@contextmanager
+def _copying(action: str, *, quiet: bool) -> Iterator[OnProgress]:
+    _silence_logging(click.get_current_context())
     # Records and password hashes must not become readable in a destination that others can enter.
     umask = os.umask(0o077)
     try:
         with termination_as_interrupt():
-            made = back_up(
-                roots,
-                os.path.abspath(destination),
-                separate=separate,
-                wait_s=wait_s,
-                on_progress=(lambda *_: None) if quiet else _Progress().update,
-            )
+            yield (lambda *_: None) if quiet else _Progress().update
     except BackupError as error:
-        raise CommandFailed(f"the backup failed: {error}") from error
+        raise CommandFailed(f"the {action} failed: {error}") from error
     finally:
         os.umask(umask)
         draw("")
-    _report(made, output)
 
 
 class _Progress:
@@ -92,16 +142,18 @@ class _Progress:
             self._show(stage)
 
 
+def _summary(done: Backup | Restored) -> str:
+    moment = moment_text(done.time_s)
+    return f"{counted(done.partitions, 'partition')}, {size_text(done.size_bytes)}, as of {moment}"
+
+
 def _report(made: Backup, output: str) -> None:
     print_warnings(made.warnings)
     if output == "json":
         remote = {name: {"first": one[0], "last": one[-1]} for name, one in made.remote_offsets.items()}
         print_json(asdict(made) | {"remote_offsets": remote})
         return
-    moment = datetime.fromtimestamp(made.time_s, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
-    print_line(
-        f"backed up {counted(made.partitions, 'partition')}, {size_text(made.size_bytes)}, as of {moment}"
-    )
+    print_line(f"backed up {_summary(made)}")
     for original, copy in made.directories.items():
         print_line(f"  {original} is in {copy}")
     for name, offsets in made.remote_offsets.items():

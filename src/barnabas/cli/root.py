@@ -39,6 +39,7 @@ _COMMANDS = {
     "quotas": ("barnabas.cli.quotas", "List, set and delete client quotas."),
     "redrive": ("barnabas.cli.redrive", "Send dead letters back to where they came from."),
     "resend": ("barnabas.cli.resend", "Write a record again, unchanged or edited."),
+    "restore": ("barnabas.cli.backup:restore_command", "Restore a standalone broker from a backup."),
     "run": ("barnabas.cli.run", "Run a command against a temporary broker."),
     "serve": ("barnabas.cli.serve_command", "Run a broker."),
     "test-server": (
@@ -74,7 +75,8 @@ class LazyGroup(click.Group):
         found = _COMMANDS.get(cmd_name)
         if found is None:
             return None
-        command = importlib.import_module(found[0]).command
+        module, _, name = found[0].partition(":")
+        command = getattr(importlib.import_module(module), name or "command")
         assert isinstance(command, click.Command)
         return command
 

@@ -6,7 +6,7 @@ The checks, their order and most messages are Apache Kafka's; tests/golden compa
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
@@ -14,6 +14,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
 from barnabas.config.definitions import BrokerConfigs, ConfigEntry, describe_topic
 from barnabas.controller.config_changes import validate_topic_configs
+from barnabas.controller.history import history_of
 from barnabas.controller.placement import Placement
 from barnabas.metadata.image import (
     ConfigResourceType,
@@ -165,8 +166,7 @@ def plan_topic(
         )
         for name, value in sorted(configs.items())
     ]
-    version = partition_record_version(image.metadata_version)
-    records += _partition_records(topic, assignments, placement, version)
+    records += _partition_records(topic, assignments, placement, image)
     return records, TopicCreationResult(
         name=creation.name,
         topic_id=topic_id,
@@ -177,12 +177,15 @@ def plan_topic(
 
 
 def _partition_records(
-    topic: TopicImage, assignments: Sequence[tuple[int, ...]], placement: Placement, version: int
+    topic: TopicImage, assignments: Sequence[tuple[int, ...]], placement: Placement, image: MetadataImage
 ) -> list[VersionedRecord]:
     """Return the records of new partitions. Those with the same replicas share most of their encoding."""
+    version = partition_record_version(image.metadata_version)
+    leader_epoch = history_of(image)  # a history that was discarded may have had this partition too
     models = {}
     for replicas in set(assignments):
-        model = partition_record(topic, new_partition(0, placement, replicas), version)
+        partition = replace(new_partition(0, placement, replicas), leader_epoch=leader_epoch)
+        model = partition_record(topic, partition, version)
         encoded, message = encode_record(model), model.message
         shared = {name: getattr(message, name) for name in message.__slots__ if name != "partition_id"}
         models[replicas] = partial(messages.PartitionRecord, **shared), encoded[:3], encoded[7:]
@@ -336,8 +339,7 @@ def plan_partitions(
         assignments = [tuple(replicas) for replicas in growth.assignments]
     else:
         assignments = placement.place(added, factor)
-    version = partition_record_version(image.metadata_version)
-    return _partition_records(topic, assignments, placement, version)
+    return _partition_records(topic, assignments, placement, image)
 
 
 def plan_deletions(

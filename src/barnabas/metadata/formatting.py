@@ -29,7 +29,7 @@ from barnabas.metadata.snapshots import (
     write_snapshot_file,
 )
 from barnabas.protocol import messages
-from barnabas.storage.backup_marks import incomplete_reason
+from barnabas.storage.backup_marks import incomplete_reason, is_replaced_folder, read_mark
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.system.disk import Disk, write_file_durably
 from barnabas.system.reserve import FULL_MARKER, is_reserve_file
@@ -188,7 +188,8 @@ def inspect_log_dirs(
 
 
 def _has_metadata(disk: Disk, metadata_dir: str) -> bool:
-    if disk.exists(f"{metadata_dir}/{BOOTSTRAP_CHECKPOINT}"):
+    is_backup = read_mark(disk, metadata_dir) is not None  # every backup had a metadata log
+    if disk.exists(f"{metadata_dir}/{BOOTSTRAP_CHECKPOINT}") and not is_backup:
         return True
     log_path = f"{metadata_dir}/{DIRECTORY_NAME}"
     return disk.is_dir(log_path) and any(
@@ -350,7 +351,7 @@ def _check_empty(disk: Disk, path: str) -> None:
         raise MetadataError(f"{path} is not a directory")
     left_by_formatting = {BOOTSTRAP_ID.file_name, BOOTSTRAP_ID.file_name.replace(".checkpoint", PART_SUFFIX)}
     for name in disk.list_dir(path):
-        if name in _IGNORED_FILES or is_reserve_file(name):
+        if name in _IGNORED_FILES or is_reserve_file(name) or is_replaced_folder(name):
             continue
         if name == DIRECTORY_NAME and set(disk.list_dir(f"{path}/{name}")) <= left_by_formatting:
             continue

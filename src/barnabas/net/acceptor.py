@@ -59,6 +59,7 @@ class Acceptor:
         self.listeners: list[Listener] = []
         self.failures = 0
         self.admits = True
+        self._is_holding = False
         self._poller = polled
         self._clock = clock
         self._call_later = call_later
@@ -83,6 +84,10 @@ class Acceptor:
         for listener in self._open_listeners.values():
             if admits and not listener.is_listening:
                 listener.listen()
+        self._poll_listeners()
+
+    def hold(self, is_holding: bool) -> None:
+        self._is_holding = is_holding
         self._poll_listeners()
 
     def limit(self, limits: ConnectionLimits) -> None:
@@ -134,6 +139,7 @@ class Acceptor:
         for listener in self._open_listeners.values():
             wanted = (
                 listener.is_listening
+                and not self._is_holding
                 and (not self.counts.is_full or listener.is_local)
                 and listener not in self._paused
                 and not listener.is_full

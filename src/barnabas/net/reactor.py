@@ -178,6 +178,10 @@ class Reactor:
         """
         self._acceptor.admit(admits)
 
+    def hold_connections(self, is_holding: bool) -> None:
+        """While True, leave new connections waiting in the listeners' backlogs."""
+        self._acceptor.hold(is_holding)
+
     # Outbound sockets
 
     def watch_socket(self, fd: int, interest: int, on_ready: Callable[[], None]) -> None:

@@ -34,6 +34,7 @@ from barnabas.metadata.snapshot_records import image_records
 from barnabas.metadata.snapshots import SnapshotId, encode_snapshot, write_snapshot_file
 from barnabas.metadata.takeover import check_image, check_quorum
 from barnabas.server.unchecked_transactions import is_noted
+from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.directory_checkpoints import make_dirs_durably
 from barnabas.storage.log_manager import LOCK_FILE
 from barnabas.storage.partition_directory import stray_name
@@ -64,6 +65,8 @@ def convert(
         raise MetadataError(f"{source} is not a data directory: it has no {META_PROPERTIES}")
     if controller_id == broker.node_id:
         raise MetadataError(f"node id {controller_id} is the broker's; the controller needs another one")
+    if read_mark(disk, source) is not None:
+        raise MetadataError(f"{source} is a backup or was just restored; start the broker on it once first")
     if f"{target}/".startswith(f"{source}/"):
         raise MetadataError(f"the controller's directory must be outside {source}")
     lock = disk.lock(f"{source}/{LOCK_FILE}")

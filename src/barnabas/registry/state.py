@@ -56,7 +56,7 @@ class State:
         referrers: (subject, version) -> the pairs that reference it.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, history: int = 0) -> None:
         self.next_offset = 0
         self.id_max = 0
         self.size_bytes = 0
@@ -69,7 +69,7 @@ class State:
         self.modes: dict[str | None, SetMode] = {}
         self.retired: dict[int, Retire] = {}
         self.retired_ids: dict[str, int] = {}
-        self.losses = Losses()
+        self.losses = Losses(history)
         self._other_keys: dict[bytes, dict[bytes, None]] = {}
         self._cleared: dict[Place, ClearSubject] = {}
         self._sequence = -1
@@ -120,7 +120,7 @@ class State:
         purges = [Purge(*place) for place in list(self._cleared) if place[0] in subjects]
         is_unreserved = self.id_max and self.id_max not in self.schemas and self.id_max not in self.retired
         batch = [records.encode(Retire(self.id_max, ""))] if is_unreserved and changes else []
-        reservations = self.losses.reservations(self.id_max) if changes else []
+        reservations = self.losses.reservations(self.id_max, self.next_offset) if changes else []
         for key, value in map(records.encode, [*reservations, *purges, *changes]):
             if value is None:
                 batch += [(other, None) for other in list(self._other_keys.get(key, ()))]

@@ -53,10 +53,12 @@ class Store:
 
     Args:
         replicas: the replication factor of the topic, which the first write creates.
+        history: the broker's history number, if it was restored from a backup.
     """
 
-    def __init__(self, replicas: int = 1) -> None:
-        self.state = State()
+    def __init__(self, replicas: int = 1, history: int = 0) -> None:
+        self._history = history
+        self.state = State(history)
         self._replicas = replicas
         self._reading = threading.Lock()
         self._writing = threading.Lock()
@@ -100,7 +102,7 @@ class Store:
         except BrokerError as error:
             if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 raise
-            self.state, self._source = State(), None
+            self.state, self._source = State(self._history), None
             return
         if len(partitions) != 1:
             raise RegistryError(Code.STORE, f"The topic {TOPIC} must have one partition")
@@ -109,7 +111,7 @@ class Store:
         state, source, now_s = self.state, (leader.topic_id, leader.leader_epoch), time.time()
         is_stale = end > state.next_offset and now_s - self._read_s > _RELOAD_AFTER_S
         if source != self._source or end < state.next_offset or is_stale:  # a new leader may have truncated
-            state = State()
+            state = State(self._history)
             state.next_offset = admin.list_offsets(cluster, TOPIC, [0], admin.EARLIEST)[0]
 
         def on_lost(lost: range) -> None:

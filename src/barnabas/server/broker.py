@@ -55,6 +55,7 @@ from barnabas.server.security import NodeSecurity
 from barnabas.server.slice_errors import SliceErrors
 from barnabas.server.start_directories import StartDirectories
 from barnabas.server.worker_threads import WorkerThreads
+from barnabas.storage.backup_marks import read_mark
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
 from barnabas.storage.loading import directory_check
 from barnabas.storage.loading.directory_loading import LogManagerError, OnlyCopy
@@ -76,6 +77,7 @@ from barnabas.timing.timer_wheel import TimerWheel
 if TYPE_CHECKING:
     from barnabas.net.tls_context import ListenerTls
     from barnabas.server.cluster_member import ClusterMember
+    from barnabas.server.new_history import NewHistory
     from barnabas.server.tiering import Tiering
     from barnabas.storage.repair.log_repair import LogRepair
 
@@ -304,6 +306,7 @@ class Broker:
         plan = directories.inspect(metadata_dir)
         self._directory_ids = plan.log_dirs.directory_ids
         node = self._identity(advertised)
+        new_history = None
         if self._cluster is None:
             self._controller = controller = self._make_controller(metadata_dir, node)
             if not plan.is_new:
@@ -313,6 +316,7 @@ class Broker:
                 self._logs.free_full_directories()
             directories.prepare(plan)
             deleted_topic_ids = self._start_controller(controller)
+            new_history = self._begin_new_history(controller)
             self._every(METADATA_TICK_MS, controller.tick)
             check_ms = self._settings.integer("delegation.token.expiry.check.interval.ms")
             self._every(check_ms, controller.remove_expired_tokens)
@@ -328,6 +332,8 @@ class Broker:
         self._logs.start(progress)
         self._host(formatted, deleted_topic_ids)
         self._serve(formatted, advertised)
+        if new_history is not None:
+            new_history.finish(self.services)
         if self._cluster is not None:
             self._cluster.serve()
 
@@ -360,6 +366,17 @@ class Broker:
             deleted_topic_ids=replayed.topic_ids_deleted,
         )
         return replayed.topic_ids_deleted
+
+    def _begin_new_history(self, controller: Controller) -> NewHistory | None:
+        """If a directory is a copy of a backup, move past the numbers that were used after that backup."""
+        marks = {root: mark for root in self._directory_ids if (mark := read_mark(self._disk, root))}
+        if not marks:
+            return None
+        from barnabas.server.new_history import NewHistory  # noqa: PLC0415 - it imports the coordinators
+
+        new_history = NewHistory(marks, disk=self._disk, clock=self._clock, reactor=self._reactor)
+        new_history.raise_numbers(controller, self._settings.node_id)
+        return new_history
 
     def _host(self, formatted: LogDirs, deleted_topic_ids: set[bytes]) -> None:
         """Start the components that need both logs and metadata: moves, replicas, configs, compaction."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.config.settings import Settings
+from barnabas.controller.history import history_of
 from barnabas.net.tls_config import ClientAuth
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.web.metrics_process import MetricsError, MetricsProcess
@@ -50,6 +51,7 @@ def start_web(
             _check_exposure(broker, host, "schema.registry", "read and write")
             replicas = settings.integer("offsets.topic.replication.factor") if settings.is_clustered else 1
             options = {"target": target, "replicas": replicas, "checks_host": _is_loopback(host)}
+            options["history"] = history_of(broker.image)
             process.add_registry((host, registry[1]), options)
     except MetricsError:
         process.stop()

@@ -164,6 +164,11 @@ class ClassicGroups:
         """
         return self._rebalances.prepare_or_complete(group, reason, now_ms)
 
+    def remove_all_members(self, group: ClassicGroup, reason: str, now_ms: int) -> Outcome[Any]:
+        for member in list(group.members.values()):
+            self._rebalances.remove(group, member, reason=reason)
+        return self._rebalances.prepare_or_complete(group, reason, now_ms)
+
     # Shard lifecycle
 
     def replay_group_metadata(

@@ -17,6 +17,7 @@ from barnabas.coordinator.consumer import replay as consumer_group_replay
 from barnabas.coordinator.consumer.core import ConsumerGroupCore
 from barnabas.coordinator.consumer.description import describe_in_steps
 from barnabas.coordinator.consumer.epoch_group import ConsumerGroupState
+from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import MemberState
 from barnabas.coordinator.model.group import Group, GroupClient, GroupContext
 from barnabas.coordinator.runtime.outcome import Outcome, Reply
@@ -130,6 +131,9 @@ class ConsumerGroups:
     ) -> Outcome[messages.LeaveGroupResponse]:
         """Handle a LeaveGroup for a consumer group. Admin tools use it for members of either protocol."""
         return consumer_group_classic.leave(self._core, request, now_ms)
+
+    def remove_all_members(self, group: ConsumerGroup, now_ms: int) -> Outcome[None]:
+        return self._core.remove_members(group, list(group.members.values()), now_ms)
 
     # Shard lifecycle
 

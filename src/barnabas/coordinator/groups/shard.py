@@ -7,15 +7,16 @@ only commits offsets.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.classic.groups import ClassicGroups
 from barnabas.coordinator.consumer.groups import ConsumerGroups
-from barnabas.coordinator.model.group import Group, GroupContext
+from barnabas.coordinator.model.group import Group, GroupContext, GroupType
 from barnabas.coordinator.offsets.cleanup import schedule_drop, schedule_expiry
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets
-from barnabas.coordinator.runtime.outcome import CoordinatorRecord
+from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Outcome
 from barnabas.coordinator.runtime.record_codec import UnknownRecordError
 from barnabas.metadata.image import MetadataDelta
 
@@ -94,6 +95,25 @@ class GroupShard:
         if found is None:
             raise ApiError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
         return found
+
+    def groups_with_positions(self) -> list[str]:
+        """Return the ids of the groups with members, except share groups, whose members hold no offsets."""
+        return [
+            group_id
+            for group_id, group in self.groups.items()
+            if not group.is_empty and group.type is not GroupType.SHARE
+        ]
+
+    def remove_members(self, group_id: str, reason: str, now_ms: int) -> Outcome[Any]:
+        """Return the outcome that empties one of `groups_with_positions`, so that its members must rejoin."""
+        group: Any = self.group(group_id)
+        if group.type is GroupType.CLASSIC:
+            return self.classic.remove_all_members(group, reason, now_ms)
+        if group.type is GroupType.CONSUMER:
+            outcome = self.consumers.remove_all_members(group, now_ms)
+        else:
+            outcome = self.streams.remove_members(group, list(group.members.values()), now_ms)
+        return replace(outcome, is_atomic=False, is_required=True)  # a large group exceeds one batch
 
     # Called by the runtime
 

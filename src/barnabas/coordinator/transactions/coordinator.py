@@ -315,6 +315,12 @@ class TransactionCoordinator:
         """Append markers for another coordinator or an admin tool. `done` gets each partition's code."""
         self._markers.write_checked(end, partitions, transaction_version, done)
 
+    def expire(self, transactional_id: str) -> None:
+        """See `TransactionShard.expire`. `transactions` shows whether it succeeded."""
+        self._runtime.write(
+            transactional_id, lambda shard, now_ms: shard.expire(transactional_id, now_ms), _ignore, _ignore
+        )
+
     # Queries
 
     def describe(self, transactional_id: str, reply: Reply[TransactionMetadata], failed: Failed) -> None:

@@ -168,6 +168,15 @@ class TransactionShard:
             appended=lambda error: self._decision_written(decided, error),
         )
 
+    def expire(self, transactional_id: str, now_ms: int) -> Outcome[None]:
+        """Remove an id at once. An open transaction is aborted instead; call again when it is complete."""
+        metadata = self.transactions.get(transactional_id)
+        if metadata is None or metadata.state in PREPARED:
+            return Outcome()
+        if metadata.state is TransactionState.ONGOING:
+            return self._fence(metadata, now_ms, None)
+        return Outcome(records=[tombstone_of(transactional_id)], is_required=True)
+
     def describe(self, transactional_id: str) -> TransactionMetadata:
         """Return the metadata of a transactional id.
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field, replace
 
+from barnabas.offline.doctor.backup_mark import compare_mark
 from barnabas.offline.doctor.cluster import Cluster, read_cluster
 from barnabas.offline.doctor.directory import (
     RootReport,
@@ -162,6 +163,9 @@ def examine_locked(
             if target.path.rpartition("/")[0] == root.path and not _is_future(target)
         }
         compare_checkpoints(root, logs, live=live, cluster=found.cluster)
+        reported = {finding.file for finding in root.findings if finding.kind == "missing-log"}
+        of_mark = compare_mark(disk, root.path, found.cluster.image)
+        root.findings += [finding for finding in of_mark if finding.file not in reported]
         # A log that is in another directory has moved.
         elsewhere = {f"{root.path}/{target.name}" for target, _ in found.partitions}
         root.findings = [f for f in root.findings if f.kind != "missing-log" or f.file not in elsewhere]

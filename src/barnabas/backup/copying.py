@@ -1,0 +1,78 @@
+"""Copies a source's directories with their marks, and verifies the copy as `doctor` would."""
+
+import os
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
+
+from barnabas.backup.destination import Destination
+from barnabas.backup.source import BackupError, Directory, Source
+from barnabas.base.errors import ApiError
+from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
+from barnabas.metadata.records import MetadataError
+from barnabas.offline.doctor.directory import RootReport
+from barnabas.offline.doctor.examination import Examination, examine_locked
+from barnabas.offline.doctor.findings import Severity
+from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILE, BackupMark
+from barnabas.storage.loading.segment_check import UnsupportedLogError
+from barnabas.storage.partition_directory import parse_name
+
+FAILURES: Final = (OSError, MetadataError, ApiError, UnsupportedLogError)
+"""What reading and writing data directories can raise, besides BackupError."""
+
+OnProgress = Callable[[str, int, int], None]
+"""Receives the stage, and how much of how much is done: bytes when "copying", logs when "verifying"."""
+
+
+class Copy(NamedTuple):
+    """A directory, and the path at or directly below a created destination to which it is copied."""
+
+    directory: Directory
+    destination: Destination
+    path: str
+
+
+def write_copies(
+    source: Source, copies: Sequence[Copy], on_progress: OnProgress, *, replaced_epoch: int | None = None
+) -> int:
+    """Give each directory its mark and copy it. Return the number of bytes."""
+    for directory, _, _ in copies:
+        logs = tuple(sorted(filter(parse_name, directory.logs)))
+        mark = BackupMark(time_s=source.time_s, logs=logs, replaced_epoch=replaced_epoch)
+        directory.files.pop(MARK_FILE, None)
+        directory.files = {MARK_FILE: mark.encode(), **directory.files}  # before meta.properties
+    total_bytes, done_bytes = sum(one.directory.size_bytes for one in copies), 0
+
+    def on_copied(size_bytes: int) -> None:
+        nonlocal done_bytes
+        done_bytes += size_bytes
+        on_progress("copying", done_bytes, total_bytes)
+        source.keep_alive()
+
+    for directory, destination, path in copies:
+        destination.write(directory, path, on_copied)
+    return total_bytes
+
+
+def verify(copies: Sequence[Copy], on_progress: OnProgress, *, advice: str) -> tuple[Examination, list[str]]:
+    """Examine the copies. Return the result, and a warning for each file that can be rebuilt.
+
+    Raises:
+        BackupError: a copy is damaged. The message ends with `advice`.
+    """
+    found = Examination(roots=[RootReport(path=one.path) for one in copies])
+    examine_locked(found, jobs=1, tell=lambda _, done, count: on_progress("verifying", done, count))
+    warnings = []
+    for finding in found.all_findings():
+        if finding.severity is Severity.NOTE or os.path.basename(finding.file) == INCOMPLETE:
+            continue
+        text = f"{finding.file}: {finding.cause}"
+        for one in copies:
+            text = text.replace(f"{one.destination.path}/", "")
+        if finding.severity is not Severity.DERIVED:
+            raise BackupError(f"the copy is damaged: {text}. {advice}")
+        warnings.append(f"{text}; `barnabas doctor --repair lossless` rebuilds it")
+    return found, warnings
+
+
+def partition_count(found: Examination) -> int:
+    return sum(target.topic != METADATA_TOPIC for target, _ in found.partitions)

@@ -1,0 +1,242 @@
+"""The first startup on a copy of a backup, on a simulated machine whose clock and power can fail."""
+
+import copy
+import logging
+import random
+from contextlib import suppress
+
+import pytest
+
+from barnabas.config.settings import load_settings
+from barnabas.controller.history import ORIGIN_S, PRODUCER_IDS_PER_SECOND, next_history
+from barnabas.protocol import messages as m
+from barnabas.server import new_history
+from barnabas.storage.backup_marks import MARK_FILE, BackupMark, decode_mark
+from barnabas.system.disk import write_file_durably
+from harness.streams import StreamsMember, subtopology, topology
+from harness.wire import fetch_request
+from tests.power_loss.machine import (
+    NEVER,
+    ROOT,
+    PowerLossError,
+    SimulatedBroker,
+    SimulatedConnection,
+    SimulatedMachine,
+    simulated_parts,
+)
+from tests.support.transactional_producer import Producer, T
+
+BACKUP_S = ORIGIN_S + 40_000_000
+DAY_S = 86_400
+UNKNOWN_MEMBER_ID, INVALID_PRODUCER_ID_MAPPING = 25, 49
+SETTINGS = load_settings(
+    overrides=[
+        f"log.dirs={ROOT}",
+        "listeners=PLAINTEXT://127.0.0.1:9092",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+        "group.initial.rebalance.delay.ms=0",
+        "log.cleaner.enable=false",
+        "log.retention.ms=-1",
+    ]
+)
+
+
+class Node:
+    """A broker with clients in every state, and a backup of it."""
+
+    def __init__(self, machine):
+        self.machine = machine
+        machine.clock.set_wall_ms(BACKUP_S * 1000)
+        self.start()
+        self.create(T)
+        for key_type in (0, 1):
+            self.send(m.FindCoordinatorRequest(key_type=key_type, coordinator_keys=["any"]), 4)
+        self.idle, self.open = Producer(self, "idle"), Producer(self, "open")
+        for producer in (self.idle, self.open):
+            producer.begin()
+            assert (producer.add(0), producer.produce(9, 0)) == ([0], [0])
+        assert self.idle.end(commit=True, version=3) == 0
+        self.heartbeats = [self._join_classic(), self._join_consumer(), self._join_streams()]
+        assert self.session_errors() == [0] * 3
+        machine.kill()
+        self.mark()
+        self._backup = copy.deepcopy(machine.disk._root)
+
+    def mark(self, **fields):
+        mark = BackupMark(time_s=BACKUP_S, **fields)
+        write_file_durably(self.machine.disk, f"{ROOT}/{MARK_FILE}", mark.encode())
+
+    def restore(self, now_s):
+        self.machine.kill()
+        self.machine.disk._root = copy.deepcopy(self._backup)
+        self.machine.clock.set_wall_ms(now_s * 1000)
+
+    def start(self):
+        self.broker = self.machine.broker = SimulatedBroker(SETTINGS, self.machine)
+        self.broker.start()
+        assert not self.broker.loop.is_holding
+        self.broker.settle()
+
+    def send(self, request, version):
+        responses = []
+        SimulatedConnection("c").ask(self.broker.dispatcher, request, version, 1, responses.append)
+        self.broker.settle()
+        return responses[0]
+
+    def create(self, name):
+        topic = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=1, replication_factor=1)
+        assert self.send(m.CreateTopicsRequest(topics=[topic], timeout_ms=1000), 7).topics[0].error_code == 0
+
+    def _join_classic(self):
+        join = m.JoinGroupRequest(
+            group_id="classic",
+            session_timeout_ms=60_000,
+            rebalance_timeout_ms=60_000,
+            protocol_type="consumer",
+            protocols=[m.JoinGroupRequestJoinGroupRequestProtocol(name="range", metadata=b"")],
+        )
+        joined = self.send(join, 3)
+        member = {"group_id": "classic", "generation_id": joined.generation_id, "member_id": joined.member_id}
+        assert self.send(m.SyncGroupRequest(**member), 2).error_code == 0
+        return lambda: self.send(m.HeartbeatRequest(**member), 2)
+
+    def _join_consumer(self):
+        member = {"group_id": "consumer", "member_id": "one"}
+        join = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": [T], "topic_partitions": []}
+        epoch = self.send(m.ConsumerGroupHeartbeatRequest(**member, **join), 1).member_epoch
+        return lambda: self.send(m.ConsumerGroupHeartbeatRequest(**member, member_epoch=epoch), 1)
+
+    def _join_streams(self):
+        member = StreamsMember("streams", "one", topology(subtopology("0", [T])))
+        epoch = member.beat(self.send).member_epoch
+        request = m.StreamsGroupHeartbeatRequest(group_id="streams", member_id="one", member_epoch=epoch)
+        return lambda: self.send(request, 0)
+
+    def session_errors(self):
+        return [heartbeat().error_code for heartbeat in self.heartbeats]
+
+    def new_producer_id(self):
+        return self.send(m.InitProducerIdRequest(transactional_id=None), 4).producer_id
+
+    def leader_epochs(self):
+        topics = self.broker.image.topics.values()
+        return [partition.leader_epoch for topic in topics for partition in topic.partitions.values()]
+
+    def assert_new_history(self, after_s):
+        assert not self.machine.disk.exists(f"{ROOT}/{MARK_FILE}")
+        assert min(self.leader_epochs()) >= after_s - ORIGIN_S
+        assert self.new_producer_id() >= (after_s - ORIGIN_S) * PRODUCER_IDS_PER_SECOND
+        assert self.session_errors() == [UNKNOWN_MEMBER_ID] * 3
+        for producer in (self.idle, self.open):
+            assert producer.end(commit=True, version=3) == INVALID_PRODUCER_ID_MAPPING
+        request = fetch_request(T, 0)
+        request.isolation_level = 1
+        read = self.send(request, 12).responses[0].partitions[0]
+        assert read.last_stable_offset == read.high_watermark > 3
+        assert [one.producer_id for one in read.aborted_transactions] == [self.open.id]
+
+
+@pytest.fixture
+def node(monkeypatch):
+    machine = SimulatedMachine(random.Random(1))
+    monkeypatch.setattr(new_history, "sleep_ms", machine.clock.advance_ms)
+    with simulated_parts(machine):
+        yield Node(machine)
+
+
+def test_the_first_startup_moves_past_all_numbers_ends_all_sessions_and_logs_one_line(node, caplog):
+    node.restore(BACKUP_S + DAY_S)
+    with caplog.at_level(logging.INFO):
+        node.start()
+    (line,) = [one.getMessage() for one in caplog.records if "2027-04-08 23:06:40 UTC" in one.getMessage()]
+    assert line.startswith("restored from the backup of")
+    assert [one for one in caplog.records if one.levelno > logging.INFO] == []
+    node.assert_new_history(BACKUP_S + DAY_S)
+    asked = m.OffsetForLeaderEpochRequestOffsetForLeaderPartition(current_leader_epoch=-1, leader_epoch=50)
+    topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=T, partitions=[asked])
+    end = node.send(m.OffsetForLeaderEpochRequest(replica_id=-1, topics=[topic]), 4).topics[0].partitions[0]
+    assert (end.leader_epoch, end.end_offset) == (0, 3)
+
+
+def test_a_later_startup_changes_nothing_but_new_partitions_begin_in_the_new_history(node):
+    node.restore(BACKUP_S + DAY_S)
+    node.start()
+    (epoch,) = set(node.leader_epochs())
+    node.idle.begin()
+    assert node.broker.stop_cleanly()
+    node.machine.clock.advance_ms(60_000)
+    node.start()
+    node.create("later")
+    assert set(node.leader_epochs()) == {epoch}
+    assert (node.idle.add(0), node.idle.produce(9, 0)) == ([0], [0])
+
+
+@pytest.mark.parametrize("now_s", [BACKUP_S + 1, BACKUP_S + DAY_S, BACKUP_S - DAY_S, 0])
+def test_a_second_restore_of_a_backup_moves_past_the_first_also_if_the_clock_is_behind(node, now_s):
+    node.restore(now_s)
+    node.start()
+    node.assert_new_history(BACKUP_S)
+    epoch, producer_id = max(node.leader_epochs()), node.new_producer_id()
+    node.restore(max(now_s + 1, node.machine.clock.wall_ms() // 1000))
+    node.start()
+    assert min(node.leader_epochs()) > epoch
+    assert node.new_producer_id() > producer_id
+
+
+def test_the_epoch_of_the_replaced_data_counts_if_the_clock_was_set_back(node):
+    node.restore(BACKUP_S + 10)
+    node.mark(replaced_epoch=BACKUP_S + DAY_S - ORIGIN_S)
+    node.start()
+    node.assert_new_history(BACKUP_S + DAY_S + 1)
+
+
+@pytest.mark.parametrize("keep_all", [True, False], ids=["kill", "power loss"])
+def test_a_failure_before_any_disk_operation_of_that_startup_changes_nothing(node, keep_all):
+    machine = node.machine
+    node.restore(BACKUP_S + DAY_S)
+    before = machine.operations
+    node.start()
+    for number in range(1, machine.operations - before + 2):
+        node.restore(BACKUP_S + DAY_S)
+        machine.crash_at = machine.operations + number
+        with suppress(PowerLossError):
+            node.start()
+        machine.crash_at = NEVER
+        machine.lose_power(keep_all=keep_all)
+        node.start()
+        node.assert_new_history(BACKUP_S + DAY_S)
+
+
+def test_the_mark_stays_while_a_coordinator_is_offline(node, caplog):
+    node.restore(BACKUP_S + DAY_S)
+    disk, folder = node.machine.disk, f"{ROOT}/__transaction_state-0"
+    node.start()
+    assert node.broker.stop_cleanly()
+    disk.rename(folder, "/data/away")
+    node.mark()
+    node.start()
+    assert disk.exists(f"{ROOT}/{MARK_FILE}")
+    assert "the next startup will again" in caplog.text
+
+
+def test_a_history_is_above_all_that_is_known_and_leaves_room_in_31_bits():
+    source = random.Random(1)
+    for _ in range(2000):
+        now_s, backup_s = (source.choice((0, BACKUP_S, 2**34)) + source.randrange(100) for _ in "ab")
+        known = source.choice((0, 3, 40_000_000, 90_000_000)) + source.randrange(100)
+        history = next_history(now_s=now_s, backup_s=backup_s, known_epoch=known)
+        assert known < history < 2**31 - 10**6
+        assert backup_s > 2**33 or history > backup_s - ORIGIN_S
+
+
+def test_a_corrupt_mark_is_still_a_mark():
+    mark = BackupMark(time_s=BACKUP_S, logs=("t-0", "__cluster_metadata-0"), replaced_epoch=7)
+    content, source = mark.encode(), random.Random(1)
+    assert decode_mark(content) == decode_mark(b"\xef\xbb\xbf" + content.replace(b"\n", b"\r\n")) == mark
+    for wrong in (b"", b"[]", b"[" * 100_000, content[:-3], content.replace(b"t-0", b"../t-0")):
+        assert decode_mark(wrong) == BackupMark(time_s=0)
+    for _ in range(3000):
+        changed = bytearray(content)
+        changed[source.randrange(len(changed))] = source.randrange(256)
+        assert 0 <= decode_mark(bytes(changed)).time_s < 2**35

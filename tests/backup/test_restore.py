@@ -1,0 +1,297 @@
+"""`barnabas restore`: what it replaces, what it refuses, and what a failure or a kill leaves."""
+
+import itertools
+import json
+import os
+import shutil
+import subprocess
+from contextlib import suppress
+
+import pytest
+
+from barnabas.backup.restoring import restore
+from barnabas.backup.source import BackupError
+from barnabas.controller.history import highest_epoch
+from barnabas.registry.client import RegistryClient
+from barnabas.registry.model import Schema
+from barnabas.server.broker import StartError
+from barnabas.storage.backup_marks import MARK_FILE, read_mark
+from barnabas.system.disk import OsDisk
+from harness import kafka
+from harness.broker import BarnabasBroker
+from harness.console import Visitor, reserved_port
+from harness.releases import release_program
+from harness.threaded_broker import ThreadedBroker
+from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
+from harness.waiting import wait_until
+from harness.wire import Wire
+from tests.backup.support import BATCHES, assert_filled, fill, findings, run, take
+from tests.support.mounts import small_ext4
+
+slow, extended = pytest.mark.slow, pytest.mark.extended
+KEEP = "log.retention.ms=-1"
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    """A backup with the topics `t` and `empty`, and the broker's directory after it got the topic `later`."""
+    folder = tmp_path_factory.mktemp("original")
+    with ThreadedBroker(folder / "data", KEEP) as broker, Wire(broker.port) as wire:
+        fill(wire, "t")
+        wire.make_topic("empty")
+        take([folder / "data"], folder / "backup")
+        fill(wire, "later")
+    return folder
+
+
+@pytest.fixture
+def data(original, tmp_path):
+    return shutil.copytree(original / "data", tmp_path / "data")
+
+
+@pytest.fixture
+def backup(original, tmp_path):
+    return shutil.copytree(original / "backup", tmp_path / "backup")
+
+
+def put(backup, *paths, on_progress=lambda *_: None):
+    return restore(str(backup), list(map(str, paths)), owner=None, on_progress=on_progress)
+
+
+def contents(root):
+    return {str(one.relative_to(root)): one.is_file() and one.read_bytes() for one in root.rglob("*")}
+
+
+def topics_in(data):
+    with ThreadedBroker(data, KEEP) as broker, Wire(broker.port) as wire:
+        assert_filled(wire, "t")
+        return set(broker.topic_ids())
+
+
+def test_a_restore_keeps_the_replaced_data_and_the_backup_as_they_were(backup, data):
+    old, saved = contents(data), contents(backup)
+    done = run("restore", backup, data, "-o", "json")
+    report = json.loads(done.stdout)
+    assert [line.split(": ")[1] for line in done.stderr.splitlines()] == ["copying", "verifying", "syncing"]
+    assert (report["partitions"], report["time_s"]) == (2, read_mark(OsDisk(), str(backup)).time_s)
+    (replaced,) = report["replaced"]
+    assert (contents(data / replaced), contents(backup), findings(data)) == (old, saved, [])
+    assert topics_in(data) == {"t", "empty"}
+
+
+@extended
+def test_the_replaced_data_can_be_restored_and_each_restore_moves_past_the_last(backup, data):
+    def epoch():
+        with ThreadedBroker(data, KEEP) as broker:
+            return highest_epoch(broker.broker.image)
+
+    (replaced,) = put(backup, data).replaced
+    first = epoch()
+    put(backup, data)
+    put(replaced, data)  # the data that it replaces has never been started
+    assert read_mark(OsDisk(), str(data)).replaced_epoch == first
+    assert epoch() > first
+    assert topics_in(data) == {"t", "empty", "later"}
+
+
+def test_mistakes_are_refused_and_change_nothing(backup, data, tmp_path):
+    (tmp_path / "home").mkdir()
+    (tmp_path / "home/notes").touch()
+    inside = shutil.copytree(backup, data / "inside")
+    before = contents(tmp_path)
+    for source, target, message in (
+        (data, backup, "is itself a backup"),
+        (backup, backup, "name another data directory"),
+        (backup, backup / "t-0", "name another data directory"),
+        (inside, data, "inside the data directory"),
+        (backup, tmp_path / "home", "neither empty nor a data directory"),
+        (backup, tmp_path / "home/notes", "not a directory"),
+        (backup, tmp_path / "unmounted/data", "create or mount"),
+        (tmp_path / "home", data, "not a backup"),
+        (tmp_path / "missing", data, "not a directory"),
+    ):
+        with pytest.raises(BackupError, match=message):
+            put(source, target)
+    assert contents(tmp_path) == before
+    shutil.rmtree(inside)
+    with ThreadedBroker(data, KEEP):
+        with pytest.raises(BackupError, match="stop the broker first"):
+            put(backup, data)
+        with pytest.raises(BackupError, match="barnabas backup"):
+            put(data, tmp_path / "new")
+
+
+@pytest.mark.parametrize("name", ["empty-0", "t-0", "__cluster_metadata-0", f"t-0/{2:020d}.log"])
+def test_a_backup_that_has_lost_a_part_is_noticed_and_not_restored(backup, data, tmp_path, name):
+    (backup / name).rename(tmp_path / "lost")
+    old = contents(data)
+    assert any(name.partition("/")[0] in finding for finding in findings(backup))
+    for target in (data, tmp_path / "new"):
+        with pytest.raises(BackupError, match=name.partition("/")[0]):
+            put(backup, target)
+    with pytest.raises(BackupError):
+        take([backup], tmp_path / "new")
+    assert (contents(data), (tmp_path / "new").exists()) == (old, False)
+
+
+@extended
+@pytest.mark.parametrize("stride", [5, pytest.param(1, marks=slow)])
+def test_a_kill_at_any_step_leaves_the_old_data_the_new_or_a_refusal(original, tmp_path, stride):
+    def dying(call):
+        def die_or_call(*arguments, **options):
+            if next(calls) == number:
+                os._exit(9)
+            return call(*arguments, **options)
+
+        return die_or_call
+
+    outcomes, old = set(), contents(original / "data")
+    for number in itertools.count(0, stride):
+        data, calls = shutil.copytree(original / "data", tmp_path / str(number)), itertools.count()
+        if not (pid := os.fork()):
+            with suppress(BaseException):
+                os.rename, os.replace, os.rmdir = map(dying, (os.rename, os.replace, os.rmdir))
+                put(original / "backup", data)
+                os._exit(0)
+            os._exit(1)
+        status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        if status == 0:
+            break
+        assert status == 9
+        try:
+            outcomes.add(frozenset(topics_in(shutil.copytree(data, tmp_path / f"tried{number}"))))
+        except StartError as error:
+            outcomes.add("refused" if "did not finish" in str(error) else str(error))
+        put(original / "backup", data)
+        assert findings(data) == []
+        assert old in [contents(folder) for folder in data.glob("__barnabas_replaced*")]
+    assert outcomes - {frozenset(("t", "empty"))} == {frozenset(("t", "empty", "later")), "refused"}
+
+
+@extended
+@pytest.mark.parametrize("separate", [False, True])
+def test_all_of_a_brokers_directories_are_restored_together(tmp_path, separate):
+    roots = [tmp_path / "one", tmp_path / "two"]
+    with ThreadedBroker(",".join(map(str, roots)), KEEP) as broker, Wire(broker.port) as wire:
+        fill(wire, "t", 2)
+        take(roots[:1], tmp_path / "backup", separate=separate)
+        fill(wire, "later", 2)
+    if separate:
+        with pytest.raises(BackupError, match="has 2 directories"):
+            put(tmp_path / "backup", roots[0])
+    assert len(put(tmp_path / "backup", *roots).replaced) == 2
+    with ThreadedBroker(",".join(map(str, roots)), KEEP) as broker, Wire(broker.port) as wire:
+        assert set(broker.topic_ids()) == {"t"}
+        assert_filled(wire, "t", 0)
+        assert_filled(wire, "t", 1)
+    assert findings(*roots) == list(tmp_path.glob(f"[ot]*/{MARK_FILE}")) == []
+
+
+@extended
+def test_a_plain_copy_gets_a_mark(data, tmp_path):
+    put(data, tmp_path / "new")
+    assert read_mark(OsDisk(), str(tmp_path / "new")).logs == (
+        "__cluster_metadata-0", "empty-0", "later-0", "t-0",
+    )  # fmt: skip
+    assert read_mark(OsDisk(), str(data)) is None
+
+
+@slow
+def test_a_mount_point_is_restored_from_a_read_only_volume_for_its_owner(backup, tmp_path):
+    mount = tmp_path / "mount"
+    mount.mkdir()
+    with small_ext4(mount, 64, 1000):
+        subprocess.run(["mount", "--bind", "-o", "ro", backup, backup], check=True)
+        try:
+            assert "no such user" in run("restore", backup, mount, "--owner", "no-such-user").stderr
+            assert run("restore", backup, mount, "--owner", "10001:10002").returncode == 0
+            assert "the files belong to 10001" in run("restore", backup, mount).stdout
+        finally:
+            subprocess.run(["umount", backup], check=True)
+        files = [mount, *(one for one in mount.rglob("*") if not one.is_relative_to(mount / "lost+found"))]
+        restored = [one for one in files if "__barnabas_replaced" not in str(one)]
+        assert {(one.stat().st_uid, one.stat().st_gid) for one in restored} == {(10001, 10002)}
+        assert topics_in(mount) == {"t", "empty"}
+
+
+@extended
+def test_uploads_go_on_although_the_remote_tier_has_a_later_leader_epoch(tmp_path):
+    def append(batches, local_start):
+        with TieredWire(broker.port) as wire:
+            assert {wire.produce("t", batch).error_code for batch in batches} == {0}
+            wait_until(lambda: wire.lookup("t", EARLIEST_LOCAL).offset == local_start, "uploads")
+            return list(wire.scan("t"))
+
+    with tiered_broker(tmp_path) as broker:
+        with TieredWire(broker.port) as wire:
+            wire.make_topic("t", **TIERED | {"internal_segment_bytes": "2000"})
+        append(BATCHES[:3], 2)
+        take([broker.data_dir], tmp_path / "backup")
+        for _ in range(3):
+            broker.kill()
+            broker.start()
+        append(BATCHES[:4], 6)
+        broker.stop()
+        put(tmp_path / "backup", broker.data_dir)
+        broker.start()
+        assert append(BATCHES[3:], 8) == [batch[16:] for batch in BATCHES]
+
+
+@extended
+@pytest.mark.parametrize("has_schemas", [True, False])
+def test_a_schema_id_that_the_backup_lacks_is_never_issued_again(tmp_path, has_schemas):
+    def register(name):
+        text = json.dumps({"type": "record", "name": name, "fields": []})
+        return RegistryClient(url).register(name, Schema(type="AVRO", text=text))
+
+    with (
+        reserved_port() as port,
+        BarnabasBroker(tmp_path, overrides={"schema.registry.listener": f"127.0.0.1:{port}"}) as broker,
+    ):
+        url, lost = f"http://127.0.0.1:{port}", []
+        kept = register("Kept") if has_schemas else None
+        take([broker.data_dir], tmp_path / "backup")
+        for history in "ABC":
+            ids = [register(f"{history}{number}") for number in range(20)]
+            assert set(ids).isdisjoint(lost)
+            for schema_id in lost[::10]:
+                assert Visitor(url)(f"/schemas/ids/{schema_id}")[0] == 404
+            assert not has_schemas or register("Kept") == kept
+            lost += ids
+            broker.stop()
+            put(tmp_path / "backup", broker.data_dir)
+            broker.start()
+
+
+@slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("reader", ["36c4382e", pytest.param("kafka", marks=pytest.mark.java)])
+def test_other_brokers_continue_a_new_history(backup, data, tmp_path, reader):
+    (replaced,) = put(backup, data).replaced
+    with ThreadedBroker(data, KEEP) as broker:
+        epoch = highest_epoch(broker.broker.image)
+    old = contents(data / replaced)
+    if reader == "kafka":
+        other = kafka.running(tmp_path, data_dir=data, overrides={"log.retention.ms": "-1"})
+    else:
+        other = BarnabasBroker(tmp_path, data_dir=data, program=release_program(reader, tmp_path / "release"))
+    with other as started, TieredWire(started.port) as wire:
+        assert_filled(wire, "t")
+        wire.append("t", BATCHES[0])
+        assert epoch <= wire.lookup("t", -1).leader_epoch < epoch + 10
+    assert old.items() <= contents(data / replaced).items()
+    put(replaced, data)
+    assert topics_in(data) == {"t", "empty", "later"}
+
+
+@slow
+@pytest.mark.timeout(600)
+def test_a_backup_by_the_previous_release_is_restored_and_marked(tmp_path):
+    program, backup = release_program("36c4382e", tmp_path / "release"), tmp_path / "backup"
+    with BarnabasBroker(tmp_path, program=program) as broker, Wire(broker.port) as wire:
+        fill(wire, "t")
+        subprocess.run([*program, "backup", broker.data_dir, backup], check=True)
+    put(backup, broker.data_dir)
+    with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as wire:
+        assert_filled(wire, "t")
+    assert "restored from the backup of 20" in broker.log_path.read_text()
