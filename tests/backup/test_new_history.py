@@ -9,6 +9,7 @@ import pytest
 
 from barnabas.config.settings import load_settings
 from barnabas.controller.history import ORIGIN_S, PRODUCER_IDS_PER_SECOND, next_history
+from barnabas.coordinator.model.returning_members import ReturningMembers
 from barnabas.protocol import messages as m
 from barnabas.server import new_history
 from barnabas.storage.backup_marks import MARK_FILE, BackupMark, decode_mark
@@ -157,6 +158,39 @@ def test_the_first_startup_moves_past_all_numbers_ends_all_sessions_and_logs_one
     topic = m.OffsetForLeaderEpochRequestOffsetForLeaderTopic(topic=T, partitions=[asked])
     end = node.send(m.OffsetForLeaderEpochRequest(replica_id=-1, topics=[topic]), 4).topics[0].partitions[0]
     assert (end.leader_epoch, end.end_offset) == (0, 3)
+
+
+@pytest.mark.parametrize("group_id", ["classic", "newer than the backup"])
+@pytest.mark.parametrize("first_request", ["heartbeat", "commit"])
+def test_a_refused_member_cannot_commit_its_position_without_a_member_id(node, group_id, first_request):
+    def commit(generation=-1, member_id=""):
+        partition = m.OffsetCommitRequestOffsetCommitRequestPartition(committed_offset=1)
+        topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name=T, partitions=[partition])
+        request = m.OffsetCommitRequest(
+            group_id=group_id, generation_id_or_member_epoch=generation, member_id=member_id, topics=[topic]
+        )
+        return node.send(request, 7).topics[0].partitions[0].error_code
+
+    node.restore(BACKUP_S + DAY_S)
+    node.start()
+    if group_id == "classic":
+        assert commit() == commit() == 0  # an operator resets the offsets
+    if first_request == "commit":
+        assert commit(1, "old")
+    else:
+        assert node.send(
+            m.HeartbeatRequest(group_id=group_id, generation_id=1, member_id="old"), 2
+        ).error_code
+    assert commit() == UNKNOWN_MEMBER_ID
+    node.machine.clock.advance_ms(10_000)
+    assert commit() == 0
+
+
+def test_the_groups_that_expect_a_member_are_bounded():
+    returning = ReturningMembers()
+    for number in range(10_001):
+        returning.expect(str(number), 0)
+    assert [returning.is_expected(name, 0) for name in ("0", "1", "10000")] == [False, True, True]
 
 
 def test_a_later_startup_changes_nothing_but_new_partitions_begin_in_the_new_history(node):

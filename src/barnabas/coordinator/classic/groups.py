@@ -121,6 +121,7 @@ class ClassicGroups:
             ApiError: UNKNOWN_MEMBER_ID, FENCED_INSTANCE_ID, ILLEGAL_GENERATION, INVALID_GROUP_ID.
         """
         group = self._groups.get(request.group_id)
+        self._context.note_request(request.group_id, group)
         if not isinstance(group, ClassicGroup):
             unknown = ErrorCode.UNKNOWN_MEMBER_ID if request.group_id else ErrorCode.INVALID_GROUP_ID
             raise ApiError(unknown)

@@ -21,6 +21,7 @@ from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.group import GroupContext
 from barnabas.coordinator.model.history import MemberHistory
+from barnabas.coordinator.model.returning_members import ReturningMembers
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.config import RuntimeConfig
 from barnabas.coordinator.runtime.internal_topic import InternalTopic
@@ -77,6 +78,7 @@ class GroupCoordinator:
             cold_reads=cold_reads,
         )
         self._history = MemberHistory()
+        self._returning = ReturningMembers()
         self._assignor_runs: dict[str, Any] = {}
         self._streams_report_bytes: dict[object, int] = {}
         self.streams_topic_attempts: dict[str, tuple[int, str]] = {}
@@ -98,6 +100,7 @@ class GroupCoordinator:
             timers=timers,
             steps=self._steps,
             history=self._history,
+            returning=self._returning,
             admit_member=self._members.admit,
             state_refusal=self.runtime.state_limit.refusal,
             assignor_runs=self._assignor_runs,

@@ -14,8 +14,10 @@ from typing import TYPE_CHECKING, Any, Protocol
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
+from barnabas.controller.history import history_of
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
+from barnabas.coordinator.model.returning_members import ReturningMembers
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Timers
 from barnabas.timing.steps import StepRunner
 
@@ -86,6 +88,16 @@ class GroupContext:
     assignor_runs: dict[str, Any] = field(default_factory=dict)
     streams_report_bytes: dict[object, int] = field(default_factory=dict)
     history: MemberHistory = field(default_factory=MemberHistory)
+    returning: ReturningMembers = field(default_factory=ReturningMembers)
+
+    def note_request(self, group_id: str, group: Group | None) -> None:
+        """Note a request that claims membership in `group`, for `expects_member`."""
+        if (group is None or group.is_empty) and history_of(self.image):
+            self.returning.expect(group_id, self.clock.monotonic_ms())
+
+    def expects_member(self, group_id: str) -> bool:
+        """Whether a restored broker has just refused a member of this group, which is about to rejoin."""
+        return self.returning.is_expected(group_id, self.clock.monotonic_ms())
 
     def note_member(
         self,

@@ -49,6 +49,10 @@ def commit_offsets(
     """
     group_id = request.group_id
     group = offsets.groups.get(group_id)
+    if request.generation_id_or_member_epoch >= 0:
+        offsets.context.note_request(group_id, group)
+    elif offsets.context.expects_member(group_id):
+        raise ApiError(ErrorCode.UNKNOWN_MEMBER_ID)
     check: OffsetCommitCheck | None = None
     if group is not None:
         member_id = request.member_id
