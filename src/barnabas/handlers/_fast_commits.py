@@ -63,7 +63,9 @@ class FastCommits:
             )
         except ApiError:
             return Decline.GROUP
-        if check_per_partition is not None or (epoch < 0 and offsets.context.expects_member(group_id)):
+        if check_per_partition is not None:
+            return Decline.GROUP
+        if epoch < 0 and offsets.context.expects_member(group_id):
             return Decline.GROUP
 
         grants, now_ms = services.replicas.grants, services.clock.wall_ms()
