@@ -78,7 +78,8 @@ class RefusedBatches:
         if head is None:
             return None
         key = _key(batch, head)
-        follows_refused = head.base_sequence in self.successors.get(connection, {}).get(key, ())
+        table = self.successors.get(connection)
+        follows_refused = table is not None and head.base_sequence in table.get(key, ())
         if follows_refused or (head.base_sequence > 0 and is_gone(connection)):
             raise ApiError(
                 ErrorCode.NOT_ENOUGH_REPLICAS,
