@@ -10,8 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from barnabas.protocol import messages as m
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.record_batch import iter_batches
+from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.storage import log_notes
 from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
@@ -28,6 +30,7 @@ pytestmark = pytest.mark.extended
 PAGE = Path(__file__).parents[2] / "docs/guides/repair.md"
 CHECK, LOSSLESS, DROP, COPY_FROM, RESTORE, DUMP = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)
 VALUES = [b"value %02d" % number for number in range(30)]
+PROMPT_CHECKPOINTS = ("log.flush.offset.checkpoint.interval.ms=50", "log.initial.task.delay.ms=0")
 CONFIGS = {"internal.segment.bytes": "800", "retention.ms": "-1"}
 
 
@@ -196,14 +199,56 @@ def test_a_lost_first_segment_is_taken_from_a_copy(data, lost):
     assert (code, read(data)) == (0, (VALUES, 30)), output
 
 
-def test_the_lost_directory_of_a_recreated_topic_is_noticed(data):
-    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+def copy_as_after_a_crash(data, target):
+    return shutil.copytree(
+        data, target, ignore=shutil.ignore_patterns("*.sock", "*.tmp", ".barnabas-reserve*")
+    )
+
+
+@pytest.mark.parametrize("lost", ["orders-0", "orders-0*"], ids=["the deleted log is left", "alone"])
+@pytest.mark.parametrize("ending", ["crash", "shutdown"])
+def test_a_recreated_topic_with_a_lost_directory_stays_offline(data, tmp_path, ending, lost):
+    points = data / "recovery-point-offset-checkpoint"
+    with ThreadedBroker(data, *PROMPT_CHECKPOINTS) as broker, Wire(broker.port) as wire:
         wire.delete_topic("orders")
-        wire.make_topic("orders", 1)
+        wire.make_topic("orders", 1, **{"flush.messages": "1"})
         wire.append("orders", build_batch([b"new"]))
-    for path in data.glob("orders-0*"):
+        wait_until(lambda: "orders 0 1\n" in points.read_text(), "the checkpoint")
+        left = copy_as_after_a_crash(data, tmp_path / "crashed") if ending == "crash" else data
+    assert list(left.glob("orders-0.*-delete"))
+    for path in left.glob(lost):
         shutil.rmtree(path)
-    assert (run(CHECK, data)[0], read(data)) == (1, None)
+    code, output = run(CHECK, left)
+    assert (code, "is missing" in output, read(left)) == (1, True, None), output
+
+
+@pytest.mark.parametrize("partition", [0, 1], ids=["created", "added"])
+def test_an_interrupted_recreation_is_not_taken_for_a_lost_directory(tmp_path, monkeypatch, partition):
+    data, crashed, apply_delta = tmp_path / "data", tmp_path / "crashed", HostedPartitions.apply_delta
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        wire.make_topic("orders", 2)
+        wire.produce_values("orders", [b"old"], partition)
+
+    def crash_first(partitions, delta):
+        if any(number == partition for _, number in delta.partitions_changed):
+            copy_as_after_a_crash(data, crashed)
+        return apply_delta(partitions, delta)
+
+    with ThreadedBroker(data) as broker, Wire(broker.port) as wire:
+        if partition == 0:
+            monkeypatch.setattr(HostedPartitions, "_delete_all", lambda _: (yield))  # a slow deletion
+        wire.delete_topic("orders")
+        monkeypatch.setattr(HostedPartitions, "apply_delta", crash_first)
+        wire.make_topic("orders", 1)
+        growth = m.CreatePartitionsRequestCreatePartitionsTopic(name="orders", count=2, assignments=None)
+        wire.ask(m.CreatePartitionsRequest(topics=[growth], timeout_ms=5000), 3)
+    monkeypatch.undo()
+    for path in crashed.glob("*-delete"):
+        shutil.rmtree(path)
+    assert not (crashed / f"orders-{partition}").exists()
+    assert "is missing" not in run(CHECK, crashed)[1]
+    with ThreadedBroker(crashed) as broker, Wire(broker.port) as wire:
+        assert wire.produce_values("orders", [b"new"], partition) == 0
 
 
 def test_the_log_of_a_topic_that_the_metadata_forgot_is_used_again(data, tmp_path):

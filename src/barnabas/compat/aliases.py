@@ -527,6 +527,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "security.authorizer": {"Authorizer": {_LONG: "reserve"}},
     "storage.log_cleaner.run": {"CleaningRun": {_LONG: "checkpoint_failures"}},
     "controller.controller": {"Controller": {_LONG: "delete_topics"}},
+    "metadata.image_types": {"MetadataDelta": {".compat.storage": "topic_names_deleted"}},
+    "offline.doctor.cluster": {"Cluster": {".compat.storage": "deleted_topics"}},
     "replica.hosted_partitions": {"HostedPartitions": {_LONG: "stale_entries"}},
     "storage.checkpoints.checkpoint_writes": {"CheckpointWrites": {_LONG: "newest"}},
     "storage.checkpoints.stale_entries": {"StaleEntries": {_LONG: "delays when_rewritten"}},
@@ -605,6 +607,8 @@ PARAMETERS: dict[str, dict[str, str]] = {
     "coordinator.streams.groups": {"StreamsGroups.layout": "pacer"},
     "coordinator.streams.heartbeat": {"heartbeat": "pacer"},
     "handlers.routes": {"Bound.__init__": "inline_entries_max"},
+    "metadata.image_types": {"MetadataDelta.__init__": "topic_names_deleted"},
+    "offline.doctor.cluster": {"Cluster.__init__": "deleted_topics"},
     "replica.hosted_partitions": {"HostedPartitions.open_waiting": "may_wait"},
     "storage.checkpoints.stale_entries": {"StaleEntries.__init__": "logs"},
 }

@@ -157,3 +157,11 @@ class LogCheckpoints:
     def rewrite_in_steps(self: Any, marks_of: Any) -> Steps[bool]:
         yield self.rewrite_now(marks_of(self._logs))
         return True
+
+
+class MetadataDelta:
+    topic_names_deleted = property(lambda self: {one.name for one in self.topics_deleted.values()}, _ignore)
+
+
+class Cluster:
+    deleted_topics = property(lambda _: set(), _ignore)

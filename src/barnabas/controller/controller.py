@@ -96,6 +96,7 @@ class Controller:
     Attributes:
         image: the current metadata, readable at any time on the event loop.
         broker_epoch: of this node's registration; -1 before start().
+        before_new_partitions: called with each (topic, number) before it is committed. It may raise ApiError.
     """
 
     def __init__(
@@ -121,6 +122,7 @@ class Controller:
         self._collisions: dict[str, str] = {}
         self._ignores_case = ignores_case
         self.check_listeners: Callable[[BrokerConfigs], None] | None = None
+        self.before_new_partitions: Callable[[Sequence[tuple[str, int]]], None] = lambda _: None
         directory = node.log_dirs[0] if len(node.log_dirs) == 1 else DIRECTORY_UNASSIGNED
         self._placement = Placement(node_id=node.node_id, directory=directory)
 
@@ -300,6 +302,7 @@ class Controller:
         limit = PartitionLimit(self.image, effective.brokers)
         records: list[VersionedRecord] = []
         results: list[TopicCreationResult] = []
+        added: list[tuple[str, int]] = []
         folded = (
             {name.lower(): name for name in (METADATA_TOPIC, *self.image.topics)}
             if self._ignores_case
@@ -321,12 +324,14 @@ class Controller:
                 result = TopicCreationResult(name=creation.name, error=error.code, message=error.message)
             else:
                 records += planned
+                added += [(creation.name, number) for number in range(result.num_partitions)]
                 if self._ignores_case:
                     folded[creation.name.lower()] = creation.name
             results.append(result)
         if len(records) > RECORDS_PER_REQUEST_MAX:
             return refuse_all(creations, "Unable to perform excessively large batch operation.")
         if not validate_only:
+            self.before_new_partitions(added)
             delta = self.commit(records)
             for topic in delta.topics_created.values():
                 self._collisions[collision_form(topic.name)] = topic.name
@@ -402,6 +407,7 @@ class Controller:
             return [NamedResult(name=one.name, error=error.code, message=error.message) for one in growths]
         records: list[VersionedRecord] = []
         results = []
+        added: list[tuple[str, int]] = []
         placement = self._current_placement()
         limit = PartitionLimit(self.image, self.broker_configs())
         for growth in growths:
@@ -412,8 +418,10 @@ class Controller:
                 results.append(NamedResult(name=growth.name, error=error.code, message=error.message))
             else:
                 records += planned
+                added += [(growth.name, record.message.partition_id) for record in planned]
                 results.append(NamedResult(name=growth.name))
         if not validate_only:
+            self.before_new_partitions(added)
             self.commit(records)
         return results
 

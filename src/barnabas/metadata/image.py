@@ -276,7 +276,6 @@ class MetadataImage:
         delta.configs_changed.pop((ConfigResourceType.TOPIC, topic.name), None)
         delta.topics_touched.discard(topic.topic_id)
         delta.topic_ids_deleted.add(topic.topic_id)
-        delta.topic_names_deleted.add(topic.name)
         for number in topic.partitions:
             delta.partitions_changed.pop((topic.topic_id, number), None)
         if delta.topics_created.pop(topic.topic_id, None) is None:
@@ -355,7 +354,6 @@ class MetadataImage:
     def _replay_fence(self, message: Any, delta: MetadataDelta) -> None:
         broker = self._broker("FenceBrokerRecord", message.id, message.epoch)
         self._set_broker(replace(broker, fenced=True), delta)
-        delta.topic_names_deleted.clear()
 
     def _replay_unfence(self, message: Any, delta: MetadataDelta) -> None:
         broker = self._broker("UnfenceBrokerRecord", message.id, message.epoch)
@@ -366,8 +364,6 @@ class MetadataImage:
         changes: dict[str, Any] = {}
         if message.fenced:
             changes["fenced"] = message.fenced > 0
-        if message.fenced > 0:
-            delta.topic_names_deleted.clear()
         if message.in_controlled_shutdown:
             changes["in_controlled_shutdown"] = True
         if message.log_dirs:

@@ -140,8 +140,6 @@ class MetadataDelta:
     topics_deleted: dict[bytes, TopicImage] = field(default_factory=dict)
     topic_ids_deleted: set[bytes] = field(default_factory=set)
     """The ids of all deleted topics, including those created within this delta."""
-    topic_names_deleted: set[str] = field(default_factory=set)
-    """Likewise their names, since a broker was last fenced, as a standalone one is at a clean shutdown."""
     is_snapshot: bool = False
     """A snapshot replaced the image. No record proves that a missing topic was deleted, so keep its data."""
     partitions_changed: dict[tuple[bytes, int], PartitionImage | None] = field(default_factory=dict)

@@ -10,7 +10,7 @@ one briefly does in Apache Kafka, and clients retry. Deletions are queued in the
 
 import logging
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -80,6 +80,13 @@ class LogStore(Protocol):
 
     def delete(self, topic: str, partition: int) -> None:
         """Remove a log. Its files are deleted later, and slices in flight stay valid.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+
+    def forget_deleted(self, names: Iterable[tuple[str, int]]) -> None:
+        """Rewrite the checkpoints now, if they may list a deleted log that had one of these names.
 
         Raises:
             ApiError: KAFKA_STORAGE_ERROR.
@@ -562,6 +569,20 @@ class HostedPartitions:
             self.retired_traffic.add(partition.traffic)
             touched.append(partition)
             self._to_delete[name] = not delta.is_snapshot
+
+    def release_names(self, names: Sequence[tuple[str, int]]) -> None:
+        """Remove the logs and checkpoint entries of deleted partitions whose names are about to be reused.
+
+        A standalone broker calls this before it commits new partitions. So a checkpoint entry of a partition
+        in its metadata is that partition's own, and proves that a missing directory was lost.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        for name in names:
+            if name in self._to_delete:
+                self._delete_log(name)
+        self._log_manager.forget_deleted(names)
 
     def delete_waiting(self) -> None:
         """Delete all logs queued for removal now; those that a metadata snapshot removed become `-stray`."""

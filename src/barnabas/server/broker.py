@@ -360,9 +360,7 @@ class Broker:
         self._logs.only_copy = OnlyCopy(
             last_run=before.broker_epoch if before else None,
             run=controller.broker_epoch,
-            had_log=lambda key: (
-                controller.image.partition(*key) is not None and key.topic not in replayed.topic_names_deleted
-            ),
+            had_log=lambda key: controller.image.partition(*key) is not None,
             deleted_topic_ids=replayed.topic_ids_deleted,
         )
         return replayed.topic_ids_deleted
@@ -416,6 +414,8 @@ class Broker:
             defer=self._reactor.defer,
         )
         if self._cluster is None:
+            assert isinstance(self._controller, Controller)
+            self._controller.before_new_partitions = self._replicas.partitions.release_names
             self._replicas.partitions.directory_ids = frozenset(formatted.directory_ids.values())
         else:
             self._cluster.set_misfits_aside(self._logs)

@@ -204,6 +204,18 @@ class LogRegistry:
         opened.directory.log_count += 1
         opened.durability.on_lowered = lambda: self.checkpoints.recovery_point_lowered(opened)
 
+    def forget_deleted(self, names: Iterable[tuple[str, int]]) -> None:
+        """Rewrite the checkpoints now, if they may list a deleted log that had one of these names.
+
+        Raises:
+            ApiError: KAFKA_STORAGE_ERROR.
+        """
+        try:
+            for name in names:
+                self._forget_stale(TopicPartition(*name))
+        except OSError as error:
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"rewriting the checkpoints: {error}") from error
+
     def _forget_stale(self, key: TopicPartition) -> None:
         if key in self.stale:
             now = {one: at for one in self.logs if (at := self.retention_high_watermark(one)) is not None}

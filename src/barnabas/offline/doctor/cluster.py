@@ -44,7 +44,6 @@ class Cluster:
         properties: the meta.properties of each directory that has one.
         right_properties: what a missing or corrupt meta.properties must have been, where that is certain.
         deleted_topic_ids: of topics that were deleted since the newest snapshot of the metadata.
-        deleted_topics: their names.
     """
 
     image: MetadataImage | None = None
@@ -52,7 +51,6 @@ class Cluster:
     right_properties: dict[str, MetaProperties] = field(default_factory=dict)
     metadata_root: str | None = None
     deleted_topic_ids: set[bytes] = field(default_factory=set)
-    deleted_topics: set[str] = field(default_factory=set)
     findings: list[Finding] = field(default_factory=list)
 
     def topic_id(self, topic: str) -> bytes | None:
@@ -168,7 +166,6 @@ def _load_image(disk: Disk, cluster: Cluster) -> None:
         return
     cluster.image = image
     cluster.deleted_topic_ids = loaded.topic_ids_deleted
-    cluster.deleted_topics = loaded.topic_names_deleted
 
 
 def _compare_registration(disk: Disk, cluster: Cluster) -> None:

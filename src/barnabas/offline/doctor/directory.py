@@ -243,7 +243,7 @@ def compare_checkpoints(
 def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int, cluster: Cluster) -> None:
     known = cluster.image is not None and cluster.image.partition(*key) is not None
     name = path.rpartition("/")[2]
-    if known and offset > 0 and key.topic not in cluster.deleted_topics:
+    if known and offset > 0:
         report.findings.append(
             Finding(
                 severity=Severity.DAMAGE,

@@ -168,9 +168,14 @@ class LogCheckpoints:
         return marks | {key: self.unopened_marks[key] for key in sorted(unopened)}
 
     def rewrite_now(self, marks: Mapping[tuple[str, int], int]) -> None:
+        """Write all checkpoints before returning. Raises OSError, after reporting it to its directory."""
         for directory in self._directories:
             if directory.online:
-                self.write_all_now(directory, marks)
+                try:
+                    self.write_all_now(directory, marks)
+                except OSError as error:
+                    directory.failed(error, "rewriting the checkpoints")
+                    raise
 
     def write_all_now(self, directory: LogDirectory, marks: Mapping[tuple[str, int], int] | None) -> None:
         """Write all checkpoints of a directory before returning. Raises OSError.

@@ -1,6 +1,7 @@
 """Keeps a new log from inheriting the checkpointed offsets of a deleted one of the same name.
 
-The checkpoints are rewritten before such a log is created.
+The checkpoints are rewritten before such a log is created, and on a standalone broker already before its
+partition is in the metadata.
 """
 
 from collections.abc import Iterable, Mapping

@@ -46,7 +46,7 @@ class OnlyCopy:
 
     Attributes:
         last_run, run: the broker epochs of the previous startup and of this one.
-        had_log: whether a partition exists, and no earlier topic of its name can be in the checkpoints.
+        had_log: whether a partition is in the metadata. Its checkpoint entries are then its own.
         deleted_topic_ids: the topics whose logs may be left from an interrupted deletion.
     """
 
@@ -130,7 +130,7 @@ class DirectoryLoading:
     """
 
     __slots__ = (
-        "_directory", "_evidence", "_opening", "_openings", "_progress", "_renamed", "_scans", "loaded",
+        "_directory", "_evidence", "_moving", "_opening", "_openings", "_progress", "_scans", "loaded",
         "was_clean",
     )  # fmt: skip
 
@@ -148,7 +148,7 @@ class DirectoryLoading:
         self._openings: list[tuple[TopicPartition, OpeningLog]] = []
         self._scans: LogScans | None = None
         self._evidence: DirectoryEvidence
-        self._renamed: set[TopicPartition | None] = set()  # have a -delete or -future directory
+        self._moving: set[TopicPartition | None] = set()  # have a -future directory
         self.was_clean = False
 
     def prepare(self, seen: dict[TopicPartition, str]) -> None:
@@ -177,8 +177,8 @@ class DirectoryLoading:
             key = parse_name(name)
             if key is None:
                 _skip_entry(directory, name, opening)
-                if name.endswith((DELETE_SUFFIX, FUTURE_SUFFIX)):
-                    self._renamed.add(parse_name(name.rpartition(".")[0]))
+                if name.endswith(FUTURE_SUFFIX):
+                    self._moving.add(parse_name(name.rpartition(".")[0]))
             if key is None or key == METADATA_PARTITION:
                 continue
             try:
@@ -291,8 +291,8 @@ class DirectoryLoading:
         """Keep offline the only copies that had synced records and are in none of the directories."""
         only_copy, root = self._opening.only_copy, self._directory.path
         for key, point in (self._evidence.recovery_points or {}).items() if only_copy else ():
-            is_renamed = any(key in other._renamed for other in all_loadings)
-            if point > 0 and key not in seen and not is_renamed and only_copy and only_copy.had_log(key):
+            is_moving = any(key in other._moving for other in all_loadings)
+            if point > 0 and key not in seen and not is_moving and only_copy and only_copy.had_log(key):
                 from barnabas.storage.repair.ranges import doctor_command  # noqa: PLC0415 - rarely needed
 
                 reason = f"{root}/{key} is missing, although it was synced up to offset {point}; put it back"
