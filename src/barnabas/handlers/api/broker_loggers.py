@@ -88,6 +88,7 @@ MODULES: Final = (
     "barnabas.server.directory_failures",
     "barnabas.server.dynamic_configs",
     "barnabas.server.log_moves",
+    "barnabas.server.new_history",
     "barnabas.server.settings",
     "barnabas.server.slice_errors",
     "barnabas.server.start_directories",

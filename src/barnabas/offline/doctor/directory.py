@@ -13,6 +13,7 @@ from barnabas.offline.doctor.epochs import is_as_written
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.metadata_files import check_snapshot
 from barnabas.offline.doctor.partition import METADATA_TOPIC, PartitionToExamine
+from barnabas.storage.backup_marks import is_replaced_folder
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.checkpoints.checkpoint_file import CheckpointError
 from barnabas.storage.checkpoints.directory_checkpoints import CLEAN_SHUTDOWN_FILE
@@ -193,7 +194,10 @@ def _suffixed_finding(path: str, how: str) -> Finding:
         "stray": "was marked as stray because it was not in the metadata; nothing reads it",
         "future": "is an unfinished move between log directories; the broker resumes it",
     }
-    return Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=what[how])
+    cause = what[how]
+    if is_replaced_folder(path.rpartition("/")[2]):
+        cause = "has the data that a restore replaced; delete it when you no longer need it"
+    return Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause)
 
 
 def _check_known(disk: Disk, report: RootReport, cluster: Cluster, key: TopicPartition, path: str) -> None:
