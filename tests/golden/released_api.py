@@ -51,7 +51,7 @@ def main():
     modules = {}
     for path in package.rglob("*.py"):
         name = ".".join(path.relative_to(package.parent).with_suffix("").parts).removesuffix(".__init__")
-        if path.stem != "__main__":
+        if "._" not in name:  # neither __main__ nor a module with a leading underscore is offered
             modules[name] = dict(_names_of(importlib.import_module(name), path))
     (RECORDS / f"{sys.argv[1]}.json.xz").write_bytes(
         lzma.compress(json.dumps(modules, sort_keys=True).encode())
