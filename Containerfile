@@ -17,7 +17,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/barnabas /opt/barnabas
 # A new volume takes the owner of its mount point. Compose files for other Kafka images use the last six.
-RUN /opt/barnabas/bin/python -m barnabas._image.links / \
+RUN /opt/barnabas/bin/python -m barnabas.image.links / \
  && useradd --uid 10001 --user-group barnabas \
  && install -d -o barnabas -g root -m 770 /var/lib/barnabas \
  && install -d -o barnabas -g root -m 775 /var/lib/kafka /var/lib/kafka/data /bitnami /bitnami/kafka /bitnami/kafka/data /kafka

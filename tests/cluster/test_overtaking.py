@@ -183,7 +183,7 @@ def test_r29_a_producer_goes_on_after_its_state_expired_or_its_topic_was_created
 
 
 def test_refusals_are_remembered_within_a_limit(stage, monkeypatch):
-    monkeypatch.setattr("barnabas.replica._refused_batches.ENTRIES_MAX", 2)
+    monkeypatch.setattr("barnabas.replica.refused_batches.ENTRIES_MAX", 2)
     producers = [Producer(stage, producer_id) for producer_id in range(3)]
     with not_leading(stage):
         for producer in producers:

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from barnabas.admin_socket import local_fetches
 from barnabas.base.errors import ApiError
 from barnabas.base.errors import ErrorCode as E
 from barnabas.cluster.membership import Membership
@@ -13,7 +14,6 @@ from barnabas.cluster.throttles import ReplicationThrottle
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
 from barnabas.config.settings import load_settings
 from barnabas.coordinator.transactions import markers
-from barnabas.diagnostics import local_fetches
 from barnabas.handlers.controller import api_55_describe_quorum
 from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from barnabas.diagnostics.local_health import health
+from barnabas.admin_socket.local_health import health
 from barnabas.system import reserve
 from tests.cluster import requests
 from tests.damage.world import ROOT, Standalone, UnavailableError, World

@@ -14,7 +14,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchParams
-from barnabas.storage.repair._write_back import write_back
+from barnabas.storage.repair.write_back import write_back
 from barnabas.system.worker import run_inline
 from barnabas.timing.steps import StepRunner
 from harness import toolchain

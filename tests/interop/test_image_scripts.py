@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from barnabas._image.links import install
+from barnabas.image.links import install
 from harness.broker import BarnabasBroker
 from harness.console import reserved_port
 from harness.kafka_tools import run_tool

@@ -17,8 +17,8 @@ import pytest
 from click.testing import CliRunner
 from confluent_kafka import Producer
 
+from barnabas.admin_socket.explain.query import FetchQuery
 from barnabas.cli.root import root
-from barnabas.diagnostics.explain.query import FetchQuery
 from barnabas.net.local_client import CommandError, ask, socket_path
 from barnabas.protocol import messages
 from harness.batches import current_batch

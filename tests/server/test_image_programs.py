@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from barnabas._image import health
-from barnabas._image.links import install
-from barnabas._image.options import run_tool
+from barnabas.image import health
+from barnabas.image.links import install
+from barnabas.image.options import run_tool
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the image is Linux")
 

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from barnabas.admin_socket import lag_times
 from barnabas.base.errors import ErrorCode
 from barnabas.coordinator.model import history as member_history
-from barnabas.diagnostics import lag_times
 from barnabas.fetch import history as fetch_history
 from barnabas.handlers import refusals
 from barnabas.net.local_client import ask, socket_path

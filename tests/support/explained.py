@@ -4,11 +4,11 @@ import random
 from pathlib import Path
 from typing import Any
 
+from barnabas.admin_socket.explain.query import FetchQuery
+from barnabas.admin_socket.explain.request import explain
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.config.settings import load_settings
-from barnabas.diagnostics.explain.query import FetchQuery
-from barnabas.diagnostics.explain.request import explain
 from barnabas.offline.directory_view import view_partition
 from barnabas.protocol import messages
 from barnabas.system.disk import OsDisk

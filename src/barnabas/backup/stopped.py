@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Final
 
+from barnabas.admin_socket.local_backup import CLUSTER_PROCEDURE
 from barnabas.backup.source import BackupError, Directory, Files, FileStart, Source
 from barnabas.base.uuids import uuid_text
 from barnabas.controller.directory_changes import directory_of
-from barnabas.diagnostics.local_backup import CLUSTER_PROCEDURE
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.net.local_listener import SOCKET_FILE
 from barnabas.offline.doctor.backup_mark import compare_mark

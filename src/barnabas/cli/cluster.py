@@ -37,9 +37,9 @@ from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.local_cluster import CONTROLLER_ID, EMBEDDED_CONTROLLER, LocalCluster
 from barnabas.metadata.image import Endpoint
 from barnabas.metadata.records import MetadataError
-from barnabas.system._ready_marker import set_ready_marker
 from barnabas.system.disk import OsDisk
 from barnabas.system.features import PLATFORM_WARNING
+from barnabas.system.ready_marker import set_ready_marker
 
 _RECOVERY_STEP_S = 0.5
 _WITHDRAWALS_MAX = 20

@@ -82,7 +82,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     _log_to_stderr()
     settings = settings_of(options, scratch)
     if settings.is_image:
-        from barnabas.cli._log_levels import apply_log_levels
+        from barnabas.cli.log_levels import apply_log_levels
 
         apply_log_levels(os.environ, _warn)
     seed = _load_seed(settings, options)
@@ -111,7 +111,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         broker.run()
         raise
     if settings.is_image:
-        from barnabas.system._ready_marker import set_ready_marker
+        from barnabas.system.ready_marker import set_ready_marker
 
         socket_path = broker.local_socket_path if isinstance(broker, Broker) else ""
         set_ready_marker(socket_path if os.path.exists(socket_path) else "")  # some volumes hold no sockets

@@ -24,10 +24,18 @@ _API_MODULES = """
     group_requests metadata_bytes share_requests share_state transaction_requests transactional_produce
 """
 
+_ADMIN_SOCKET_MODULES = """
+    explain explain.client explain.log explain.partition explain.query explain.request explain.transactions
+    group_statistics lag_times local_activity local_backup local_commands local_explain local_explain_share
+    local_faults local_fetch_sessions local_fetches local_group_history local_health local_statistics
+    local_survey progress transaction_statistics
+"""
+
 _LONG = ".compat.long_work"
 
 MODULES: dict[str, str] = {
     **{f"handlers.{name}": f".handlers.api.{name}" for name in _API_MODULES.split()},
+    **{f"diagnostics.{name}": f".admin_socket.{name}" for name in _ADMIN_SOCKET_MODULES.split()},
     "base.dataclass": "dataclasses",
     "base.enums": "enum",
     "base.hints": "typing",
@@ -85,19 +93,19 @@ MODULES: dict[str, str] = {
     "coordinator.groups.config": ".coordinator.model.config",
     "coordinator.groups.consumer_protocol": ".coordinator.model.consumer_protocol",
     "coordinator.groups.group": ".coordinator.model.group",
-    "handlers.explain_fetch": ".diagnostics.explain.request",
-    "handlers.explain_transactions": ".diagnostics.explain.transactions",
+    "handlers.explain_fetch": ".admin_socket.explain.request",
+    "handlers.explain_transactions": ".admin_socket.explain.transactions",
     "handlers.fetch_partitions": ".fetch.partitions",
-    "handlers.fetch_question": ".diagnostics.explain.query",
+    "handlers.fetch_question": ".admin_socket.explain.query",
     "handlers.fetch_session": ".fetch.session",
     "handlers.fetch_session_cache": ".fetch.session_cache",
-    "handlers.group_statistics": ".diagnostics.group_statistics",
-    "handlers.local_commands": ".diagnostics.local_commands",
-    "handlers.local_explain": ".diagnostics.local_explain",
-    "handlers.local_fetch_sessions": ".diagnostics.local_fetch_sessions",
-    "handlers.local_health": ".diagnostics.local_health",
-    "handlers.local_statistics": ".diagnostics.local_statistics",
-    "handlers.transaction_statistics": ".diagnostics.transaction_statistics",
+    "handlers.group_statistics": ".admin_socket.group_statistics",
+    "handlers.local_commands": ".admin_socket.local_commands",
+    "handlers.local_explain": ".admin_socket.local_explain",
+    "handlers.local_fetch_sessions": ".admin_socket.local_fetch_sessions",
+    "handlers.local_health": ".admin_socket.local_health",
+    "handlers.local_statistics": ".admin_socket.local_statistics",
+    "handlers.transaction_statistics": ".admin_socket.transaction_statistics",
     "metadata.broker_config_checks": ".config.broker_checks",
     "metadata.config_changes": ".controller.config_changes",
     "metadata.config_definitions": ".config.definitions",
@@ -115,8 +123,8 @@ MODULES: dict[str, str] = {
     "metadata.reassignments": ".controller.reassignments",
     "metadata.topic_changes": ".controller.topic_changes",
     "replica.delayed_fetch": ".fetch.delayed_fetch",
-    "replica.explain": ".diagnostics.explain.partition",
-    "replica.explain_log": ".diagnostics.explain.log",
+    "replica.explain": ".admin_socket.explain.partition",
+    "replica.explain_log": ".admin_socket.explain.log",
     "replica.fetch_reader": ".fetch.reader",
     "replica.fetch_verifier": ".fetch.verifier",
     "replica.session_partitions": ".fetch.session_partitions",
@@ -142,6 +150,7 @@ MODULES: dict[str, str] = {
     "testing.exploration.logins": ".compat.logins",
     "testing.shared_trial": ".testing.exploration.shared_trial",
     "testing.time_limit": ".testing.exploration.time_limit",
+    "diagnostics": ".admin_socket",
 }
 """Old module -> the module that replaces it. Both paths import the same object."""
 
@@ -286,9 +295,9 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.consumer.migration": {"": "staying=remaining_members held=owned_partitions"},
     "handlers.authorization.ahead": {_LONG: "decide_ahead=no_steps"},
     "storage.producer_state.draft": {_LONG: "SnapshotDraft"},
-    "diagnostics.local_fetch_sessions": {_LONG: "SESSIONS_PER_PIECE"},
-    "diagnostics.local_statistics": {_LONG: "IMAGE_PARTITIONS_PER_PIECE PARTITIONS_PER_PIECE"},
-    "diagnostics.transaction_statistics": {_LONG: "IDS_PER_PIECE"},
+    "admin_socket.local_fetch_sessions": {_LONG: "SESSIONS_PER_PIECE"},
+    "admin_socket.local_statistics": {_LONG: "IMAGE_PARTITIONS_PER_PIECE PARTITIONS_PER_PIECE"},
+    "admin_socket.transaction_statistics": {_LONG: "IDS_PER_PIECE"},
     "storage.retention": {_LONG: "LOGS_PER_TURN"},
     "coordinator.runtime.log_loader": {_LONG: "RECORDS_PER_STEP"},
     "base.sorting": {_LONG: "sorted_in_parts", ".timing.steps": "Item"},
@@ -328,8 +337,8 @@ NAMES: dict[str, dict[str, str]] = {
     "client.origins": {".client.redrive_decision": "CLOCK_SKEW_MS", ".compat.redrive": "SentRecords"},
     "client.redrive": {".client.redrive_decision": "RECORD_HEADER"},
     "client.transactions": {"": "Answer=Result"},
-    "diagnostics.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
-    "diagnostics.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
+    "admin_socket.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
+    "admin_socket.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
     "handlers.api.api_08_offset_commit": {"": "TopicAnswer=TopicResponse"},
     "handlers.api.api_09_offset_fetch": {
         "": "GroupAnswer=GroupResponse TopicAnswer=TopicResponse",

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
 from barnabas.fetch.fast_fetch import FastFetches
-from barnabas.handlers._fast_commits import FastCommits
+from barnabas.handlers.fast_commits import FastCommits
 from barnabas.handlers.fast_produce import FastProduces, PythonPath
 from barnabas.handlers.request import DECODED_FACTOR, ENTRY_BYTES, UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.handlers.services import Services

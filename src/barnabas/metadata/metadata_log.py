@@ -322,7 +322,7 @@ class MetadataLog:
     def _write_back_if_removed(self) -> None:
         """Restore a removed active segment, inline like all I/O of this log. Raises KAFKA_STORAGE_ERROR."""
         if self._log is not None and self._directory.online and self._log.segments.active.needs_write_back():
-            from barnabas.storage.repair._write_back import write_back_now  # noqa: PLC0415 - rarely needed
+            from barnabas.storage.repair.write_back import write_back_now  # noqa: PLC0415 - rarely needed
 
             write_back_now(self._log)
 

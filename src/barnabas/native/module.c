@@ -21,9 +21,9 @@ static PyMethodDef functions[] = {
     {"fetch", fetch, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"available_bytes", available_bytes, METH_VARARGS, "See fetch/fast_fetch.py."},
     {"encode_latest_offsets", encode_latest_offsets, METH_VARARGS, "See handlers/api/api_02_list_offsets.py."},
-    {"decode_committer", decode_committer, METH_VARARGS, "See handlers/_fast_commits.py."},
-    {"encode_commit", encode_commit, METH_VARARGS, "See handlers/_fast_commits.py."},
-    {"replay_commit", replay_commit, METH_VARARGS, "See handlers/_fast_commits.py."},
+    {"decode_committer", decode_committer, METH_VARARGS, "See handlers/fast_commits.py."},
+    {"encode_commit", encode_commit, METH_VARARGS, "See handlers/fast_commits.py."},
+    {"replay_commit", replay_commit, METH_VARARGS, "See handlers/fast_commits.py."},
 #ifdef __linux__
     {"send_spans", send_spans, METH_VARARGS, "See net/bulk_send.py."},
     {"read_nowait", read_nowait, METH_VARARGS, "See system/features.py."},

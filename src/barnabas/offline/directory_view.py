@@ -13,13 +13,13 @@ import os
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from barnabas.admin_socket.explain.request import ExplainedBroker, ListenerSending
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.node_records import election_records
-from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending
 from barnabas.fetch.reader import FetchReader
 from barnabas.metadata.formatting import read_meta_properties
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta, MetadataImage

@@ -12,7 +12,6 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import IDEMPOTENT_REQUESTS_MAX
 from barnabas.base.uuids import NULL_UUID
 from barnabas.protocol.record_batch import HEADER, TimestampType
-from barnabas.replica._refused_batches import RefusedBatches
 from barnabas.replica.delayed_produce import DelayedProduce, DelayedSync, Undecided
 from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions
@@ -26,6 +25,7 @@ from barnabas.replica.produce import (
     AppendReason,
     BuiltBatch,
 )
+from barnabas.replica.refused_batches import RefusedBatches
 from barnabas.storage.batch_validation import RecordsRejectedError
 from barnabas.storage.log import Log
 from barnabas.storage.producer_state.states import AppendOrigin

@@ -15,6 +15,8 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, cast
 
 from barnabas import native
+from barnabas.admin_socket.local_commands import LocalCommands, LocalServices
+from barnabas.admin_socket.progress import ProgressSampler
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.errors import ApiError
@@ -25,8 +27,6 @@ from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.source import MetadataSource
 from barnabas.coordinator.transactions.producer_ids import ProducerIds
-from barnabas.diagnostics.local_commands import LocalCommands, LocalServices
-from barnabas.diagnostics.progress import ProgressSampler
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.dispatch import Dispatcher, decode_and_serve

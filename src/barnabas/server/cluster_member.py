@@ -15,9 +15,9 @@ from functools import partial
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.uuids import random_uuid
-from barnabas.cluster._isr_source import ClusterIsrSource
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
+from barnabas.cluster.isr_source import ClusterIsrSource
 from barnabas.cluster.last_run import LastRunWriter
 from barnabas.cluster.metadata_observer import TOO_OLD
 from barnabas.cluster.peers import Peers

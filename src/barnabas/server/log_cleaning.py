@@ -23,9 +23,9 @@ from barnabas.system.worker import POOLS, RunBlocking, WorkerPool
 
 if TYPE_CHECKING:
     from barnabas.storage.compaction.task import Cleaning, CleaningTask
-    from barnabas.storage.log_cleaner._replica_hold import IsrSource
     from barnabas.storage.log_cleaner.cleaner import LogCleaner
     from barnabas.storage.log_cleaner.config import CleanerConfig
+    from barnabas.storage.log_cleaner.replica_hold import IsrSource
     from barnabas.system.child_process import ChildProcess
 
 THREADS_MAX: Final = POOLS["barnabas-cleaner"].threads_max

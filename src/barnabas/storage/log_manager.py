@@ -431,9 +431,9 @@ class LogManager:
         failed = []
         for known in self.registry.logs.values():
             if known.directory.online and known.segments.active.needs_write_back():
-                from barnabas.storage.repair import _write_back  # noqa: PLC0415 - rarely needed
+                from barnabas.storage.repair import write_back  # noqa: PLC0415 - rarely needed
 
-                if not _write_back.write_back_before_closing(known):
+                if not write_back.write_back_before_closing(known):
                     failed.append(known.directory)
         return failed
 

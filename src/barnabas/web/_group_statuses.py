@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from barnabas.admin_socket.progress import TRAILS_MAX
 from barnabas.client.diagnosis.evidence import Evidence
 from barnabas.client.diagnosis.findings import Diagnosis, Status
 from barnabas.client.diagnosis.verdict import diagnose
-from barnabas.diagnostics.progress import TRAILS_MAX
 from barnabas.net.local_client import CommandError, NoBrokerError
 from barnabas.web._group_survey import Batches, RemoteEnds, Survey
 

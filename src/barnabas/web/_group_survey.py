@@ -8,6 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from barnabas.admin_socket.progress import Trails
 from barnabas.base.limits import kept_key
 from barnabas.client import admin, groups
 from barnabas.client.cluster import PartitionInfo
@@ -17,7 +18,6 @@ from barnabas.client.diagnosis.collect import _FINISHED, Collector, _topics_of
 from barnabas.client.diagnosis.evidence import Client, Evidence, Trail
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.client.waiting_records import Waiting
-from barnabas.diagnostics.progress import Trails
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 

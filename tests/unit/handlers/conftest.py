@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from barnabas.handlers.services import Services
-from barnabas.replica._refused_batches import RefusedBatches
+from barnabas.replica.refused_batches import RefusedBatches
 from tests.support.handler_setup import Peer, services_with
 
 

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from barnabas.diagnostics.explain.query import FetchQuery, parse_query
-from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending, explain
-from barnabas.diagnostics.local_commands import WAITING
-from barnabas.diagnostics.local_explain import explain as explain_locally
+from barnabas.admin_socket.explain.query import FetchQuery, parse_query
+from barnabas.admin_socket.explain.request import ExplainedBroker, ListenerSending, explain
+from barnabas.admin_socket.local_commands import WAITING
+from barnabas.admin_socket.local_explain import explain as explain_locally
 from barnabas.handlers.services import HandlerSettings
 from barnabas.protocol import messages
 from barnabas.storage.log_config import LogConfig

@@ -3,8 +3,8 @@
 import json
 from types import SimpleNamespace
 
+from barnabas.admin_socket.group_statistics import GROUP_COLUMNS, GROUP_OFFSET_COLUMNS, group_statistics
 from barnabas.coordinator.model.config import GroupConfig
-from barnabas.diagnostics.group_statistics import GROUP_COLUMNS, GROUP_OFFSET_COLUMNS, group_statistics
 from barnabas.protocol import messages as m
 from tests.support.group_host import GroupHost, HostConnection
 

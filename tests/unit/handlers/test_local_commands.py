@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from barnabas.admin_socket import local_commands
+from barnabas.admin_socket.local_commands import WAITING, LocalCommands
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
-from barnabas.diagnostics import local_commands
-from barnabas.diagnostics.local_commands import WAITING, LocalCommands
 from tests.support.slices import slow_runner
 
 

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from barnabas.diagnostics.group_statistics import ROWS_PER_PIECE
-from barnabas.diagnostics.local_fetch_sessions import fetch_sessions
+from barnabas.admin_socket.group_statistics import ROWS_PER_PIECE
+from barnabas.admin_socket.local_fetch_sessions import fetch_sessions
 from barnabas.fetch.session_cache import FetchSessionInfo
 
 

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
+from barnabas.admin_socket.explain.query import FetchQuery
+from barnabas.admin_socket.explain.request import ExplainedBroker, explain
+from barnabas.admin_socket.explain.transactions import holder_among
+from barnabas.admin_socket.transaction_statistics import transaction_statistics
 from barnabas.base.errors import ErrorCode
-from barnabas.diagnostics.explain.query import FetchQuery
-from barnabas.diagnostics.explain.request import ExplainedBroker, explain
-from barnabas.diagnostics.explain.transactions import holder_among
-from barnabas.diagnostics.transaction_statistics import transaction_statistics
 from barnabas.handlers.services import Services
 from barnabas.protocol import messages as m
 from barnabas.replica.produce import OFFSETS_TOPIC

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from barnabas.diagnostics.explain.partition import explain_fetch
+from barnabas.admin_socket.explain.partition import explain_fetch
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from barnabas.replica.fetch import FetchIsolation, FetchReason

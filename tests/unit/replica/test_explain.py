@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from barnabas.diagnostics.explain.partition import ExplainError, FetchExplanation, explain_fetch
+from barnabas.admin_socket.explain.partition import ExplainError, FetchExplanation, explain_fetch
 from barnabas.replica.fetch import FetchIsolation, FetchPartition, FetchPartitionResult, FetchReason
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin

@@ -4,9 +4,9 @@ import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.parser import text_string_to_metric_families
 
+from barnabas.admin_socket.group_statistics import GROUP_COLUMNS, GROUP_OFFSET_COLUMNS
+from barnabas.admin_socket.local_statistics import PARTITION_COLUMNS
 from barnabas.base.durations import bucket_of
-from barnabas.diagnostics.group_statistics import GROUP_COLUMNS, GROUP_OFFSET_COLUMNS
-from barnabas.diagnostics.local_statistics import PARTITION_COLUMNS
 from barnabas.web.metrics.broker import METRICS, families
 from barnabas.web.recent import flushes_as_requests, times_of
 from barnabas.web.scrape import _FixedCollector

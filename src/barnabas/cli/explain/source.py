@@ -106,10 +106,10 @@ def explain_directory(options: ServeOptions, question: dict[str, Any]) -> dict[s
         CommandFailed: it is not a data directory, or is too corrupt for a broker to start.
         click.UsageError: the parameters are not a valid Fetch.
     """
+    from barnabas.admin_socket.explain.query import FetchQuery
+    from barnabas.admin_socket.explain.request import explain
     from barnabas.base.clock import SystemClock
     from barnabas.base.entropy import SystemEntropy
-    from barnabas.diagnostics.explain.query import FetchQuery
-    from barnabas.diagnostics.explain.request import explain
     from barnabas.metadata.records import MetadataError
     from barnabas.offline.directory_view import DirectoryViewError, view_partition
     from barnabas.storage.loading.directory_loading import LogManagerError

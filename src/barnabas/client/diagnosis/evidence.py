@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from barnabas.base._removals import Removal
+from barnabas.base.removals import Removal
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
 

@@ -14,8 +14,8 @@ from __future__ import annotations
 import logging
 from typing import Any, Final
 
-from barnabas.base._removals import Removal
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.removals import Removal
 from barnabas.base.retries import is_passing
 from barnabas.coordinator.classic.group import (
     ClassicGroup,

@@ -14,8 +14,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Sequence
 from typing import Any, Final, Generic, TypeVar
 
-from barnabas.base._removals import Removal
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.removals import Removal
 from barnabas.coordinator.consumer.epoch_group import EpochGroup
 from barnabas.coordinator.consumer.member import EpochMember
 from barnabas.coordinator.model.group import Group, GroupContext

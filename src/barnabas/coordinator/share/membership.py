@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from barnabas.base._removals import Removal
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.removals import Removal
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.simple import assign_simple
 from barnabas.coordinator.consumer.assigning import Assigner

@@ -25,8 +25,8 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.storage.compaction.task import ActiveProducer, CleaningFactory, CleaningResult, FailureKind
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner import selection
-from barnabas.storage.log_cleaner._replica_hold import IsrSource, ReplicaHold
 from barnabas.storage.log_cleaner.config import CleanerConfig
+from barnabas.storage.log_cleaner.replica_hold import IsrSource, ReplicaHold
 from barnabas.storage.log_cleaner.run import CleaningRun
 from barnabas.storage.log_cleaner.selection import LogToClean
 from barnabas.storage.log_cleaner.statistics import CleanerStatistics, RunningCleaning, describe

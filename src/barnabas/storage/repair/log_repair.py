@@ -22,7 +22,7 @@ from barnabas.storage.loading.evidence import with_own_evidence
 from barnabas.storage.loading.segment_check import UnsupportedLogError, scan_segment
 from barnabas.storage.log import HOLE, WHOLE_LOG, Log
 from barnabas.storage.log_manager import LogManager
-from barnabas.storage.repair import _write_back
+from barnabas.storage.repair import write_back
 from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.repair.ranges import (
     NO_ROOM,
@@ -201,13 +201,13 @@ class LogRepair:
         known.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
         return list(left.values())
 
-    def _write_back(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
+    def write_back(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
         """Return the active segment's range if that fails. Any other finding waits for the next attempt."""
         active = known.segments.active
-        ranges, staged = self._ranges(key, known, active), _write_back.copy_path(active)
+        ranges, staged = self._ranges(key, known, active), write_back.copy_path(active)
         try:
             require_room(ranges.disk, known.path, active.size)
-            yield from _write_back.write_back(known, ranges.require_current)
+            yield from write_back.write_back(known, ranges.require_current)
         except (OSError, LogChangedError) as error:
             with suppress(OSError):
                 yield from in_thread(partial(ranges.disk.unlink, staged))
@@ -390,7 +390,7 @@ def _install_active(known: Log, segment: LogSegment, ranges: RangeRepair, stage:
     ranges.require_current()
     if list(stage.files) != [segment.base_offset] or stage.size != segment.size:
         raise OSError(errno.EINVAL, "the other replicas' batches do not match the segment")
-    yield from _write_back.install(known, segment, stage.files[segment.base_offset])
+    yield from write_back.install(known, segment, stage.files[segment.base_offset])
     known.repairs += 1
 
 

@@ -21,7 +21,7 @@ from barnabas.replica.partition_state import PartitionState
 from barnabas.timing.purgatory import DelayedOperation
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.handlers.services import Services
 
 _CLIENTS_MAX: Final = 25

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.diagnostics.group_statistics import _json
+from barnabas.admin_socket.group_statistics import _json
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT, META_PROPERTIES
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
 from barnabas.metadata.snapshots import list_snapshots
@@ -19,7 +19,7 @@ from barnabas.system import file_calls
 from barnabas.tiered import topics as tiered_topics
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.handlers.services import Services
 
 CLUSTER_PROCEDURE: Final = (

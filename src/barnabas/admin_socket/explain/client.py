@@ -1,7 +1,7 @@
 """The explanation steps that depend on the client: ACLs and quotas."""
 
-from barnabas.diagnostics.explain.partition import ExplainStep
-from barnabas.diagnostics.explain.query import FetchQuery
+from barnabas.admin_socket.explain.partition import ExplainStep
+from barnabas.admin_socket.explain.query import FetchQuery
 from barnabas.fetch.permissions import NOTHING, Permitted
 from barnabas.security.authorizer import Authorizer
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource

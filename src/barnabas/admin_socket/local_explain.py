@@ -12,17 +12,17 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from barnabas.admin_socket.explain import request as explain_fetch
+from barnabas.admin_socket.explain.query import FetchQuery, parse_query
+from barnabas.admin_socket.explain.request import ExplainedBroker, ListenerSending
+from barnabas.admin_socket.explain.transactions import holder_among
+from barnabas.admin_socket.local_commands import WAITING
 from barnabas.base.limits import COLD_READ_TRIES_MAX
-from barnabas.diagnostics.explain import request as explain_fetch
-from barnabas.diagnostics.explain.query import FetchQuery, parse_query
-from barnabas.diagnostics.explain.request import ExplainedBroker, ListenerSending
-from barnabas.diagnostics.explain.transactions import holder_among
-from barnabas.diagnostics.local_commands import WAITING
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import TRANSACTION_TOPIC
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
 
 _ENCRYPTED = (1, 3)
 """The security protocol ids of SSL and SASL_SSL."""

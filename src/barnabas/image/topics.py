@@ -4,7 +4,6 @@ from typing import Any, Final
 
 import click
 
-from barnabas._image.options import Script, config_option, connect, servers_option, single_option
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK
@@ -14,6 +13,7 @@ from barnabas.client import admin, configs
 from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.config.java_regex import compile_java
+from barnabas.image.options import Script, config_option, connect, servers_option, single_option
 from barnabas.metadata.image_types import ConfigResourceType
 
 _OPTIONS_OF_ACTION: Final = {

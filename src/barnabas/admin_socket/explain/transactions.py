@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from barnabas.diagnostics.explain.partition import ExplainStep
+from barnabas.admin_socket.explain.partition import ExplainStep
 
 if TYPE_CHECKING:
     from barnabas.coordinator.transactions.state import TransactionMetadata

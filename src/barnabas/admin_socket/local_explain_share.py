@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from barnabas.diagnostics.local_commands import LocalServices
+from barnabas.admin_socket.local_commands import LocalServices
 from barnabas.fetch.share.in_flight import ACQUIRED, ARCHIVING, Range
 
 

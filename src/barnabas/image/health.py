@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from barnabas._image.links import START_SCRIPTS
+from barnabas.image.links import START_SCRIPTS
 from barnabas.net.local_client import CommandError, NoBrokerError, ask
-from barnabas.system._ready_marker import read_ready_marker
+from barnabas.system.ready_marker import read_ready_marker
 
 _STARTS_BROKER: Final = "|".join(
     [

@@ -7,12 +7,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, cast
 
+from barnabas.admin_socket.local_statistics import _plain
 from barnabas.config.listeners import SecurityProtocol
-from barnabas.diagnostics.local_statistics import _plain
 from barnabas.protocol.api_keys import ApiKey
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
 
 
 def activity(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:

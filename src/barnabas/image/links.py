@@ -1,4 +1,4 @@
-"""The paths of the image's programs. `python -m barnabas._image.links ROOT` creates them below ROOT.
+"""The paths of the image's programs. `python -m barnabas.image.links ROOT` creates them below ROOT.
 
 Each is a link to one launcher, and main.py chooses the program by the link's name.
 """
@@ -45,7 +45,7 @@ def install(root: Path) -> None:
     """Write the launcher and its links below the absolute path `root`."""
     launcher = root / "opt/barnabas/libexec/launcher"
     launcher.parent.mkdir(parents=True, exist_ok=True)
-    launcher.write_text(f"#!{sys.executable}\nfrom barnabas._image.main import main\nmain()\n", "utf-8")
+    launcher.write_text(f"#!{sys.executable}\nfrom barnabas.image.main import main\nmain()\n", "utf-8")
     launcher.chmod(0o755)
     names = [f"{name}{suffix}" for name in (*TOOLS, *UNTRANSLATED) for suffix in ("", ".sh")]
     scripts = [f"{folder}/{name}" for folder in _TOOL_DIRS for name in names]

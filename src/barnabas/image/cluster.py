@@ -5,13 +5,13 @@ from typing import Any
 import click
 
 from barnabas import __version__
-from barnabas._image.options import Script, config_option, connect, servers_option
 from barnabas.cli import wait
 from barnabas.cli.options import Bootstrap
 from barnabas.cli.output import print_line
 from barnabas.client.cluster import METADATA, Cluster, Retry
 from barnabas.client.connection import API_VERSIONS, Connection
 from barnabas.client.errors import ConnectionLostError, UnsupportedByBrokerError
+from barnabas.image.options import Script, config_option, connect, servers_option
 from barnabas.protocol import messages
 
 

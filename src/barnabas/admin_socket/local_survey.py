@@ -13,14 +13,14 @@ from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.admin_socket import local_group_history as history
+from barnabas.admin_socket.group_statistics import _json
+from barnabas.admin_socket.lag_times import _READERS_MAX, _first_waiting
+from barnabas.admin_socket.local_commands import WAITING
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.coordinator.groups.admin import describe_classic_group
 from barnabas.coordinator.runtime.partition_for import partition_for
 from barnabas.coordinator.share.group import ShareGroup
-from barnabas.diagnostics import local_group_history as history
-from barnabas.diagnostics.group_statistics import _json
-from barnabas.diagnostics.lag_times import _READERS_MAX, _first_waiting
-from barnabas.diagnostics.local_commands import WAITING
 from barnabas.protocol import messages as m
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import OFFSETS_TOPIC
@@ -28,8 +28,8 @@ from barnabas.storage.offset_lookup import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from barnabas.timing.steps import Steps, in_thread, wait_for
 
 if TYPE_CHECKING:
+    from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.diagnostics.local_commands import LocalServices
     from barnabas.handlers.services import Services
 
 _WAIT_MS_MAX: Final = 5000

@@ -55,7 +55,7 @@ class FastCommits:
             return Decline.GROUP
         offsets = hosted.shard.offsets
         group, topics = offsets.groups.get(group_id), offsets.committed.by_group.get(group_id)
-        if group is None or topics is None:
+        if group is None or topics is None or (epoch < 0 and offsets.context.expects_member(group_id)):
             return Decline.OFFSET
         try:
             check_per_partition = group.check_offset_commit(
@@ -64,8 +64,6 @@ class FastCommits:
         except ApiError:
             return Decline.GROUP
         if check_per_partition is not None:
-            return Decline.GROUP
-        if epoch < 0 and offsets.context.expects_member(group_id):
             return Decline.GROUP
 
         grants, now_ms = services.replicas.grants, services.clock.wall_ms()

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 import click
 
-from barnabas._image.links import TOOLS
 from barnabas.cli import options
 from barnabas.cli.command_config import read_command_config
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK
@@ -14,6 +13,7 @@ from barnabas.cli.options import Bootstrap, BootstrapServers, Command
 from barnabas.cli.output import print_notice
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
+from barnabas.image.links import TOOLS
 
 TIMEOUT_S: Final = 60.0
 """The Java client's default.api.timeout.ms. Init steps rely on it while their broker starts."""
@@ -26,7 +26,7 @@ def connect(servers: Bootstrap, timeout_s: float = TIMEOUT_S) -> Cluster:
 def run_tool(name: str, arguments: Sequence[str]) -> int:
     """Run one of TOOLS and return its exit code."""
     module, attribute, own_command = TOOLS[name]
-    command = getattr(importlib.import_module(f"barnabas._image.{module}"), attribute)
+    command = getattr(importlib.import_module(f"barnabas.image.{module}"), attribute)
     try:
         return int(command.main(arguments, prog_name=name, standalone_mode=False) or EXIT_OK)
     except click.UsageError as error:

@@ -12,14 +12,14 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas import __version__
-from barnabas.diagnostics.group_statistics import _json, group_statistics, json_rows, share_statistics
-from barnabas.diagnostics.lag_times import lag_time_rows
-from barnabas.diagnostics.transaction_statistics import transaction_statistics
+from barnabas.admin_socket.group_statistics import _json, group_statistics, json_rows, share_statistics
+from barnabas.admin_socket.lag_times import lag_time_rows
+from barnabas.admin_socket.transaction_statistics import transaction_statistics
 from barnabas.replica.partition_state import PartitionState
 from barnabas.storage.backup_marks import last_backup_s
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.metadata.image import MetadataImage
     from barnabas.replica.partition import Partition
 

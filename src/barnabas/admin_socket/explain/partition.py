@@ -14,9 +14,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from barnabas.admin_socket.explain.log import LogRead, explain_log_read
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
-from barnabas.diagnostics.explain.log import LogRead, explain_log_read
 from barnabas.fetch.delayed_fetch import reason_to_respond, reason_to_respond_now
 from barnabas.replica.fetch import (
     CONSUMER_REPLICA_ID,

@@ -7,15 +7,6 @@ from typing import Final
 
 import click
 
-from barnabas._image.options import (
-    TIMEOUT_S,
-    Script,
-    config_option,
-    connect,
-    known_properties,
-    servers_option,
-    single_option,
-)
 from barnabas.cli import produce
 from barnabas.cli.consume import Start, StartOffset, read_topic
 from barnabas.cli.options import Bootstrap, KeyValue
@@ -25,6 +16,15 @@ from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.cluster import is_retriable
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
+from barnabas.image.options import (
+    TIMEOUT_S,
+    Script,
+    config_option,
+    connect,
+    known_properties,
+    servers_option,
+    single_option,
+)
 
 Pairs = tuple[tuple[str, str], ...]
 

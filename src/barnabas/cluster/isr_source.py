@@ -1,7 +1,7 @@
 """Reports to the log cleaner which replicas are out of sync (R28)."""
 
 from barnabas.cluster.metadata_observer import MetadataObserver
-from barnabas.storage.log_cleaner._replica_hold import IsrSource
+from barnabas.storage.log_cleaner.replica_hold import IsrSource
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.timing.steps import Steps, wait_for
 

@@ -5,20 +5,20 @@ import shutil
 import sys
 from typing import NoReturn
 
-from barnabas._image.links import TOOLS, UNTRANSLATED
+from barnabas.image.links import TOOLS, UNTRANSLATED
 from barnabas.system.signals import restore_ignored_signals
 
 
 def main() -> NoReturn:
     name, arguments = os.path.basename(sys.argv[0]).removesuffix(".sh"), sys.argv[1:]
     if name in TOOLS:
-        from barnabas._image.options import run_tool
+        from barnabas.image.options import run_tool
 
         sys.exit(run_tool(name, arguments))
     if name in UNTRANSLATED:
         sys.exit(f"{name} is not supported in this image; see `barnabas {UNTRANSLATED[name]} --help`")
     if name == "healthcheck":
-        from barnabas._image.health import health_problem
+        from barnabas.image.health import health_problem
 
         sys.exit(health_problem())
     if name != "entrypoint":  # one of START_SCRIPTS

@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.admin_socket.group_statistics import _json, json_rows
+from barnabas.admin_socket.local_fetches import _pending
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX, kept_key
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
 from barnabas.coordinator.consumer.epoch_group import EpochGroup
 from barnabas.coordinator.consumer.member import MemberState
-from barnabas.diagnostics.group_statistics import _json, json_rows
-from barnabas.diagnostics.local_fetches import _pending
 from barnabas.fetch.delayed_fetch import DelayedFetch
 from barnabas.fetch.history import OFFSETS
 from barnabas.fetch.share.in_flight import ACQUIRED
@@ -23,8 +23,8 @@ from barnabas.handlers.api.group_requests import java_host
 from barnabas.protocol import messages
 
 if TYPE_CHECKING:
+    from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.coordinator.groups.shard import GroupShard
-    from barnabas.diagnostics.local_commands import LocalServices
     from barnabas.handlers.refusals import Source, Streak
     from barnabas.handlers.services import Services
 

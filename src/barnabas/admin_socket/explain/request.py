@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.admin_socket.explain.client import authorization, throttling
+from barnabas.admin_socket.explain.partition import ExplainStep, FetchExplanation, explain_fetch
+from barnabas.admin_socket.explain.query import FetchQuery
+from barnabas.admin_socket.explain.transactions import HolderOf, held_back
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID, uuid_text
-from barnabas.diagnostics.explain.client import authorization, throttling
-from barnabas.diagnostics.explain.partition import ExplainStep, FetchExplanation, explain_fetch
-from barnabas.diagnostics.explain.query import FetchQuery
-from barnabas.diagnostics.explain.transactions import HolderOf, held_back
 from barnabas.fetch.partitions import asked_partitions, sort_out
 from barnabas.fetch.permissions import DENIED
 from barnabas.fetch.request import FIRST_WITH_REPLICA_STATE, fetch_params

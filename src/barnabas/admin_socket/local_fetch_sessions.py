@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any
 
-from barnabas.diagnostics.group_statistics import json_rows
+from barnabas.admin_socket.group_statistics import json_rows
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
 
 
 def fetch_sessions(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:

@@ -10,17 +10,17 @@ from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from barnabas.admin_socket.group_statistics import json_rows
+from barnabas.admin_socket.local_commands import WAITING
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.client.consumer import AbortedTransactions
-from barnabas.diagnostics.group_statistics import json_rows
-from barnabas.diagnostics.local_commands import WAITING
 from barnabas.protocol.record_batch import HEADER_BYTES, BatchHeader, parse_header
 from barnabas.replica.partition_state import PartitionState
 from barnabas.system.cold_reads import ColdReadError
 from barnabas.timing.steps import Steps, in_thread
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_commands import LocalServices
+    from barnabas.admin_socket.local_commands import LocalServices
     from barnabas.handlers.services import Services
     from barnabas.replica.partition import Partition
 

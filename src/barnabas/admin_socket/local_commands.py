@@ -23,8 +23,8 @@ from barnabas.base.errors import ApiError, ProtocolError
 from barnabas.timing.steps import StepRunner, Steps, wait_for
 
 if TYPE_CHECKING:
-    from barnabas.diagnostics.local_backup import _Hold
-    from barnabas.diagnostics.progress import ProgressSampler
+    from barnabas.admin_socket.local_backup import _Hold
+    from barnabas.admin_socket.progress import ProgressSampler
     from barnabas.handlers.dispatch import Dispatcher
     from barnabas.handlers.services import Services
     from barnabas.net.connection import Connection
@@ -153,7 +153,7 @@ class LocalCommands:
         if found is None:
             if name not in COMMANDS:
                 raise ValueError(f"there is no command {name!r}, only {', '.join(sorted(COMMANDS))}")
-            module = import_module(f"barnabas.diagnostics.local_{COMMANDS[name]}")
+            module = import_module(f"barnabas.admin_socket.local_{COMMANDS[name]}")
             found = self._commands[name] = getattr(module, name)
         return found
 
