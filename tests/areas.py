@@ -24,7 +24,7 @@ AREAS = {
     "limits": "server/test_route_loads.py",
     "partitions": "server/test_most_partitions.py",
     "backup": "backup",
-    "stuck": "stuck",
+    "stuck": "diagnosis",
     "testing": "testing",
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",

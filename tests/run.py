@@ -112,7 +112,7 @@ TOOLCHAINS = (
         "Kafka Streams",
         (
             "interop/test_exactly_once_streams.py", "interop/test_stream_processing.py",
-            "stuck",
+            "diagnosis",
         ),
         ("javac", "mvn"),
         lambda: toolchain.compiled_java(INTEROP / "streams", toolchain.streams_classpath),
@@ -135,7 +135,7 @@ TOOLCHAINS = (
     Toolchain("Chromium and axe-core", ("console",), ("chromium", "npm"), console.axe_source),
     Toolchain(
         "kafkajs",
-        ("interop", "security/test_clients.py", "stuck", "testing/test_entry_points.py"),
+        ("interop", "security/test_clients.py", "diagnosis", "testing/test_entry_points.py"),
         ("npm",),
         lambda: toolchain.installed_node(INTEROP / "node", "kafkajs"),
     ),

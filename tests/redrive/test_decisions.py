@@ -6,13 +6,13 @@ import pytest
 from confluent_kafka import Producer
 
 from barnabas.base.uuids import uuid_text
-from barnabas.client import origins
 from barnabas.client.admin import create_partitions
-from barnabas.client.dead_letters import parse_letter
 from barnabas.client.groups import commit_offsets
-from barnabas.client.redrive_decision import LETTER_HEADER
-from barnabas.client.resend import Sender
 from barnabas.client.selection import read_record
+from barnabas.redrive import origins
+from barnabas.redrive.dead_letters import parse_letter
+from barnabas.redrive.decision import LETTER_HEADER
+from barnabas.redrive.resend import Sender
 from harness.console import Visitor
 from tests.redrive.letters import (
     client,

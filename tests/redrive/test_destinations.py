@@ -6,14 +6,14 @@ import random
 import pytest
 
 from barnabas.client import cluster as metadata
-from barnabas.client import redrive as engine
-from barnabas.client import unsent_letters
 from barnabas.client.connection import Conversation
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import committed_with_metadata
-from barnabas.client.resend import Copy, Sender, resend
 from barnabas.client.selection import read_record
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.redrive import run as engine
+from barnabas.redrive import unsent_letters
+from barnabas.redrive.resend import Copy, Sender, resend
 from barnabas.testing import KafkaBroker
 from harness.console import Visitor
 from tests.redrive.letters import (

@@ -10,17 +10,17 @@ from collections import Counter
 import pytest
 from confluent_kafka import Producer
 
-from barnabas.client import redrive as engine
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.dead_letters import parse_letter
 from barnabas.client.errors import ClientError
 from barnabas.client.groups import commit_offsets
-from barnabas.client.redrive import Redrive
-from barnabas.client.redrive_decision import LETTER_HEADER, RECORD_HEADER
-from barnabas.client.redrive_progress import PartitionProgress, ProgressStore, Ranges, default_group
 from barnabas.protocol.compression import Codec
+from barnabas.redrive import run as engine
+from barnabas.redrive.dead_letters import parse_letter
+from barnabas.redrive.decision import LETTER_HEADER, RECORD_HEADER
+from barnabas.redrive.jobs import Job, Jobs
+from barnabas.redrive.progress import PartitionProgress, ProgressStore, Ranges, default_group
+from barnabas.redrive.run import Redrive
 from barnabas.testing import KafkaCluster
-from barnabas.web.console.redrive_jobs import Job, Jobs
 from harness.waiting import wait_until
 from tests.redrive.letters import client, contents, redrive, run, spring_headers, text_headers, write
 
@@ -217,7 +217,7 @@ def test_a_refused_letter_does_not_hold_up_the_others_and_is_tried_again(kafka, 
 
 @pytest.mark.extended
 def test_a_failed_letter_never_counts_as_sent_however_many_fail(kafka, topic, monkeypatch):
-    monkeypatch.setattr("barnabas.client.redrive_decision.CLOCK_SKEW_MS", 10**9)  # the origin is written last
+    monkeypatch.setattr("barnabas.redrive.decision.CLOCK_SKEW_MS", 10**9)  # the origin is written last
     origin, source, dlq = topic(), topic(), topic()
     letters = [(None, b"%d" % n if n % 2 else None, text_headers(source, 0, n, QUARKUS)) for n in range(3000)]
     write(kafka, dlq, letters)

@@ -14,7 +14,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, error_name
 from barnabas.client.groups import GroupMember, TopicPartition
 from barnabas.client.visibility import Visibility
-from barnabas.client.waiting_records import lag_times_ms
+from barnabas.diagnosis.waiting_records import lag_times_ms
 
 STATES = (
     "Empty",

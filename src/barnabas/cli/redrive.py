@@ -35,10 +35,10 @@ from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client import purge
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
-from barnabas.client.redrive import Redrive, Tally, twice_texts
-from barnabas.client.redrive_decision import FACTS
 from barnabas.client.selection import Selection
-from barnabas.client.unsent_letters import sent_spans
+from barnabas.redrive.decision import FACTS
+from barnabas.redrive.run import Redrive, Tally, twice_texts
+from barnabas.redrive.unsent_letters import sent_spans
 
 _WHICH = "Where they differ, send the origin's record instead of the letter?"
 _HINTS = {

@@ -30,10 +30,10 @@ from barnabas.cli.schema_options import (
 )
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.redrive import mark_resent, prepare_letter
-from barnabas.client.redrive_decision import Item
-from barnabas.client.resend import Copy, resend, with_edits_named
 from barnabas.client.selection import read_record
+from barnabas.redrive.decision import Item
+from barnabas.redrive.resend import Copy, resend, with_edits_named
+from barnabas.redrive.run import mark_resent, prepare_letter
 from barnabas.registry import editing, serde
 from barnabas.registry.errors import DataError
 from barnabas.registry.formats import Parsed, Style

@@ -29,8 +29,8 @@ from barnabas.client import admin, configs, purge
 from barnabas.client.cluster import Cluster, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.selection import Selection, user_topic
-from barnabas.client.unsent_letters import count_unsent
 from barnabas.metadata.image_types import ConfigResourceType
+from barnabas.redrive.unsent_letters import count_unsent
 
 
 @click.group()

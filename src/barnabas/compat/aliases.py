@@ -151,16 +151,38 @@ MODULES: dict[str, str] = {
     "testing.shared_trial": ".testing.exploration.shared_trial",
     "testing.time_limit": ".testing.exploration.time_limit",
     "diagnostics": ".admin_socket",
+    "client.dead_letters": ".redrive.dead_letters",
+    "client.diagnosis.case": ".diagnosis.case",
+    "client.diagnosis.collect": ".diagnosis.collect",
+    "client.diagnosis.error_rules": ".diagnosis.rules.error_rules",
+    "client.diagnosis.evidence": ".diagnosis.evidence",
+    "client.diagnosis.fetch_rules": ".diagnosis.rules.fetch_rules",
+    "client.diagnosis.findings": ".diagnosis.findings",
+    "client.diagnosis.lag_rules": ".diagnosis.rules.lag_rules",
+    "client.diagnosis.member_rules": ".diagnosis.rules.member_rules",
+    "client.diagnosis.verdict": ".diagnosis.verdict",
+    "client.newest_values": ".redrive.newest_values",
+    "client.origins": ".redrive.origins",
+    "client.redrive": ".redrive.run",
+    "client.redrive_decision": ".redrive.decision",
+    "client.redrive_progress": ".redrive.progress",
+    "client.resend": ".redrive.resend",
+    "client.sent_copies": ".redrive.sent_copies",
+    "client.unsent_letters": ".redrive.unsent_letters",
+    "client.waiting_records": ".diagnosis.waiting_records",
+    "web.console.diagnoses": ".diagnosis.watches",
+    "web.console.redrive_jobs": ".redrive.jobs",
 }
 """Old module -> the module that replaces it. Both paths import the same object."""
 
 NAMES: dict[str, dict[str, str]] = {
     "base.logger": {".compat.adapters": "Logger before_first_line"},
     "cli.client": {},
+    "client.diagnosis": {},
     "cli.doctor": {},
     "cli.dump": {},
     "cli.main": {".cli.exit_codes": "EXIT_OK EXIT_FAILURE EXIT_USAGE"},
-    "client.diagnosis.case": {".client.diagnosis._thresholds": "MIN_DURATION_MS RECENT_MS WATCH_MS"},
+    "diagnosis.case": {".diagnosis.thresholds": "MIN_DURATION_MS RECENT_MS WATCH_MS"},
     "config.broker_table": {
         ".compat.config_tables": "BROKER_ROWS NO_TOKENS",
         ".config.status": "NO_GROUP_TYPE",
@@ -334,8 +356,8 @@ NAMES: dict[str, dict[str, str]] = {
     "cli.explain.output": {"": "answer_lines=response_lines"},
     "client.cluster": {"": "Answer=Result Patience=Backoff"},
     "client.groups": {"": "Answer=Result"},
-    "client.origins": {".client.redrive_decision": "CLOCK_SKEW_MS", ".compat.redrive": "SentRecords"},
-    "client.redrive": {".client.redrive_decision": "RECORD_HEADER"},
+    "redrive.origins": {".redrive.decision": "CLOCK_SKEW_MS", ".compat.redrive": "SentRecords"},
+    "redrive.run": {".redrive.decision": "RECORD_HEADER"},
     "client.transactions": {"": "Answer=Result"},
     "admin_socket.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
     "admin_socket.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
@@ -571,7 +593,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         }
     },
     "testing.processes": {"NodeProcess": {".compat.testing": "send_signal"}},
-    "client.origins": {"Origins": {".compat.redrive": "is_superseded mismatch scan"}},
+    "redrive.origins": {"Origins": {".compat.redrive": "is_superseded mismatch scan"}},
     "client.cluster": {"Retry": {"": "patience=backoff"}},
     "client.connection": {"Conversation": {"": "handshake_answered=handshake_received"}},
     "offline.doctor.producers": {"ProducerTracker": {"": "lost_some=mark_uncertain"}},
@@ -605,7 +627,7 @@ The members of its class of the same name, or else its own, are lent to the rele
 """
 
 PARAMETERS: dict[str, dict[str, str]] = {
-    "client.unsent_letters": {"sent_spans": "unverified"},
+    "redrive.unsent_letters": {"sent_spans": "unverified"},
     "coordinator.consumer.groups": {"ConsumerGroups.heartbeat": "pacer"},
     "coordinator.consumer.heartbeat": {"heartbeat": "pacer", "replace_static_member": "pacer"},
     "coordinator.consumer.resolution": {"note_regex": "defer"},

@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import Any
 
-from barnabas.client import redrive_decision
 from barnabas.client.consumer import ConsumedRecord
-from barnabas.client.dead_letters import Letter
-from barnabas.client.newest_values import Version
-from barnabas.client.redrive_decision import CLOCK_SKEW_MS
+from barnabas.redrive import decision as redrive_decision
+from barnabas.redrive.dead_letters import Letter
+from barnabas.redrive.decision import CLOCK_SKEW_MS
+from barnabas.redrive.newest_values import Version
 
 _DIGESTS_MAX = 1_500_000
 

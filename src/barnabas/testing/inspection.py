@@ -11,10 +11,10 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, groups, share_groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
-from barnabas.client.diagnosis.collect import Collector
-from barnabas.client.diagnosis.findings import Diagnosis, Status
-from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.client.errors import BrokerError, ClientError
+from barnabas.diagnosis.collect import Collector
+from barnabas.diagnosis.findings import Diagnosis, Status
+from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import NoBrokerError, socket_path
 from barnabas.testing.node import Node
 from barnabas.testing.traffic import Used as Used  # noqa: PLC0414

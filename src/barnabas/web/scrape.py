@@ -15,8 +15,8 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector
 
+from barnabas.diagnosis.statuses import GroupStatuses
 from barnabas.net.local_client import ask
-from barnabas.web._group_statuses import GroupStatuses
 from barnabas.web.metrics.broker import families
 from barnabas.web.recent import RecentTimes, flushes_as_requests
 

@@ -12,13 +12,13 @@ from barnabas.cli.output import counted, print_json, print_line
 from barnabas.cli.root import CommandFailed
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
-from barnabas.client.diagnosis._thresholds import MIN_DURATION_MS, WATCH_MS
-from barnabas.client.diagnosis.collect import Collector
-from barnabas.client.diagnosis.evidence import Evidence
-from barnabas.client.diagnosis.findings import Cause, Status, some
-from barnabas.client.diagnosis.verdict import diagnose
 from barnabas.client.errors import ClientError
 from barnabas.client.visibility import Visibility
+from barnabas.diagnosis.collect import Collector
+from barnabas.diagnosis.evidence import Evidence
+from barnabas.diagnosis.findings import Cause, Status, some
+from barnabas.diagnosis.thresholds import MIN_DURATION_MS, WATCH_MS
+from barnabas.diagnosis.verdict import diagnose
 
 _DEADLINE_S = 13.0
 _REQUEST_TIMEOUT_S = 3.0

@@ -119,7 +119,7 @@ MODULES: Final = (
     "barnabas.tiered.objects",
     "barnabas.tiered.task",
     "barnabas.tiered.topics",
-    "barnabas.web.console.redrive_jobs",
+    "barnabas.redrive.jobs",
     "barnabas.web.metrics_process",
 )
 """The names of the broker's loggers. Some keep the name of a module that has moved."""

@@ -8,12 +8,12 @@ from dataclasses import asdict
 
 from barnabas.client import groups, share_groups, transactions
 from barnabas.client.cluster import Cluster, PartitionInfo
-from barnabas.client.diagnosis.collect import Collector
-from barnabas.client.diagnosis.evidence import Evidence
 from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
-from barnabas.web.console.diagnoses import rank
+from barnabas.diagnosis.collect import Collector
+from barnabas.diagnosis.evidence import Evidence
+from barnabas.diagnosis.watches import rank
 from barnabas.web.console.history import Points
 from barnabas.web.console.offsets import offsets_at, seek
 from barnabas.web.console.visit import InputError, Row, Visit, integer, url

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from barnabas.client.cluster import PartitionInfo, Retry
 from barnabas.client.errors import ClientError
 from barnabas.client.visibility import Visibility
-from barnabas.web.console.diagnoses import Survey
+from barnabas.diagnosis.watches import Survey
 from barnabas.web.console.formats import duration, size
 from barnabas.web.console.offsets import log_dirs
 from barnabas.web.console.visit import Row, Visit

@@ -2,7 +2,7 @@
 
 from barnabas.client import purge
 from barnabas.client.selection import user_topic
-from barnabas.client.unsent_letters import count_unsent
+from barnabas.redrive.unsent_letters import count_unsent
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import plan_text, planned, selection
 from barnabas.web.console.visit import InputError, Row, Visit, url

@@ -10,11 +10,11 @@ from itertools import islice
 from starlette.responses import Response
 
 from barnabas.client.consumer import ConsumedRecord, Consumer
-from barnabas.client.dead_letters import BINARY_NUMBERS, Letter, parse_letter
 from barnabas.client.errors import ClientError, ConnectionLostError
-from barnabas.client.redrive import SENT_BEFORE, prepare_letter
-from barnabas.client.redrive_progress import ProgressStore, default_group
 from barnabas.client.selection import read_record
+from barnabas.redrive.dead_letters import BINARY_NUMBERS, Letter, parse_letter
+from barnabas.redrive.progress import ProgressStore, default_group
+from barnabas.redrive.run import SENT_BEFORE, prepare_letter
 from barnabas.web.console.access import TIMEOUT_S
 from barnabas.web.console.offsets import seek
 from barnabas.web.console.schemas import DECODE_BYTES_MAX, RecordDecoder

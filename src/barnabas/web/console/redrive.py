@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 
 from barnabas.client.cluster import Cluster, Retry
-from barnabas.client.redrive import Redrive, twice_texts
+from barnabas.redrive.jobs import LETTERS_SHOWN, Job, letter_row
+from barnabas.redrive.run import Redrive, twice_texts
 from barnabas.web.console.access import UserCluster
 from barnabas.web.console.offsets import plan_text, planned, selection
-from barnabas.web.console.redrive_jobs import LETTERS_SHOWN, Job, letter_row
 from barnabas.web.console.visit import InputError, Row, Visit, url
 
 _PREVIEW_S = 8.0

@@ -5,8 +5,8 @@ from urllib.parse import quote, unquote_to_bytes
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.producer import Headers
-from barnabas.client.redrive import mark_resent, prepare_letter
-from barnabas.client.resend import Copy, resend
+from barnabas.redrive.resend import Copy, resend
+from barnabas.redrive.run import mark_resent, prepare_letter
 from barnabas.registry import editing
 from barnabas.registry.errors import DataError
 from barnabas.web.console.access import TIMEOUT_S

@@ -10,18 +10,18 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client import admin
 from barnabas.client.errors import BrokerError
 from barnabas.client.partitioner import PARTITIONERS
+from barnabas.diagnosis.watches import Diagnoses
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
+from barnabas.redrive.jobs import Jobs
 from barnabas.registry.formats import Parser
 from barnabas.registry.store import Store
 from barnabas.security.resources import Operation
 from barnabas.security.sasl.client import Credentials
 from barnabas.web.console.access import TIMEOUT_S, Sessions, Target, UserCluster
-from barnabas.web.console.diagnoses import Diagnoses
 from barnabas.web.console.history import Activity, LagHistory
 from barnabas.web.console.protos import Protos
-from barnabas.web.console.redrive_jobs import Jobs
 
 if TYPE_CHECKING:
     from barnabas.registry.formats.protobuf_files import LocalMessages

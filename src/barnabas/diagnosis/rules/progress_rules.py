@@ -1,0 +1,165 @@
+"""Judges each member against its own pace. `fetch_rules` then says why one does not move."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from barnabas.client.groups import GroupMember
+from barnabas.diagnosis.case import Case, name_of
+from barnabas.diagnosis.evidence import PartitionEvidence
+from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.rules import commit_rules, fetch_rules
+from barnabas.diagnosis.rules.pace import Pace, delay_ms, pace_of, seen_commits
+
+
+def of_members(
+    case: Case, partitions: Sequence[PartitionEvidence], *, members_change: bool
+) -> Iterator[Finding]:
+    """Yield at most one finding for each member, and tell the case which partitions are in order."""
+    by_member = defaultdict(list)
+    for partition in partitions:
+        owner = case.owners.get(partition.key)
+        by_member[owner and owner.member_id].append(partition)
+    for owned in by_member.values():
+        owned.sort(key=lambda partition: _age(case, partition), reverse=True)
+        loops = (fetch_rules.rereading(case, partition, members_change=members_change) for partition in owned)
+        if loop := next(filter(None, loops), None):
+            yield _with_other_records(case, loop, [partition for partition in owned if case.waits(partition)])
+        elif (owner := case.owners.get(owned[0].key)) and (finding := _of_member(case, owner, owned)):
+            yield finding
+
+
+def _age(case: Case, partition: PartitionEvidence) -> int:
+    """Return the next record's age. Its timestamp orders the records that arrived between two samples."""
+    waiting_ms = case.waiting_ms(partition)
+    if partition.record and 0 <= case.since(partition.record.timestamp_ms) - waiting_ms <= case.grace_ms:
+        return case.since(partition.record.timestamp_ms)
+    return waiting_ms
+
+
+def _of_member(case: Case, member: GroupMember, owned: Sequence[PartitionEvidence]) -> Finding | None:
+    case.finished.update(partition.key for partition in owned if _was_skipped(case, member, partition))
+    waiting = [partition for partition in owned if case.waits(partition)]
+    if not waiting:
+        return None
+    if note := commit_rules.kept_elsewhere(case, member, waiting) or commit_rules.one_short(
+        case, member, waiting
+    ):
+        return note
+    member_pace = pace_of(case, owned)
+    idle_ms = min(map(case.idle_ms, owned))
+    is_moving = any(map(case.is_moving, owned))
+    caught_up_ms = _caught_up_ms(case, owned)
+    found = []
+    for partition in _likeliest_first(case, waiting):
+        pace, silent_ms = member_pace, min(idle_ms, case.stuck_ms(partition))
+        # A member with nothing else to do has left this partition behind, so its other commits are no excuse.
+        is_left_behind = case.lasted(case.stuck_ms(partition) - caught_up_ms)
+        if is_left_behind:
+            pace, silent_ms = pace_of(case, [partition]), case.stuck_ms(partition)
+        is_overdue = case.is_immediate or (pace is not None and pace.is_overdue(case, partition, silent_ms))
+        is_on_time = not is_overdue and (pace is not None or (is_moving and not is_left_behind))
+        finding = fetch_rules.stuck_partition(case, partition, member, is_overdue=is_overdue)
+        if finding and finding.cause is Cause.OPEN_TRANSACTION and not finding.also_fits:
+            found.append(finding)
+        elif is_on_time:
+            case.on_time.add(partition.key)
+        elif finding and (is_overdue or _was_never_fetched(case, member, partition)):
+            found.append(_with_pace(finding, pace))
+        elif finding:
+            found.append(_undecided(case, member, finding))
+    if not found:
+        return None
+    first = min(
+        found, key=lambda finding: (finding.severity is Severity.NOTE, finding.cause is not Cause.REREADING)
+    )
+    if is_moving:
+        waiting = [partition for partition in waiting if partition.key not in case.on_time]
+    return _with_other_records(case, first, waiting)
+
+
+def _was_skipped(case: Case, member: GroupMember, partition: PartitionEvidence) -> bool:
+    """Return whether the member began after all of a partition's records."""
+    if partition.committed is not None:
+        return False
+    readers = case.readers(partition, member)
+    return bool(readers) and all(
+        reader.first_offset >= partition.end and reader.first_sent_offset < 0 for reader in readers
+    )
+
+
+def _was_never_fetched(case: Case, member: GroupMember, partition: PartitionEvidence) -> bool:
+    is_all_known = case.knows_commits and partition.sees_fetches and case.joined_ms(member) is not None
+    return is_all_known and not case.readers(partition, member)
+
+
+def _caught_up_ms(case: Case, owned: Sequence[PartitionEvidence]) -> float:
+    """Return how long ago the member committed new records, if its last two commits were of such."""
+    commits = sorted(
+        (commit[0], delay_ms(case, partition, commit))
+        for partition in owned
+        for commit in seen_commits(case, partition)[-2:]
+    )[-2:]
+    if not commits or any(waited_ms >= case.settle_ms for _, waited_ms in commits):
+        return float("inf")
+    # A sample may be much younger than the records of a backlog, whose next record then shows it.
+    for partition in owned:
+        idle_ms = case.idle_ms(partition)
+        has_backlog = case.waits(partition) and case.waiting_ms(partition) - idle_ms >= case.settle_ms
+        if has_backlog and idle_ms <= case.since(commits[0][0]):
+            return float("inf")
+    return case.since(commits[0][0])
+
+
+def _likeliest_first(case: Case, waiting: Sequence[PartitionEvidence]) -> Sequence[PartitionEvidence]:
+    """Put the oldest record first, unless the member was working through another partition meanwhile."""
+    oldest, latest = waiting[0], min(waiting, key=case.idle_ms)
+    passed_ms = min(case.idle_ms(oldest), _age(case, oldest))
+    commits = [at_ms for at_ms, _ in seen_commits(case, latest) if case.since(at_ms) < passed_ms]
+    if len(commits) < 2 or _age(case, latest) < case.since(commits[-2]):
+        return waiting
+    return [latest, *(partition for partition in waiting if partition is not latest)]
+
+
+def _with_pace(finding: Finding, pace: Pace | None) -> Finding:
+    if pace is None:
+        return finding
+    usual = f"While records waited, it used to commit within {duration(pace.gap_ms + 1000)}."
+    return replace(finding, evidence=[*finding.evidence, usual])
+
+
+def _undecided(case: Case, member: GroupMember, finding: Finding) -> Finding:
+    what_tells = "Two commits will show its pace, so ask again later."
+    if not case.knows_commits:
+        what_tells = "Use --watch SECONDS to observe two of its commits."
+    return replace(
+        finding,
+        severity=Severity.NOTE,
+        summary=f"It cannot be told yet whether member {name_of(member)} of {case.name} is blocked or "
+        f"commits rarely. {finding.topic}-{finding.partition} offset {finding.offset} waits.",
+        next_step=f"{what_tells} If it should have committed by now: {finding.next_step}",
+    )
+
+
+def _with_other_records(case: Case, finding: Finding, waiting: Sequence[PartitionEvidence]) -> Finding:
+    """Add the member's other waiting records, and take back the claim that one record is to blame."""
+    others = [
+        f"{partition.name} offset {partition.next_offset}"
+        for partition in waiting
+        if partition.key != (finding.topic, finding.partition)
+    ]
+    if not others:
+        return finding
+    text = f"Records also wait at {some(others)}, the oldest first."
+    if finding.cause is Cause.OPEN_TRANSACTION:
+        return replace(finding, evidence=[*finding.evidence, text])
+    text += " One record can hold up all of a member's partitions, and only the consumer knows which it is."
+    summary = finding.summary
+    if finding.cause is Cause.STALLED and finding.severity is Severity.PROBLEM:
+        summary = (
+            f"{case.name} is stuck: member {finding.client_id or finding.member} commits nothing in "
+            f"{plural(len(others) + 1, 'partition')}, where records have waited for up to "
+            f"{duration(case.waiting_ms(waiting[0]))}. Look first at {finding.topic}-{finding.partition} "
+            f"offset {finding.offset}."
+        )
+    return replace(finding, summary=summary, evidence=[*finding.evidence, text])

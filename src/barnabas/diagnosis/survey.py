@@ -1,0 +1,295 @@
+"""Collects the evidence about all groups of one coordinator, from its admin socket alone.
+
+It is the `Collector` of `explain group` with another source: everything is read in bulk first. Commits are
+read before log ends and fetches, so the delay cannot make a consumer look idle or ahead of its log.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from barnabas.admin_socket.progress import Trails
+from barnabas.base.limits import kept_key
+from barnabas.client import admin, groups
+from barnabas.client.cluster import PartitionInfo
+from barnabas.client.consumer import ConsumedRecord
+from barnabas.client.groups import GroupInfo, TopicPartition
+from barnabas.diagnosis.case import client_of
+from barnabas.diagnosis.collect import _FINISHED, Collector, _topics_of
+from barnabas.diagnosis.evidence import Client, Evidence, Trail
+from barnabas.diagnosis.waiting_records import Waiting
+from barnabas.net.local_client import ask
+from barnabas.protocol import messages as m
+
+_PAGE: Final = 500
+_SAMPLE_INTERVALS_MS: Final = (4000, 120_000)
+_TIMEOUT_S: Final = 60.0
+_CONNECTIONS_MAX: Final = 32
+"""For one client id, host and partition. Without a limit, groups that share an id take quadratic time."""
+
+_RESPONSES: Final[Mapping[str, Any]] = {
+    "classic": m.DescribeGroupsResponse,
+    "consumer": m.ConsumerGroupDescribeResponse,
+    "share": m.ShareGroupDescribeResponse,
+    "streams": m.StreamsGroupDescribeResponse,
+}
+
+Row = dict[str, Any]
+Batches = dict[tuple[str, int, int], tuple[int, int, bool] | None]
+"""By topic id, partition and offset: the result of `survey_records`."""
+
+
+class RemoteEnds:
+    """The log ends that surveys saw on other brokers.
+
+    Without a replica, only these show how long a record has waited. So a second, coarse trail reaches further
+    back, however often the broker is scraped.
+    """
+
+    def __init__(self) -> None:
+        self._trails = {interval_ms: Trails() for interval_ms in _SAMPLE_INTERVALS_MS}
+        self._sampled_ms = dict.fromkeys(_SAMPLE_INTERVALS_MS, 0)
+
+    def add(self, now_ms: int, rows: Sequence[Row]) -> None:
+        for interval_ms, trails in self._trails.items():
+            if abs(now_ms - self._sampled_ms[interval_ms]) >= interval_ms:
+                self._sampled_ms[interval_ms] = now_ms
+                list(trails.update(((row["id"], row["partition"]), now_ms, row["end"]) for row in rows))
+
+    def of(self, row: Row) -> Trail:
+        key = row["id"], row["partition"]
+        return sorted({point for trails in self._trails.values() for point in trails.of(key)})
+
+
+class Survey(Collector):
+    """One reading of a broker. Creating it raises NoBrokerError or CommandError.
+
+    Args:
+        ends: this survey adds a sample to them.
+        known: the `batches` of the last survey.
+    """
+
+    def __init__(self, broker_socket: str, ends: RemoteEnds, known: Batches) -> None:
+        self._socket, self._ends = broker_socket, ends
+        self._silent = set()
+        listed = self._command("names")
+        self._node_id, self._now_ms = listed["node_id"], listed["now_ms"]
+        self._histories = {
+            row["group"]: row
+            for page in _pages(listed["groups"])
+            for row in self._command("groups", groups=page)
+        }
+        self.names: list[str] = [*self._histories, *set(listed["sought"]).difference(listed["groups"])]
+        self._partitions: dict[str, dict[int, Row]] = {}
+        self._groups = {name: self._decode(row) for name, row in self._histories.items()}
+        self._topics = {
+            name: _topics_of(
+                group, [*self._histories[name]["topics"], *(key[0] for key in self._offsets(group))]
+            )
+            for name, group in self._groups.items()
+        }
+        self._read_offsets()
+        self._read_clients()
+        self.batches: Batches = {}
+        self._read_batches(known)
+
+    def _command(self, name: str, **arguments: object) -> Any:
+        return ask(self._socket, f"survey_{name}", arguments, timeout_s=_TIMEOUT_S)
+
+    def _decode(self, row: Row) -> GroupInfo:
+        kind, response = row["kind"], _RESPONSES[row["kind"]]
+        found = response.decode(bytes.fromhex(row.pop("described")), response.valid_versions[-1]).groups[0]
+        if kind == "classic":
+            return groups._classic_info(found, self._node_id)
+        if kind != "streams":
+            return groups._assigned_info(found, kind, self._node_id)
+        topics = groups._streams_info(found, self._node_id, {}).missing_topics
+        self._read_partitions(set(topics) - self._partitions.keys())
+        sizes = {topic: len(self._partitions[topic]) for topic in topics if self._partitions[topic]}
+        return groups._streams_info(found, self._node_id, sizes)
+
+    def _read_partitions(self, topics: set[str], *, from_leaders: bool = False) -> None:
+        self._partitions.update((topic, {}) for topic in topics)
+        for page in _pages(sorted(topics)):
+            result = self._command("partitions", topics=page, from_leaders=from_leaders)
+            self._now_ms = result["now_ms"]
+            for row in result["partitions"]:
+                self._partitions[row["topic"]][row["partition"]] = row
+
+    def _rows(self, topics: Iterable[str]) -> Iterator[Row]:
+        return (row for topic in topics for row in self._partitions.get(topic, {}).values())
+
+    def _commits(self) -> Iterator[tuple[Row, int]]:
+        """Yield each partition of each group whose offsets are known, with its committed offset or 0."""
+        for name, group in self._groups.items():
+            offsets = self._offsets(group)
+            for row in self._rows(self._topics[name]):
+                committed = offsets.get((row["topic"], row["partition"])) or 0
+                if "start" in row and "end" in row and committed != _FINISHED:
+                    yield row, committed
+
+    def _read_offsets(self) -> None:
+        self._read_partitions(set().union(*self._topics.values()) - self._partitions.keys())
+        # A follower learns the high watermark late, so only the leader can say that a commit is beyond it.
+        ahead = {row["topic"] for row, offset in self._commits() if offset > row["end"] and "ends" not in row}
+        self._read_partitions(ahead, from_leaders=True)
+        remote = [row for row in self._rows(self._partitions) if "end" in row and "ends" not in row]
+        self._ends.add(self._now_ms, remote)
+
+    def _read_clients(self) -> None:
+        self._subscribers = Counter[tuple[str, str, str]]()
+        clients: set[Client] = set()
+        for name, group in self._groups.items():
+            self._subscribers.update(self._subscriptions(name))
+            clients.update(map(client_of, group.members))
+            clients.update(map(_client, self._histories[name]["changes"]))
+        seen = self._command("clients", clients=sorted(clients), topics=list(self._partitions))
+        self._is_complete = seen["is_complete"]
+        self._lookups: dict[str, list[Row]] = defaultdict(list)
+        self._asked_for: dict[str | Client, set[str]] = defaultdict(set)
+        for group_key, row in seen["lookups"]:
+            self._lookups[group_key].append(row)
+            self._asked_for[row["connection"]].add(group_key)
+            self._asked_for[_client(row)].add(group_key)
+        self._refusals: dict[str | Client, list[Row]] = defaultdict(list)
+        for group_key, row in seen["refusals"]:
+            self._refusals[group_key or _client(row)].append(row)
+        self._read_partitions({row["topic"] for _, row in seen["refusals"]} - {"", *self._partitions})
+        self._readers: dict[tuple[Client, str], list[Row]] = defaultdict(list)
+        self._crowded: set[tuple[Client, str]] = set()
+        counts = Counter[tuple[Client, str, int]]()
+        for row in sorted(seen["readers"], key=lambda row: (row["is_open"], row["last_ms"]), reverse=True):
+            key = _client(row), row["topic"]
+            counts[*key, row["partition"]] += 1
+            if counts[*key, row["partition"]] <= _CONNECTIONS_MAX:
+                self._readers[key].append(row)
+            elif row["is_open"]:
+                self._crowded.add(key)
+
+    def _subscriptions(self, name: str) -> set[tuple[str, str, str]]:
+        group = self._groups.get(name)
+        if group is None or group.kind == "share":
+            return set()
+        return {
+            (*client, topic) for client in set(map(client_of, group.members)) for topic in self._topics[name]
+        }
+
+    def _read_batches(self, known: Batches) -> None:
+        wanted = set()
+        for row, committed in self._commits():
+            if (position := max(committed, row["start"])) < row["end"]:
+                key = row["id"], row["partition"], position
+                if (batch := known.get(key)) and not batch[2]:  # a transaction may have been aborted since
+                    self.batches[key] = batch
+                else:
+                    wanted.add((row["topic"], row["partition"], position))
+        for page in _pages(sorted(wanted)):
+            for topic, number, position, batch in self._command("records", positions=page):
+                self.batches[self._partitions[topic][number]["id"], number, position] = batch
+
+    # What `Collector.collect` would ask the brokers
+
+    def _describe(self, group_id: str) -> GroupInfo | None:
+        return self._groups.get(group_id)
+
+    def _offsets(self, group: GroupInfo | None) -> Mapping[TopicPartition, int | None]:
+        history = self._histories[group.group_id] if group else {}
+        offsets = {
+            (row["topic"], row["partition"]): row["trail"][-1][1] for row in history.get("commits", ())
+        }
+        for topic, number, start_offset, lag, _ in history.get("shares", ()):
+            offsets[topic, number] = _FINISHED if lag == 0 else start_offset
+        return {key: offset for key, offset in offsets.items() if offset >= 0}
+
+    def _commit_metadata(self, group_id: str) -> list[str]:
+        return list(self._histories[group_id].get("metadata", ()))
+
+    def _ask(self, command: str, **arguments: Any) -> dict[int, Any]:
+        if command == "client_history":
+            return {self._node_id: self._client_history(**arguments)}
+        name = arguments["group"]
+        common = {"now_ms": self._now_ms, "advertised": [], "lookups": self._lookups.get(kept_key(name), [])}
+        return {self._node_id: common | self._histories.get(name, {})}
+
+    def _client_history(self, group: str, clients: Sequence[Client], topics: Sequence[str]) -> Row:
+        group_key, own = kept_key(group), self._subscriptions(group)
+
+        def attributed(row: Row) -> Row:
+            asked = self._asked_for.get(row["connection"])
+            return row | {"is_of_group": group_key in asked if asked else None}
+
+        pairs = [(client, topic) for client in clients for topic in topics]
+        is_crowded = not self._crowded.isdisjoint(pairs)
+        readers = [] if is_crowded else [row for pair in pairs for row in self._readers.get(pair, ())]
+        refusals = [row | {"is_of_group": True} for row in self._refusals.get(group_key, ())]
+        for client in clients:
+            refusals += map(attributed, self._refusals.get(client, [])[-_CONNECTIONS_MAX:])
+        shares = {(row[0], row[1]): row[-1] for row in self._histories.get(group, {}).get("shares", ())}
+        subscriptions = [(*client, topic) for client, topic in pairs]
+        return {
+            "is_complete": self._is_complete and not is_crowded,
+            "shared_clients": [client for client in clients if not self._asked_for[client] <= {group_key}],
+            "namesakes": [(*key, self._subscribers[key] - (key in own)) for key in subscriptions],
+            "readers": list(map(attributed, readers)),
+            "refusals": refusals,
+            "partitions": [
+                row | {"share": shares.get((row["topic"], row["partition"]))}
+                for row in self._rows(topics)
+                if "ends" in row
+            ],
+        }
+
+    def _add_topics(self, evidence: Evidence) -> list[PartitionInfo]:
+        named = {refusal.topic for refusal in evidence.refusals if refusal.topic}
+        names = evidence.topics.union(named, evidence.group.missing_topics if evidence.group else ())
+        evidence.missing_topics = {name: None for name in sorted(names) if not self._partitions.get(name)}
+        rows = list(self._rows(sorted(evidence.topics)))
+        evidence.leaderless = [(row["topic"], row["partition"]) for row in rows if row["leader"] < 0]
+        return [
+            PartitionInfo(
+                topic=row["topic"], topic_id=b"", partition=row["partition"], leader=row["leader"],
+                leader_epoch=-1, replicas=(), isr=(), offline=(),
+            )
+            for row in rows
+            if row["leader"] >= 0
+        ]  # fmt: skip
+
+    def _add_partitions(
+        self, evidence: Evidence, led: Sequence[PartitionInfo], offsets: Mapping[TopicPartition, int | None]
+    ) -> None:
+        self._silent.clear()  # asking again costs nothing here
+        super()._add_partitions(evidence, led, offsets)
+        for (topic, number), partition in evidence.partitions.items():
+            partition.ends = self._ends.of(self._partitions[topic][number])
+
+    def _offsets_at(
+        self, partitions: Sequence[PartitionInfo], timestamp: int = admin.LATEST, *, committed: bool = False
+    ) -> dict[TopicPartition, int]:
+        field = {admin.EARLIEST: "start", admin.LATEST: "stable" if committed else "end"}.get(timestamp, "")
+        rows = (self._partitions[info.topic][info.partition] for info in partitions)
+        return {(row["topic"], row["partition"]): row[field] for row in rows if field in row}
+
+    def _waiting_records(self, offsets: Mapping[TopicPartition, int], budget_s: float = 0) -> Waiting:
+        del budget_s
+        found: Waiting = {}
+        for (topic, number), offset in offsets.items():
+            key = self._partitions[topic][number]["id"], number, offset
+            if batch := self.batches.get(key):
+                base_offset, timestamp_ms, _ = batch
+                found[topic, number] = ConsumedRecord(
+                    topic, number, max(offset, base_offset), timestamp_ms, False, None, None, ()
+                )
+            elif key in self.batches:
+                found[topic, number] = None
+        return found
+
+    def _add_transactions(self, evidence: Evidence) -> None:
+        """Do nothing: the last stable offset shows an open transaction, and a status does not name it."""
+
+
+def _client(row: Row) -> Client:
+    return row["client_id"], row["host"]
+
+
+def _pages(entries: Sequence[object]) -> Iterator[Sequence[object]]:
+    return (entries[start : start + _PAGE] for start in range(0, len(entries), _PAGE))

@@ -1,0 +1,153 @@
+"""Applies the rules to a group's evidence, and ranks their findings into one verdict."""
+
+from collections.abc import Sequence
+
+from barnabas.diagnosis.case import Case
+from barnabas.diagnosis.evidence import Evidence, PartitionEvidence
+from barnabas.diagnosis.findings import (
+    Cause,
+    Diagnosis,
+    Finding,
+    Severity,
+    Status,
+    duration,
+    plural,
+    some,
+)
+from barnabas.diagnosis.rules import (
+    commit_rules,
+    error_rules,
+    fetch_rules,
+    lag_rules,
+    member_rules,
+    progress_rules,
+)
+from barnabas.diagnosis.thresholds import MIN_DURATION_MS
+from barnabas.redrive.progress import default_group
+
+
+def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diagnosis:
+    """Return the verdict on what has lasted `min_duration_ms`. It reads no clock and changes nothing.
+
+    With 0, every waiting record is explained as a problem, whatever is usual for the group.
+    """
+    case = Case(evidence, min_duration_ms)
+    if not case.members and (evidence.is_redrive or case.name in map(default_group, evidence.topics)):
+        return Diagnosis(
+            group_id=case.name,
+            findings=[],
+            unseen=evidence.unseen,
+            status=Status.HEALTHY,
+            summary=f"{case.name} records which letters of {some(sorted(evidence.topics))} a redrive has "
+            "sent, and without it the next redrive would send them all again.",
+        )
+    findings = sorted(
+        _findings(case),
+        key=lambda finding: (
+            finding.severity is Severity.NOTE,
+            _only_delays(case, finding),
+            list(Cause).index(finding.cause),
+        ),
+    )
+    waiting = [partition for partition in case.partitions if case.waits(partition)]
+    status, summary = _verdict(case, findings, waiting)
+    return Diagnosis(
+        group_id=case.name,
+        findings=findings,
+        unseen=[*evidence.unseen, *(f"{text}: {some(names)}." for text, names in case.doubts.items())],
+        status=status,
+        summary=summary,
+        has_waiting_records=bool(waiting),
+    )
+
+
+def _findings(case: Case) -> list[Finding]:
+    findings = [
+        *member_rules.unknown_topics(case),
+        *member_rules.unassigned(case),
+        *error_rules.leaderless(case),
+        *error_rules.expired(case),
+        *fetch_rules.started_at_end(case),
+        *commit_rules.beyond_end(case),
+    ]
+    explained = {
+        (finding.topic, finding.partition) for finding in findings if finding.cause is Cause.STARTED_AT_END
+    }
+    for finding, partitions in error_rules.refused(case):
+        findings.append(finding)
+        explained.update(partition.key for partition in partitions)
+    rebalancing = member_rules.unfinished_rebalance(case) or member_rules.repeated_rebalances(case)
+    left = [partition for partition in case.partitions if partition.key not in explained]
+    stalls = list(progress_rules.of_members(case, left, members_change=rebalancing is not None))
+    if rebalancing:
+        return [*findings, *stalls, rebalancing]
+    stalls += member_rules.no_members(case)
+    stopped = {finding.member for finding in stalls}
+    findings += stalls
+    findings += [finding for finding in lag_rules.falling_behind(case, left) if finding.member not in stopped]
+    return [*findings, *lag_rules.hot_partitions(case)] or list(member_rules.never_joined(case))
+
+
+def _only_delays(case: Case, finding: Finding) -> bool:
+    if finding.cause is Cause.REFUSED and (finding.topic, finding.partition) in case.throttled:
+        return True
+    if finding.cause in (Cause.REFUSED, Cause.REBALANCING) and not case.evidence.leaderless:
+        return any(map(case.is_moving, case.partitions)) and not any(map(case.is_stuck, case.partitions))
+    return finding.cause in (Cause.FALLING_BEHIND, Cause.EXPIRED)
+
+
+def _verdict(
+    case: Case, findings: Sequence[Finding], waiting: Sequence[PartitionEvidence]
+) -> tuple[Status, str]:
+    if findings and findings[0].severity is Severity.PROBLEM:
+        status = Status.BEHIND if _only_delays(case, findings[0]) else Status.STUCK
+        return status, f"{case.name} is {status} ({findings[0].cause}): it {_position(case, waiting)}."
+    if case.evidence.group is None:
+        return Status.UNKNOWN, f"Nobody has joined {case.name} or committed for it."
+    position = f"{case.name} {_position(case, waiting)}"
+    if case.evidence.is_partial:
+        return Status.UNKNOWN, f"{position}, but some of its partitions could not be seen."
+    if not (case.members or case.evidence.topics or case.evidence.sees_coordinator):
+        return Status.UNKNOWN, f"{case.name} has no members, and no offsets that this user can see."
+    if lag_rules.may_be_growing(case, waiting):
+        return Status.UNKNOWN, f"{position}, which seems to grow: compare it after its next commits."
+    if all(_is_in_order(case, partition) for partition in waiting):
+        if unread := [
+            partition.name
+            for partition in case.partitions
+            if partition.may_be_marker
+            and partition.key not in case.finished
+            and not case.is_moving(partition)
+        ]:
+            text = f"{case.name} has one offset left in {some(unread)}, a record or a transaction marker."
+            return Status.UNKNOWN, text
+        return Status.HEALTHY, f"{position}."
+    if not case.knows_commits:
+        what_tells = "watching for longer, with --watch SECONDS, may tell"
+    else:
+        what_tells = f"its next {'commits' if case.members else 'run'} will tell"
+    return Status.UNKNOWN, f"{position}, which cannot be judged yet: {what_tells}."
+
+
+def _is_in_order(case: Case, partition: PartitionEvidence) -> bool:
+    """Return whether commits are on time, and a growing lag would have been noticed."""
+    sees_trend = case.knows_commits or case.watched_ms >= case.trend_ms
+    return partition.key in case.on_time and (sees_trend or case.waiting_ms(partition) < case.settle_ms)
+
+
+def _position(case: Case, waiting: Sequence[PartitionEvidence]) -> str:
+    """Return which topics the group reads and how far it is, as the predicate of a sentence."""
+    members = plural(len(case.members), "member")
+    if not case.evidence.topics:
+        return f"has {members} and reads no topic"
+    empty = {partition.topic for partition in case.partitions}
+    empty -= {partition.topic for partition in case.partitions if partition.end}
+    names = [
+        f"{topic} (never written to)" if topic in empty else topic for topic in sorted(case.evidence.topics)
+    ]
+    text = f"reads {some(names)} with {members}"
+    if waiting:
+        lag = sum(partition.lag for partition in waiting)
+        return f"{text}, and has a lag of {lag:,}, or {duration(max(map(case.waiting_ms, waiting)))}"
+    ends = [f"{partition.name} at offset {partition.end}" for partition in case.partitions if partition.end]
+    return f"{text}, and has nothing left to read up to the end of {some(ends)}" if ends else text

@@ -1,0 +1,252 @@
+"""The diagnosis in the command, the failure report, timeouts and metrics, and what ACLs hide of it."""
+
+import json
+import time
+from types import SimpleNamespace
+
+import pytest
+from click.testing import CliRunner
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from barnabas.cli.root import root
+from barnabas.diagnosis import watches as diagnoses
+from barnabas.diagnosis.findings import Cause, Diagnosis, Finding, Severity, Status
+from barnabas.protocol import messages as m
+from barnabas.testing import KafkaBroker
+from harness.security import PASSWORD, add_acls, client_properties, write_properties
+from harness.waiting import poll
+from harness.wire import Wire
+from tests.diagnosis.stage import causes, explain, run
+from tests.security.secured import Secured
+
+MANUAL = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+
+
+@pytest.fixture
+def broker():
+    with KafkaBroker(topics="orders") as broker:
+        broker.produce("orders", "first", "second\x1b[2J", "third")
+        yield broker
+
+
+def blocked(config, topics=("orders",)):
+    consumer = Consumer(MANUAL | config)
+    consumer.subscribe(list(topics))
+    consumer.commit(consumer.poll(60), asynchronous=False)
+    return consumer
+
+
+def wait_for_finding(bootstrap, accept, *options, group="billing"):
+    def findings():
+        return list(filter(accept, explain(bootstrap, group, "--min-duration", "2", *options)["findings"]))
+
+    return poll(findings, bool, "a finding", retry_on=AssertionError, pause_s=0.3)[0]
+
+
+def test_the_command_the_report_and_a_timeout_give_the_same_diagnosis(broker):
+    with blocked(broker.confluent_config):
+        assert "Found no problem" in run("explain", "group", "billing", "-b", broker.bootstrap_servers)
+        with pytest.raises(TimeoutError) as timeout:
+            broker.wait_until_consumed("billing", timeout=1)
+        printed = run("explain", "group", "billing", "-b", broker.bootstrap_servers, "--min-duration", "0")
+        for text in (printed, str(timeout.value), broker.report()):
+            assert "billing has been stuck at orders-0 offset 1 for" in text
+            assert "Member rdkafka is alive and was sent that record, but commits nothing." in text
+            assert r"value 'second\x1b[2J'" in text
+            assert "never commits" in text
+
+
+@pytest.mark.parametrize(
+    ("topic", "text"),
+    [("orders", "began at the end of orders-0, at offset 3"), ("ordres", "Did you mean orders?")],
+)
+def test_the_report_explains_a_consumer_that_got_nothing_even_after_it_has_closed(broker, topic, text):
+    with Consumer(
+        broker.confluent_config | {"group.id": "billing", "auto.offset.reset": "latest"}
+    ) as consumer:
+        consumer.subscribe([topic])
+        poll(lambda: (consumer.poll(0.2), broker.report())[1], lambda report: text in report, text)
+    assert text in broker.report()
+
+
+def test_a_paused_consumer_is_not_credited_with_the_fetches_of_another_with_its_client_id(broker):
+    with (
+        blocked(broker.confluent_config) as paused,
+        blocked(broker.confluent_config | {"group.id": "audit"}) as other,
+    ):
+        other.commit(offsets=[TopicPartition("orders", 0, 3)], asynchronous=False)
+        paused.pause(paused.assignment())
+        found = wait_for_finding(broker.bootstrap_servers, lambda finding: finding["also_fits"])
+        assert {found["cause"], *found["also_fits"]} == {"stalled", "not_fetching"}
+        assert not causes(explain(broker.bootstrap_servers, "audit", "--min-duration", "2"))
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize(
+    ("api", "error"), [("Fetch", "KAFKA_STORAGE_ERROR"), ("OffsetCommit", "GROUP_AUTHORIZATION_FAILED")]
+)
+def test_an_injected_error_is_reported_until_the_group_has_recovered(broker, api, error):
+    def found():
+        consumer.consume(10, 0.3)
+        return explain(broker.bootstrap_servers, "billing", "--min-duration", "2")
+
+    automatic = {"enable.auto.commit": True, "auto.commit.interval.ms": 200}
+    with Consumer(broker.confluent_config | MANUAL | automatic) as consumer:
+        with broker.faults.error(api, error, client_id="rdkafka"):
+            consumer.subscribe(["orders"])
+            result = poll(found, lambda result: causes(result) == {"refused"}, error, retry_on=AssertionError)
+        assert f"{api} requests of client rdkafka for orders get {error}" in result["findings"][0]["summary"]
+        poll(found, lambda result: not result["findings"], "recovery")
+
+
+def test_deleted_records_are_still_reported_after_the_consumer_has_skipped_them(broker):
+    blocked(broker.confluent_config).close()
+    broker.produce("orders", "fourth")
+    partition = m.DeleteRecordsRequestDeleteRecordsPartition(offset=3)
+    with Wire(broker.brokers[0].port) as wire:
+        wire.ask(
+            m.DeleteRecordsRequest(
+                topics=[m.DeleteRecordsRequestDeleteRecordsTopic(name="orders", partitions=[partition])]
+            ),
+            2,
+        )
+    with blocked(broker.confluent_config):
+        assert broker.committed_offsets("billing") == {"orders": {0: 4}}
+        assert (
+            wait_for_finding(broker.bootstrap_servers, lambda finding: finding["cause"] == "expired")[
+                "offset"
+            ]
+            == 1
+        )
+
+
+def test_a_misspelt_group_is_an_error_with_a_suggestion_however_often_it_is_asked_for(broker):
+    blocked(broker.confluent_config).close()
+    for _ in range(3):
+        result = CliRunner().invoke(root, ["explain", "group", "biling", "-b", broker.bootstrap_servers])
+        assert (result.exit_code, "Did you mean billing?" in result.stderr) == (1, True)
+
+
+def test_lag_as_time_counts_neither_markers_nor_aborted_records(broker):
+    def lags_s():
+        (described,) = json.loads(
+            run("groups", "describe", "billing", "-b", broker.bootstrap_servers, "-o", "json")
+        )
+        series = [
+            value for name, value in broker.metrics().items() if name.startswith("barnabas_group_lag_seconds")
+        ]
+        return [described["partitions"][0]["lag_ms"] / 1000, *series]
+
+    hour_ago_ms = int(time.time() * 1000) - 3_600_000
+    with blocked(broker.confluent_config) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 3)], asynchronous=False)
+    writer = Producer(broker.confluent_config | {"transactional.id": "writer"})
+    writer.init_transactions()
+    writer.begin_transaction()
+    writer.produce("orders", "aborted", timestamp=hour_ago_ms)
+    writer.flush()
+    assert lags_s() == pytest.approx([3600, 3600], abs=120)
+    writer.abort_transaction()
+    poll(lags_s, lambda lags: lags == [0, 0], "no lag")
+    assert not causes(explain(broker.bootstrap_servers, "billing", "--min-duration", "0"))
+    broker.produce("orders", "waiting", timestamp_ms=hour_ago_ms - 3_600_000)
+    assert lags_s() == pytest.approx([7200, 7200], abs=120)
+
+
+def test_a_commit_of_no_offset_has_no_lag_as_time(broker):
+    blocked(broker.confluent_config).close()
+    assert any(name.startswith("barnabas_group_lag_seconds") for name in broker.metrics())
+    partition = m.OffsetCommitRequestOffsetCommitRequestPartition(committed_offset=-1)
+    topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name="orders", partitions=[partition])
+    with Wire(broker.brokers[0].port) as wire:
+        wire.ask(m.OffsetCommitRequest(group_id="billing", topics=[topic]), 8)
+    assert not any(name.startswith("barnabas_group_lag_seconds") for name in broker.metrics())
+
+
+def test_each_permission_reveals_only_its_own_part(tmp_path):
+    with Secured(tmp_path) as secured:
+        secured.admin.make_topic("payroll")
+        secured.admin.produce_values("payroll", [b"salary"] * 3)
+        add_acls(secured.admin, "bob allow read topic *", "bob allow read group *")
+        address = f"127.0.0.1:{secured.port}"
+        login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "bob"}
+        login |= {"sasl.password": PASSWORD, "bootstrap.servers": address}
+        as_alice = ["--command-config", write_properties(tmp_path / "alice", client_properties("alice"))]
+
+        def shown(*acls):
+            for acl in acls:
+                add_acls(secured.admin, f"alice {acl}")
+            options = ["-b", address, "--min-duration", "0", "-o", "json", *as_alice]
+            text = CliRunner().invoke(root, ["explain", "group", "billing", *options]).output
+            return {word for word in ("rdkafka", "payroll", "was sent", "salary") if word in text}
+
+        with blocked(login, ["payroll"]):
+            assert shown("allow describe cluster") == set()
+            assert shown("allow describe group billing") == set()
+            assert shown("allow describe topic payroll") == {"rdkafka", "payroll", "was sent"}
+            assert shown("allow read topic payroll") == {"rdkafka", "payroll", "was sent", "salary"}
+            add_acls(secured.admin, "bob deny read topic payroll", "bob deny all group closed")
+            wait_for_finding(
+                address, lambda finding: "TOPIC_AUTHORIZATION_FAILED" in finding["summary"], *as_alice
+            )
+            with Consumer(login | {"group.id": "closed"}) as outsider:
+                outsider.subscribe(["payroll"])
+                add_acls(secured.admin, "alice allow describe group closed")
+                wait_for_finding(
+                    address, lambda finding: "GROUP_AUTH" in finding["summary"], *as_alice, group="closed"
+                )
+            assert shown("deny describe cluster") == {"rdkafka", "payroll", "salary"}
+
+
+def test_the_report_gives_a_healthy_member_its_groups_verdict(broker):
+    with blocked(broker.confluent_config) as consumer:
+        consumer.commit(consumer.consume(2, 60)[-1], asynchronous=False)
+        assert "of orders-0: billing reads orders with 1 member, and has nothing left" in broker.report()
+
+
+def test_the_overview_puts_stuck_groups_first_and_leaves_out_notes(monkeypatch):
+    statuses = {f"a{number}": Status.HEALTHY for number in range(12)}
+    statuses |= {f"b{number}": Status.BEHIND for number in range(12)} | {
+        "y": Status.UNKNOWN,
+        "z": Status.STUCK,
+    }
+
+    def diagnose(evidence):
+        status = statuses[evidence.name]
+        severity = Severity.PROBLEM if status in (Status.STUCK, Status.BEHIND) else Severity.NOTE
+        findings = [Finding(cause=Cause.STALLED, summary="", next_step="", severity=severity)]
+        return Diagnosis(
+            group_id=evidence.name, findings=findings, unseen=[], status=status, has_waiting_records=True
+        )
+
+    collector = SimpleNamespace(
+        sought_groups=list, collect=lambda name, _: SimpleNamespace(name=name, group=None)
+    )
+    listed = [SimpleNamespace(group_id=name, state="Stable") for name in statuses]
+    monkeypatch.setattr(diagnoses, "diagnose", diagnose)
+    monkeypatch.setattr(diagnoses, "Collector", lambda _: collector)
+    monkeypatch.setattr(diagnoses, "_SURVEY_S", 60)
+    monkeypatch.setattr(diagnoses.groups, "list_groups", lambda _: listed)
+    survey = diagnoses.Diagnoses().survey("", None)
+    assert [diagnosis.status for diagnosis in survey.stuck] == ["stuck"] + ["behind"] * 9
+    assert (survey.more_stuck, survey.undecided, survey.unchecked) == (3, 1, 0)
+
+
+def test_a_missing_group_is_an_error_even_if_a_client_has_looked_for_it(broker):
+    with Consumer(broker.confluent_config | {"group.id": "absent"}) as consumer:
+        consumer.committed([TopicPartition("orders", 0)], 60)
+    arguments = ["explain", "group", "absent", "-b", broker.bootstrap_servers, "--min-duration", "0"]
+    with Wire(broker.brokers[0].port, 60) as wire:
+        wire.ask(m.FindCoordinatorRequest(key="absent"), 1)
+        result = CliRunner().invoke(root, arguments)
+    assert result.exit_code == 1
+    assert "has never joined" in result.output
+    assert "advertised address" in result.output
+
+
+def test_a_group_whose_offsets_may_be_hidden_is_not_called_healthy(broker, monkeypatch):
+    with Consumer(broker.confluent_config | MANUAL) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 3)], asynchronous=False)
+    assert explain(broker.bootstrap_servers, "billing")["status"] == "healthy"
+    monkeypatch.setattr("barnabas.client.visibility.Visibility.topics", lambda *_, **__: ["ACLs hide topics"])
+    assert explain(broker.bootstrap_servers, "billing")["status"] == "unknown"
