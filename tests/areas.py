@@ -25,7 +25,7 @@ AREAS = {
     "partitions": "server/test_most_partitions.py",
     "backup": "backup",
     "stuck": "diagnosis",
-    "testing": "testing",
+    "testing": "exploration testing",
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",
     "java_twins": "bugs/test_no_false_alarms_java.py",

@@ -10,9 +10,9 @@ import sys
 import tempfile
 from pathlib import Path
 
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.trial import Trial
 from barnabas.testing import KafkaBroker
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.trial import Trial
 from harness.bug_collection import FOLDER, command, python_files
 from tests.support.user_commands import run
 

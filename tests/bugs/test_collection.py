@@ -5,8 +5,8 @@ import shlex
 
 import pytest
 
-from barnabas.testing.exploration.fault import PROGRESS_KINDS
-from barnabas.testing.exploration.planning import DEFAULT_KINDS, parse_kinds
+from barnabas.exploration.planning.fault import PROGRESS_KINDS
+from barnabas.exploration.planning.plan import DEFAULT_KINDS, parse_kinds
 from harness.bug_collection import FOLDER
 from tests.bugs.programs import MISSED, cases, explore, explored, pytest_on
 

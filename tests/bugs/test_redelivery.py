@@ -4,10 +4,10 @@ import sys
 
 import pytest
 
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.trial import Trial
 from barnabas.testing import KafkaBroker, KafkaCluster
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.trial import Trial
 from harness import bug_collection, toolchain
 from tests.support.user_commands import run
 

@@ -5,12 +5,12 @@ import json
 from collections import Counter
 from dataclasses import replace
 
+from barnabas.exploration.judging.roles import parse_roles
+from barnabas.exploration.judging.verdicts import assess
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.expectation import with_repeats
 from barnabas.testing.events import Event
-from barnabas.testing.exploration._expectation import with_repeats
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.roles import parse_roles
-from barnabas.testing.exploration.verdicts import assess
 from tests.bugs import record
 
 CASES = record.CASES | record.KEYED_CASES

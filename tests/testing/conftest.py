@@ -1,18 +1,5 @@
-"""Fixtures for the tests of barnabas.testing."""
+"""The fixtures that the tests of barnabas.testing and of exploration share."""
 
-import pytest
+from tests.support.broker_fixtures import broker, no_helper_left
 
-from barnabas import testing
-
-
-@pytest.fixture(scope="module", autouse=True)
-def no_helper_left():
-    yield
-    testing.shutdown()
-
-
-@pytest.fixture
-def broker():
-    with testing.KafkaBroker(topics=["a", "b"]) as started:
-        yield started
-        assert "Traceback" not in started.brokers[0].log
+__all__ = ["broker", "no_helper_left"]

@@ -8,11 +8,11 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from barnabas.base.errors import ErrorCode as E
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.trial import Trial
 from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.recording import Recorder
 from barnabas.testing.rules import FaultRule
 from harness.batches import build_batch

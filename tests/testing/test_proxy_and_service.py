@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from barnabas.client import groups
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.running.trial import Trial
 from barnabas.testing import KafkaBroker, StartupError
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.trial import Trial
 from barnabas.testing.processes import wait_while
 from barnabas.testing.proxy import split_address
 from tests.support.user_commands import run, run_pytest

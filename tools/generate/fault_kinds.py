@@ -2,8 +2,8 @@
 
 import re
 
-from barnabas.testing.exploration.placement import PLACEMENTS
-from barnabas.testing.exploration.planning import DEFAULT_KINDS, KINDS
+from barnabas.exploration.planning.placement import PLACEMENTS
+from barnabas.exploration.planning.plan import DEFAULT_KINDS, KINDS
 from barnabas.testing.kinds import ALL_KINDS
 from tools.generate.output import ROOT, write_or_check
 

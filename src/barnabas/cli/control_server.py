@@ -5,10 +5,10 @@ import warnings
 
 import click
 
+from barnabas.exploration.running.shared_trial import SharedTrial
 from barnabas.system.child_process import take_input
 from barnabas.system.file_calls import set_blocking
 from barnabas.testing.control import Control, error_type
-from barnabas.testing.exploration.shared_trial import SharedTrial
 from barnabas.testing.json_rpc import JsonRpcServer
 from barnabas.testing.processes import shutdown
 

@@ -21,21 +21,28 @@ from barnabas.cli.output import print_notice, warn_once
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import exiting_at_stop_signals, run_in_foreground, run_unattended
 from barnabas.cli.serve_options import parse_topics
+from barnabas.exploration.judging.roles import GivenRoles, parse_roles
+from barnabas.exploration.observing.commands import read_command
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.plan import KINDS, Scope, choose, parse_kinds
+from barnabas.exploration.planning.request_plan import by_api
+from barnabas.exploration.reporting import page
+from barnabas.exploration.reporting.findings import (
+    ENDED_EARLY,
+    Outcome,
+    check_acceptance,
+    explain,
+    uncompared,
+)
+from barnabas.exploration.reporting.findings import options as fault_options
+from barnabas.exploration.reporting.summary import Summary, totals
+from barnabas.exploration.running import shared_trial
+from barnabas.exploration.running.expectation import Expectation, repeated
+from barnabas.exploration.running.search import IsCertain, assess_outcome, for_replay, search
+from barnabas.exploration.running.trial import Seen
+from barnabas.exploration.running.watching import watcher
 from barnabas.system.processes import split_command
-from barnabas.testing._outcome.commands import read_command
-from barnabas.testing.exploration import page, shared_trial
-from barnabas.testing.exploration._expectation import Expectation, repeated
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.findings import ENDED_EARLY, Outcome, check_acceptance, explain, uncompared
-from barnabas.testing.exploration.findings import options as fault_options
-from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.planning import KINDS, Scope, choose, parse_kinds
-from barnabas.testing.exploration.request_plan import by_api
-from barnabas.testing.exploration.roles import GivenRoles, parse_roles
-from barnabas.testing.exploration.search import IsCertain, assess_outcome, for_replay, search
-from barnabas.testing.exploration.summary import Summary, totals
-from barnabas.testing.exploration.trial import Seen
-from barnabas.testing.exploration.watching import watcher
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.kinds import DeliverOne
 from barnabas.testing.node_settings import MECHANISMS, PROTOCOLS

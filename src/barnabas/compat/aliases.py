@@ -148,8 +148,8 @@ MODULES: dict[str, str] = {
     "testing.exploration.comparison": ".compat.comparison",
     "testing.exploration.links": ".compat.links",
     "testing.exploration.logins": ".compat.logins",
-    "testing.shared_trial": ".testing.exploration.shared_trial",
-    "testing.time_limit": ".testing.exploration.time_limit",
+    "testing.shared_trial": ".exploration.running.shared_trial",
+    "testing.time_limit": ".exploration.running.time_limit",
     "diagnostics": ".admin_socket",
     "client.dead_letters": ".redrive.dead_letters",
     "client.diagnosis.case": ".diagnosis.case",
@@ -172,6 +172,37 @@ MODULES: dict[str, str] = {
     "client.waiting_records": ".diagnosis.waiting_records",
     "web.console.diagnoses": ".diagnosis.watches",
     "web.console.redrive_jobs": ".redrive.jobs",
+    "testing.exploration.advice": ".exploration.reporting.advice",
+    "testing.exploration.fault": ".exploration.planning.fault",
+    "testing.exploration.findings": ".exploration.reporting.findings",
+    "testing.exploration.history": ".exploration.observing.history",
+    "testing.exploration.ledger": ".exploration.judging.ledger",
+    "testing.exploration.linking": ".exploration.judging.linking",
+    "testing.exploration.page": ".exploration.reporting.page",
+    "testing.exploration.placement": ".exploration.planning.placement",
+    "testing.exploration.planning": ".exploration.planning.plan",
+    "testing.exploration.properties": ".exploration.judging.properties",
+    "testing.exploration.properties.aborted": ".exploration.judging.properties.aborted",
+    "testing.exploration.properties.commit_order": ".exploration.judging.properties.commit_order",
+    "testing.exploration.properties.loss": ".exploration.judging.properties.loss",
+    "testing.exploration.properties.once": ".exploration.judging.properties.once",
+    "testing.exploration.properties.order": ".exploration.judging.properties.order",
+    "testing.exploration.properties.progress": ".exploration.judging.properties.progress",
+    "testing.exploration.properties.result": ".exploration.judging.properties.result",
+    "testing.exploration.pytest_hooks": ".exploration.front_ends.pytest_hooks",
+    "testing.exploration.remote": ".exploration.front_ends.libraries",
+    "testing.exploration.request_plan": ".exploration.planning.request_plan",
+    "testing.exploration.roles": ".exploration.judging.roles",
+    "testing.exploration.rows": ".exploration.judging.rows",
+    "testing.exploration.search": ".exploration.running.search",
+    "testing.exploration.settling": ".exploration.running.settling",
+    "testing.exploration.shared_trial": ".exploration.running.shared_trial",
+    "testing.exploration.summary": ".exploration.reporting.summary",
+    "testing.exploration.time_limit": ".exploration.running.time_limit",
+    "testing.exploration.timeline": ".exploration.reporting.timeline",
+    "testing.exploration.trial": ".exploration.running.trial",
+    "testing.exploration.verdicts": ".exploration.judging.verdicts",
+    "testing.exploration.watching": ".exploration.running.watching",
 }
 """Old module -> the module that replaces it. Both paths import the same object."""
 
@@ -414,10 +445,10 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
     "testing.exploration": {
-        ".testing.exploration.pytest_hooks": "Explorer Injector",
+        ".exploration.front_ends.pytest_hooks": "Explorer Injector",
         ".compat.exploration": "comparison consumer_rules links logins output_rules safety",
     },
-    "testing.exploration.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
+    "exploration.observing.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
     "compat.links": {".compat.exploration": "keyed_output"},
     "testing.exploration.consumer_rules": {
         ".compat.exploration": "last_offset never_returns quits skipped uncommitted"
@@ -426,29 +457,29 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.exploration": "aborted ahead commits dropped reordered resent "
         "split_key transactions unnoticed"
     },
-    "testing.exploration.ledger": {".compat.exploration": "weight"},
-    "testing.exploration.settling": {".compat.exploration": "reaches_zero_lag"},
-    "testing.exploration.page": {".testing.exploration.summary": "totals"},
+    "exploration.judging.ledger": {".compat.exploration": "weight"},
+    "exploration.running.settling": {".compat.exploration": "reaches_zero_lag"},
+    "exploration.reporting.page": {".exploration.reporting.summary": "totals"},
     "testing.exploration.safety": {
         ".compat.exploration": "clear",
-        ".testing.exploration.verdicts": "Clearance",
+        ".exploration.judging.verdicts": "Clearance",
     },
-    "testing.exploration.search": {".compat.exploration": "clearance_of verdicts_of"},
-    "testing.exploration.verdicts": {
+    "exploration.running.search": {".compat.exploration": "clearance_of verdicts_of"},
+    "exploration.judging.verdicts": {
         ".compat.exploration": "judge",
-        ".testing.exploration.properties": "ONCE",
+        ".exploration.judging.properties": "ONCE",
         ".testing.events": "OLD_TIMESTAMPS",
     },
     "testing.kinds": {".compat.exploration": "Placement Site"},
     "testing.fault_plan": {
-        ".testing.exploration.fault": "Fault",
-        ".testing.exploration.findings": "check_acceptance",
-        ".testing.exploration.request_plan": "plan unplanned",
+        ".exploration.planning.fault": "Fault",
+        ".exploration.reporting.findings": "check_acceptance",
+        ".exploration.planning.request_plan": "plan unplanned",
     },
     "testing.fault_search": {
-        ".testing.exploration.findings": "Findings Outcome excerpt",
-        ".testing.exploration.search": "search",
-        ".testing.exploration.trial": "Seen Trial",
+        ".exploration.reporting.findings": "Findings Outcome excerpt",
+        ".exploration.running.search": "search",
+        ".exploration.running.trial": "Seen Trial",
     },
 }
 """Module -> target module -> the names that moved there, separated by spaces; `old=new` for a renamed one.
@@ -570,17 +601,17 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
         "TransactionCoordinator": {"": "has_followed_logs=has_aborted_lost"}
     },
     "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
-    "testing.exploration.findings": {
+    "exploration.reporting.findings": {
         "Findings": {".compat.testing": "gaps", ".compat.exploration": "summary"}
     },
-    "testing.exploration.history": {
+    "exploration.observing.history": {
         "History": {
             ".compat.exploration": "committed_outputs input_count inputs is_input outputs readers "
             "seeds sources verifiers"
         }
     },
-    "testing.exploration.ledger": {"Account": {".compat.exploration": "shapes"}},
-    "testing.exploration.properties.result": {
+    "exploration.judging.ledger": {"Account": {".compat.exploration": "shapes"}},
+    "exploration.judging.properties.result": {
         "Verdict": {".compat.verdicts": "broader calls is_from_test is_habit"}
     },
     "testing.kinds": {
@@ -646,7 +677,7 @@ PARAMETERS: dict[str, dict[str, str]] = {
 """Module -> function -> its removed last parameters. Arguments for them are accepted and ignored."""
 
 KEYWORDS: dict[str, dict[str, tuple[str, str]]] = {
-    "testing.exploration.properties.result": {
+    "exploration.judging.properties.result": {
         "Verdict": (".compat.verdicts", "broader calls is_from_test is_habit")
     },
 }

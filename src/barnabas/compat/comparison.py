@@ -8,12 +8,12 @@ from functools import cached_property
 from typing import Any
 
 from barnabas.compat.links import Link
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.properties.result import Verdict, violation
+from barnabas.exploration.judging.verdicts import base_ledger, counterparts
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.fault import Fault
-from barnabas.testing.exploration.history import History
-from barnabas.testing.exploration.ledger import Ledger
-from barnabas.testing.exploration.properties.result import Verdict, violation
-from barnabas.testing.exploration.verdicts import base_ledger, counterparts
 from barnabas.testing.kinds import REQUESTS
 
 

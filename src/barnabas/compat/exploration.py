@@ -9,16 +9,17 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Any, Final, Literal, NamedTuple
 
-from barnabas.testing.exploration import history, verdicts
-from barnabas.testing.exploration.history import NO_GROUP
-from barnabas.testing.exploration.ledger import Ledger
-from barnabas.testing.exploration.placement import PLACEMENTS
-from barnabas.testing.exploration.planning import Scope
-from barnabas.testing.exploration.properties import order
-from barnabas.testing.exploration.properties.result import Verdict, Violated
-from barnabas.testing.exploration.roles import roles_of
-from barnabas.testing.exploration.search import assess_outcome
-from barnabas.testing.exploration.summary import Summary
+from barnabas.exploration.judging import verdicts
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.properties import order
+from barnabas.exploration.judging.properties.result import Verdict, Violated
+from barnabas.exploration.judging.roles import roles_of
+from barnabas.exploration.observing import history
+from barnabas.exploration.observing.history import NO_GROUP
+from barnabas.exploration.planning.placement import PLACEMENTS
+from barnabas.exploration.planning.plan import Scope
+from barnabas.exploration.reporting.summary import Summary
+from barnabas.exploration.running.search import assess_outcome
 
 comparison, consumer_rules, links, logins, output_rules, safety = (
     import_module(f"barnabas.testing.exploration.{name}")

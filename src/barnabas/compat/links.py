@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from itertools import accumulate, pairwise
 from typing import Any
 
+from barnabas.exploration.judging.linking import by_key
+from barnabas.exploration.observing.history import History, Record
 from barnabas.testing.events import Event
-from barnabas.testing.exploration.history import History, Record
-from barnabas.testing.exploration.linking import by_key
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from typing import Any
 
-from barnabas.testing.exploration.findings import accepted_as
-from barnabas.testing.exploration.properties import result
-from barnabas.testing.exploration.properties.result import Basis
+from barnabas.exploration.judging.properties import result
+from barnabas.exploration.judging.properties.result import Basis
+from barnabas.exploration.reporting.findings import accepted_as
 
 
 class _Calls(str):

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.testing._outcome.observers import Observers
+from barnabas.exploration.observing.observers import Observers
 from barnabas.testing.events import Event, Kind
 from barnabas.testing.kinds import CallFault
 from barnabas.testing.processes import now_s, sleep

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
+from barnabas.exploration.observing.remote_observer import RemoteObserver
+from barnabas.exploration.running.shared_trial import SharedTrial
 from barnabas.testing import arguments
-from barnabas.testing._remote_observer import RemoteObserver
-from barnabas.testing.exploration.shared_trial import SharedTrial
 from barnabas.testing.faults import Faults, Rule
 from barnabas.testing.json_rpc import UnknownMethodError
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
@@ -27,7 +27,7 @@ from barnabas.testing.node_settings import Login
 from barnabas.testing.service import Service
 
 if TYPE_CHECKING:
-    from barnabas.testing.exploration.remote import Explorations
+    from barnabas.exploration.front_ends.libraries import Explorations
 
 _BYTES_KEY: Final = "$base64"
 _CLIENT_SETTINGS: Final = ("bootstrap_servers", "confluent_config", "java_config", "kafka_python_config")
@@ -220,7 +220,7 @@ class Control:
                 observer.close()
 
     def _explore(self, method: str, params: dict[str, Any]) -> object:
-        from barnabas.testing.exploration.remote import Explorations  # noqa: PLC0415 - slow to import
+        from barnabas.exploration.front_ends.libraries import Explorations  # noqa: PLC0415 - slow to import
 
         self._explorations = self._explorations or Explorations()
         return _invoke(method, getattr(self._explorations, method.removeprefix("explore.")), params)

@@ -24,16 +24,16 @@ from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
+from barnabas.exploration.observing.databases.reader import read_sqlite, reader_for
+from barnabas.exploration.observing.observers import Observer
+from barnabas.exploration.running import shared_trial
 from barnabas.protocol.releases import find_release
 from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
-from barnabas.testing._outcome.databases import read_sqlite, reader_for
-from barnabas.testing._outcome.observers import Observer
 from barnabas.testing.arguments import Data, Headers
 from barnabas.testing.calls import Calls
 from barnabas.testing.events import Event
-from barnabas.testing.exploration import shared_trial
 from barnabas.testing.faults import Faults
 from barnabas.testing.name_patterns import matches
 from barnabas.testing.node import ControllerNode, Node, _reserve_port, no_effect_warnings, warn_of_ignored
@@ -57,7 +57,7 @@ from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 from barnabas.testing.service import Service
 
 if TYPE_CHECKING:
-    from barnabas.testing.exploration.trial import Trial
+    from barnabas.exploration.running.trial import Trial
     from barnabas.testing.schemas import Schemas
 
 _CONTROLLER_ID: Final = 1000

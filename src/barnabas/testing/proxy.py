@@ -12,7 +12,7 @@ import threading
 from contextlib import suppress
 from typing import Final
 
-from barnabas.testing._outcome.http import Exchanges, Requests
+from barnabas.exploration.observing.http import Exchanges, Requests
 from barnabas.testing.calls import Call, Calls
 from barnabas.testing.node_settings import HOST
 

@@ -83,7 +83,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _fault_plugin(given: Any) -> object:
-    from barnabas.testing.exploration import fault, findings, page, planning, pytest_hooks, roles  # noqa: PLC0415
+    from barnabas.exploration.front_ends import pytest_hooks  # noqa: PLC0415
+    from barnabas.exploration.judging import roles  # noqa: PLC0415
+    from barnabas.exploration.planning import fault  # noqa: PLC0415
+    from barnabas.exploration.planning import plan as planning  # noqa: PLC0415
+    from barnabas.exploration.reporting import findings, page  # noqa: PLC0415
 
     if given.kafka_fault and given.kafka_explore:
         raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")

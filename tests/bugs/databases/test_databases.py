@@ -5,7 +5,7 @@ import re
 import psycopg2
 import pytest
 
-from barnabas.testing.exploration.planning import DEFAULT_KINDS
+from barnabas.exploration.planning.plan import DEFAULT_KINDS
 from harness.postgres import create_database, running_postgres
 from harness.toolchain import TESTS
 from tests.bugs.databases.services import BUGS, TWINS, run_test

@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from barnabas.cli.faults import command
+from barnabas.exploration.planning.fault import Fault
 from barnabas.testing import Faults, faults
-from barnabas.testing.exploration.fault import Fault
 from barnabas.testing.kinds import ACTIONS
 from tools.generate import fault_kinds
 
@@ -29,9 +29,7 @@ def test_a_kind_has_a_command_and_a_method_with_type_annotations(kind):
 
 
 def test_a_test_broker_records_without_importing_the_exploration():
-    program = (
-        "import sys, barnabas.testing.node_program; sys.exit('barnabas.testing.exploration' in sys.modules)"
-    )
+    program = "import sys, barnabas.testing.node_program; sys.exit('barnabas.exploration' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 

@@ -1,0 +1,5 @@
+"""Exploration: reruns a passing test under faults, and judges each run by its ledger.
+
+Each step has a folder: `planning`, `running`, `observing`, `judging` and `reporting`. `front_ends` connects
+them to the test runners. docs/internals/exploration.md explains the model.
+"""

@@ -1,0 +1,1 @@
+"""Connects an exploration to pytest, `barnabas run`, and the libraries for other languages."""

@@ -1,0 +1,466 @@
+"""`pytest --kafka-explore`: reruns each passing test once for each fault of its plan.
+
+All runs of a test happen within its one pytest item, and a fault that breaks it fails its report. So exit
+codes, JUnit files and xdist need no special handling.
+"""
+
+from __future__ import annotations
+
+import inspect
+import math
+import shlex
+import sys
+import tempfile
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from _pytest.runner import runtestprotocol
+
+from barnabas.exploration.judging.roles import GivenRoles
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.plan import Scope, choose
+from barnabas.exploration.reporting import page
+from barnabas.exploration.reporting.findings import (
+    ENDED_EARLY,
+    Outcome,
+    check_acceptance,
+    explain,
+    uncompared,
+)
+from barnabas.exploration.reporting.summary import Summary, gaps, totals
+from barnabas.exploration.running.expectation import Expectation, repeated
+from barnabas.exploration.running.search import IsCertain, assess_outcome, for_replay, search
+from barnabas.exploration.running.time_limit import time_limit
+from barnabas.exploration.running.trial import Seen, Trial
+from barnabas.exploration.running.watching import watcher
+from barnabas.system.interruption import interrupted_when
+from barnabas.testing.processes import now_s
+
+_FIXTURES: Final = frozenset(("kafka_broker", "kafka_cluster", "kafka_session_broker"))
+_NOT_REPEATABLE: Final = (
+    "it also fails when run again without a fault (a session broker needs reset_after_test)"
+)
+
+
+def _outcome(reports: list[pytest.TestReport], histories: Sequence[History], *, is_hit: bool) -> Outcome:
+    for report in reports:
+        if report.failed:
+            crash = getattr(report.longrepr, "reprcrash", None)
+            headline = str(crash.message if crash else report.longrepr).strip().partition("\n")[0][:300]
+            return Outcome(is_hit, headline, report.longreprtext, histories)
+    return Outcome(is_hit, histories=histories)
+
+
+def _command(item: pytest.Item, fault: Fault) -> str:
+    """Return the pytest command that replays a fault, relative to pytest's working directory."""
+    # Not `item.nodeid`: with --dist loadgroup, some versions of xdist append "@" and the group to it.
+    test = item.config.cwd_relative_nodeid(f"{item.listchain()[-2].nodeid}::{item.name}")
+    roles = [f"--kafka-explore-role={text}" for text in item.config.getoption("kafka_explore_role", ())]
+    return shlex.join(["pytest", test, *roles, "--kafka-fault", fault.option])
+
+
+def _accepted_by_markers(item: pytest.Item) -> list[str]:
+    texts = [text for marker in item.iter_markers("kafka_explore_accept") for text in marker.args]
+    try:
+        return [check_acceptance(str(text)) for text in texts]
+    except ValueError as error:
+        raise pytest.UsageError(f"{item.nodeid}: kafka_explore_accept: {error}") from None
+
+
+class Injector:
+    """The pytest plugin of `--kafka-fault`: injects one fault into each test.
+
+    Args:
+        fixtures_of: returns the brokers and clusters that a running test uses, by fixture name.
+    """
+
+    def __init__(self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], fault: Fault | None) -> None:
+        self._fixtures_of, self.fault = fixtures_of, fault
+        self.seen: Seen = {}
+        self.is_hit = False
+        self.arguments: set[str] = set()
+        """The broker fixtures that were arguments of the last test."""
+        self.left_out: list[int] = []
+        self._was_ever_hit = False
+        self._verdicts: dict[str, str] = {}
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
+        """Count requests and inject the fault during the test body, but not in its fixtures."""
+        fixtures, function = self._fixtures_of(item), getattr(item, "function", None)
+        names = inspect.signature(function).parameters if function else ()
+        given = getattr(item, "funcargs", {})
+        self.arguments = {name for name in fixtures if name in names and given.get(name) is fixtures[name]}
+        fault = None if self._is_from_startup else self.fault
+        trials = [Trial(name, kafka, fault) for name, kafka in fixtures.items()]
+        self.seen = {target: counts for trial in trials for target, counts in trial.seen.items()}
+        self.left_out = [node_id for trial in trials for node_id in trial.left_out]
+        yield
+        try:
+            for kafka in fixtures.values():
+                kafka.settle()
+        finally:
+            hits = sum(trial.finish() for trial in trials)
+            self.is_hit = hits > 0 or (self._is_from_startup and self.is_hit)
+
+    @property
+    def _is_from_startup(self) -> bool:
+        return False
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_runtest_makereport(self) -> Generator[None, Any, None]:
+        vars((yield).get_result())["kafka_fault_hit"] = self.is_hit  # for the controller of xdist
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._was_ever_hit |= getattr(report, "kafka_fault_hit", False)
+        if verdict := getattr(report, "kafka_fault_verdict", None):
+            self._verdicts[report.nodeid] = verdict
+        elif report.when == "call" and getattr(report, "kafka_fault_hit", False):
+            self._verdicts[report.nodeid] = uncompared(has_failed=report.failed)
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        for name, verdict in self._verdicts.items():
+            terminalreporter.line(f"kafka-fault: {name}: {verdict}")
+        if self.fault and not self._was_ever_hit:
+            terminalreporter.line(f"warning: no request met the fault {self.fault.option}", yellow=True)
+
+
+class Rerunner(Injector):
+    """Runs each test without a fault, records its history, and lets a subclass run it again if it passed.
+
+    Args:
+        timeout_s: a rerun may take this long plus twice the time of the first run.
+    """
+
+    def __init__(self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], timeout_s: float) -> None:
+        super().__init__(fixtures_of, None)
+        self._timeout_s = timeout_s
+        self._plugin_timeouts_s: dict[pytest.Item, float] = {}
+        self._is_rerunning = False
+        self._expectation = Expectation()
+        self._directory: Path | None = None
+        self._whole_trials: dict[str, Trial] = {}
+        self._histories: list[History] = []
+        self._is_certain: IsCertain | None = None
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
+        """Fail the body of a rerun once its verdict is certain.
+
+        Where an interruption could leave its clients running, only the waits of its brokers time out early.
+        """
+        directory, fixtures = self._directory, self._fixtures_of(pyfuncitem)
+        with ExitStack() as stack:
+            if directory and self._is_certain:
+                is_over = watcher(lambda: [(one, one.name) for one in directory.iterdir()], self._is_certain)
+                for kafka in fixtures.values():
+                    kafka._why_give_up = lambda: is_over() and ENDED_EARLY
+                    stack.callback(setattr, kafka, "_why_give_up", None)
+                if "kafka_session_broker" not in fixtures:
+                    stack.enter_context(interrupted_when(is_over, partial(pytest.fail, ENDED_EARLY, False)))
+            yield
+
+    @property
+    def _is_from_startup(self) -> bool:
+        """A service may run, and its input may be written, in fixtures. So its faults begin before those."""
+        return self.fault is not None and not self.fault.counts_all_requests
+
+    def _begin(self, name: str, kafka: Any) -> None:
+        if self._directory:
+            fault = self.fault if self._is_from_startup else None
+            self._whole_trials[name] = Trial(
+                name, kafka, fault, self._directory / name, expectation=self._expectation
+            )
+
+    def _end(self, *names: str) -> None:
+        for name in names:
+            if trial := self._whole_trials.pop(name, None):
+                self.is_hit |= trial.finish()
+
+    @contextmanager
+    def including(self, name: str, kafka: Any) -> Iterator[None]:
+        """Make a broker fixture part of the current run, from before its seed until it closes."""
+        self._begin(name, kafka)
+        try:
+            yield
+        finally:
+            self._end(name)
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+        for name, kafka in self._fixtures_of(item).items():  # the session broker, once it runs
+            self._begin(name, kafka)
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+        """End the session broker's fault before its reset writes the next test's seed."""
+        yield
+        self._end(*self._whole_trials)
+
+    @pytest.hookimpl(optionalhook=True, tryfirst=True)
+    def pytest_timeout_set_timer(self, item: pytest.Item, settings: Any) -> bool | None:
+        """Record pytest-timeout's limit, and suppress its timer in reruns, where `_limit` applies it."""
+        self._plugin_timeouts_s = {item: settings.timeout}
+        return self._is_rerunning or None
+
+    @pytest.hookimpl(optionalhook=True, tryfirst=True)
+    def pytest_timeout_cancel_timer(self) -> bool | None:
+        return self._is_rerunning or None
+
+    def _limit(self, item: pytest.Item, seconds: float, fault: Fault | None) -> AbstractContextManager[None]:
+        seconds = min(seconds, self._plugin_timeouts_s.get(item) or math.inf)
+        late = f"did not finish within {seconds:.0f} s"
+        last_words = (
+            f"kafka-explore: {item.nodeid} {late} and cannot be interrupted, so this process ends. "
+            "To go on, mark it no_kafka_explore, or use xdist, which replaces the process."
+        )
+        last_words += f"\n  Replay: {_command(item, fault)}" if fault else ""
+        return time_limit(seconds, partial(pytest.fail, f"it {late}"), last_words)
+
+    def _run(self, item: pytest.Item, fault: Fault | None) -> list[pytest.TestReport]:
+        with tempfile.TemporaryDirectory(prefix="barnabas-history-", ignore_cleanup_errors=True) as directory:
+            self.fault, self.is_hit, self._directory = fault, False, Path(directory)
+            try:
+                # With its parent as the next item, only the test's own fixtures are torn down.
+                return runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
+            finally:
+                self._end(*self._whole_trials)
+                self._histories = [
+                    History.parse(one.read_text(), one.name) for one in Path(directory).iterdir()
+                ]
+                self.fault = self._directory = None
+                if getattr(item, "_instance", None) is not None:  # each run gets a new instance of its class
+                    delattr(item, "_instance")
+                    item._obj = None  # type: ignore[attr-defined]
+
+    def _rerun(
+        self, item: pytest.Item, timeout_s: float, fault: Fault | None, is_certain: IsCertain | None = None
+    ) -> Outcome:
+        self._is_certain = is_certain
+        try:
+            with self._limit(item, timeout_s, fault):
+                reports = self._run(item, fault)
+        except pytest.fail.Exception as late:  # between the test's phases
+            item.session._setupstate.teardown_exact(item.parent)  # type: ignore[arg-type]
+            return Outcome(self.is_hit, str(late), str(late), self._histories)
+        finally:
+            self._is_certain = None
+        return _outcome(reports, self._histories, is_hit=self.is_hit)
+
+    def _baselines(self, item: pytest.Item, timeout_s: float) -> list[History]:
+        """After the first run, return the histories to compare with."""
+        self._expectation = Expectation.of(self._histories)
+        baselines = repeated(self._histories, partial(self._rerun, item, timeout_s, None))
+        self._expectation = Expectation.of(baselines)
+        return baselines
+
+    def _is_exempt(self, item: pytest.Item) -> bool:
+        return _FIXTURES.isdisjoint(getattr(item, "fixturenames", ()))
+
+    def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
+        """Rerun a test, and change the reports of its setup, call and teardown to show the result."""
+        raise NotImplementedError
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
+        if self._is_exempt(item):
+            return None
+        item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+        began_s, self._expectation = now_s(), Expectation()
+        reports = self._run(item, None)
+        teardown_limit: AbstractContextManager[None] = nullcontext()
+        if len(reports) == 3 and all(one.passed and not hasattr(one, "wasxfail") for one in reports):
+            timeout_s = self._timeout_s + 2 * (now_s() - began_s)
+            if hasattr(item.ihook, "pytest_timeout_cancel_timer"):
+                item.ihook.pytest_timeout_cancel_timer(item=item)
+            self._is_rerunning = True
+            try:
+                self._after_pass(item, reports, timeout_s)
+            finally:
+                self._is_rerunning = False
+            if item in self._plugin_timeouts_s:
+                teardown_limit = self._limit(item, math.inf, None)
+        with teardown_limit:
+            ending = pytest.CallInfo.from_call(
+                lambda: item.session._setupstate.teardown_exact(nextitem), "teardown"
+            )
+        if ending.excinfo is not None:
+            reports[-1] = pytest.TestReport.from_item_and_call(item, ending)
+        for report in reports:
+            item.ihook.pytest_runtest_logreport(report=report)
+        item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
+        return True
+
+
+class Replayer(Rerunner):
+    """The pytest plugin of `--kafka-fault`, for a fault whose verdict needs a run without it."""
+
+    def __init__(
+        self,
+        fixtures_of: Callable[[pytest.Item], dict[str, Any]],
+        fault: Fault,
+        timeout_s: float,
+        roles: GivenRoles = (),
+    ) -> None:
+        super().__init__(fixtures_of, timeout_s)
+        self._replayed, self._roles = fault, roles
+
+    def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
+        baselines = self._baselines(item, timeout_s)
+        outcome = self._rerun(item, timeout_s, self._replayed)
+        vars(reports[1])["kafka_fault_hit"] = outcome.is_hit or not self._replayed.is_injected
+        found = assess_outcome(self._replayed, outcome, baselines, self._roles)
+        causes = ", ".join(verdict.cause for verdict in found.verdicts)
+        vars(reports[1])["kafka_fault_verdict"] = f"a finding: {causes}" if causes else str(found.clearance)
+        if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
+            reports[1].outcome, reports[1].longrepr = "failed", "\n\n".join(texts)
+        elif outcome.failure is not None:
+            note = f"Exploration does not report this failure. It is {found.clearance}."
+            reports[1].outcome, reports[1].longrepr = "failed", f"{outcome.details}\n\n{note}"
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        self.fault = self._replayed
+        super().pytest_terminal_summary(terminalreporter)
+
+
+class Explorer(Rerunner):
+    """The pytest plugin of `--kafka-explore`.
+
+    Args:
+        budget: the most faults to try on one test.
+        accepted: known findings of any test, which do not fail it.
+    """
+
+    def __init__(
+        self,
+        fixtures_of: Callable[[pytest.Item], dict[str, Any]],
+        budget: int,
+        timeout_s: float,
+        accepted: Sequence[str] = (),
+        scope: Scope | None = None,
+        *,
+        report_path: Path | None = None,
+    ) -> None:
+        super().__init__(fixtures_of, timeout_s)
+        self._budget, self._accepted, self._scope = budget, accepted, scope or Scope()
+        self._report_path = report_path
+        self._tests: set[str] = set()
+        self._results: dict[str, dict[str, Any]] = {}
+
+    def _is_exempt(self, item: pytest.Item) -> bool:
+        return bool(item.get_closest_marker("no_kafka_explore")) or super()._is_exempt(item)
+
+    def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
+        """Rerun a test with one fault at a time, within the budget, and fail it if one breaks it."""
+        arguments, seen, left_out, lead = self.arguments, self.seen, self.left_out, ["\n"]
+        marked, baselines = _accepted_by_markers(item), self._baselines(item, timeout_s)
+        plan = choose(seen, baselines, self._scope)
+
+        def is_first_line(fault: Fault) -> bool:
+            """Only exploration judges the history, so other faults need their replay command."""
+            return fault.fixture in arguments and not (fault.needs_comparison or fault.only)
+
+        def show(text: str) -> None:
+            # xdist workers share only standard error with the terminal.
+            sys.stderr.write(f"{lead.pop() if lead else ''}{item.name} {text}\n")
+            sys.stderr.flush()
+
+        findings = search(
+            plan.faults,
+            self._budget,
+            run=partial(self._rerun, item, timeout_s),
+            run_until=partial(self._rerun, item, timeout_s),
+            name=lambda fault: str(fault) if is_first_line(fault) else fault.option,
+            replay=partial(_command, item),
+            show=show,
+            accepted=[*self._accepted, *marked],
+            baselines=baselines,
+            scope=self._scope,
+            is_one_test=True,
+        )
+
+        def replay(fault: Fault) -> str:
+            alternative = f"\n  or, as the test's first line: {fault}" if is_first_line(fault) else ""
+            return _command(item, fault) + alternative
+
+        broken = []
+        for fault, *_ in findings.by_cause():
+            replayed = for_replay(fault, findings.broken[fault])
+            line = str(fault) if is_first_line(replayed) else _command(item, replayed)
+            broken.append(f"  {line}  # {findings.headline(fault)}")
+        summary = Summary(findings, plan, seen, self._scope, "--kafka-explore-{}", "--kafka-explore-role ")
+        notes = summary.notes(marked)
+        if not findings.is_repeatable:
+            notes.append(f"not explored further: {_NOT_REPEATABLE}")
+        notes += (
+            f"not explored: broker {one}, which was not running when the test began" for one in left_out
+        )
+        found = page.found(findings, partial(_command, item)) if self._report_path else []
+        section = page.Section(item.nodeid, [totals(findings), *notes, *summary.gaps()], found)
+        vars(reports[1])["kafka_explore"] = {
+            "html": section.html() if self._report_path else "",
+            "tried": findings.tried,
+            "runs": findings.runs,
+            "breaking": len(findings.broken),
+            "safe": len(findings.safe),
+            "unjudged": len(findings.unjudged),
+            "broken": broken,
+            "note": "\n  ".join(notes) or None,
+            "is_repeatable": findings.is_repeatable,
+            "unplanned": summary.unplanned,
+            "unneeded": findings.unneeded(self._accepted),
+        }
+        if broken:
+            reports[1].outcome, reports[1].longrepr = "failed", "\n".join(summary.explanations(replay))
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._tests.add(report.nodeid)
+        if result := getattr(report, "kafka_explore", None):
+            self._results[report.nodeid] = result
+
+    def _why_inconclusive(self) -> str | None:
+        if not all(result["is_repeatable"] for result in self._results.values()):
+            return "the exploration of a test had to stop"
+        is_empty = self._tests and not any(
+            result["tried"] or result["broken"] for result in self._results.values()
+        )
+        return "no fault hit a request" if is_empty else None
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        is_xdist_worker = hasattr(session.config, "workerinput")
+        if self._report_path and not is_xdist_worker:
+            page.write(self._report_path, [self._results[name]["html"] for name in sorted(self._results)])
+        if not (session.exitstatus or is_xdist_worker) and self._why_inconclusive():
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
+        terminalreporter.section("kafka-explore")
+        for name, result in sorted(self._results.items()):
+            if lines := result["broken"] + ([f"  {result['note']}"] if result["note"] else []):
+                terminalreporter.line("\n".join([name, *lines]))
+        tried, runs, broken, safe, unjudged = (
+            sum(one[key] for one in self._results.values())
+            for key in ("tried", "runs", "breaking", "safe", "unjudged")
+        )
+        causes = sum(len(result["broken"]) for result in self._results.values())
+        terminalreporter.line(
+            f"{tried} fault(s) injected into {len(self._results)} test(s); {broken} broke one, "
+            f"for {causes} cause(s); {safe} safe, {unjudged} not judged, in {runs} rerun(s)"
+        )
+        for text in self._accepted:
+            if all(text in result["unneeded"] for result in self._results.values()):
+                terminalreporter.line(f"--kafka-explore-accept {text} matched no finding")
+        if others := len(self._tests - self._results.keys()):
+            terminalreporter.line(
+                f"not explored: {others} test(s) that did not pass, are exempt, or name no broker fixture"
+            )
+        apis = sorted({api for result in self._results.values() for api in result["unplanned"]})
+        for line in gaps(self._scope, apis, "--kafka-explore-{}"):
+            terminalreporter.line(line)
+        if why := self._why_inconclusive():
+            terminalreporter.line(f"the run fails because {why}", red=True)

@@ -1,0 +1,1 @@
+"""Builds the ledger of a run, and checks its properties. There is no I/O here."""

@@ -1,0 +1,140 @@
+"""The parts of a ledger besides its accounts: its topics, its groups, its service and its disturbance."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+
+from barnabas.exploration.judging.rows import has_records
+from barnabas.exploration.observing.history import History, Record
+from barnabas.exploration.planning.fault import Fault
+from barnabas.testing.events import Event
+from barnabas.testing.kinds import AddAborted, OddInput, Restart
+
+
+class Nature(Enum):
+    """What an application can notice of a fault."""
+
+    RETRIED = auto()
+    DELAY = auto()
+    ERROR = auto()
+    INPUT = auto()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disturbance:
+    """All that a property knows of a run's fault.
+
+    Attributes:
+        label: the cause of a finding about its unusual input.
+        unusual: what the input then has.
+    """
+
+    nature: Nature
+    topic: str
+    label: str
+    unusual: str
+    aborts_input: bool
+    restarts_broker: bool
+
+    @classmethod
+    def of(cls, fault: Fault, label: str) -> Disturbance:
+        spec, nature = fault.spec, Nature.ERROR
+        if spec.is_retried:
+            nature = Nature.RETRIED
+        elif spec.changes_input:
+            nature = Nature.INPUT
+        elif spec.only_delays:
+            nature = Nature.DELAY
+        return cls(
+            nature=nature,
+            topic=fault.topic,
+            label=label,
+            unusual=spec.unusual if issubclass(spec, OddInput) else "",
+            aborts_input=spec is AddAborted,
+            restarts_broker=spec is Restart,
+        )
+
+
+class TopicEntry:
+    """What was written to one topic and read from it.
+
+    Attributes:
+        count: of the visible records that clients stored, and `batches`, their batches.
+        stored: those batches, with the aborted ones and the retries of idempotent producers.
+        is_itemised: `records` has each record with its offset.
+        is_joined_first: a group had it before its first record, and so may start at the end unnoticed.
+    """
+
+    def __init__(self, history: History, name: str) -> None:
+        self.is_known = name in history.names
+        self.count = history.end.visible[name]
+        self.records: Sequence[Record] = history.records.get(name, [])
+        self.batches = [batch for batch in history.end.batches if batch.topic == name]
+        self.seeded = history.on_topic(name, "seeded")
+        self.stored = history.on_topic(name, "stored")
+        self.refusals = history.on_topic(name, "refused")
+        self.inserted = history.on_topic(name, "inserted")
+        self.assignments = history.on_topic(name, "assigned")
+        self.deliveries = history.on_topic(name, "delivered")
+        self.redeliveries = [sent for sent in self.deliveries if sent in history.redeliveries]
+        self.seeks = history.on_topic(name, "sought")
+        self.readers = history.groups_by_topic.get(name, set())
+        self.is_itemised = has_records(history, name)
+        self.is_joined_first = history.joins_first(name)
+
+
+class GroupEntry:
+    """What one group did.
+
+    Attributes:
+        commits: those that took effect, and `accepted_commits`, also those of aborted transactions.
+        moves: each time that a member joined or left.
+        lag: the end of the wait for the service, if this group then still had lag.
+    """
+
+    def __init__(self, history: History, name: str) -> None:
+        def own(events: Sequence[Event]) -> list[Event]:
+            return [event for event in events if event.group == name]
+
+        self.commits = own(history.end.commits)
+        self.accepted_commits = own(history.of("committed"))
+        self.is_committer = name in history.committers
+        self.moves = own(history.of("joined", "left"))
+        self.has_left = bool(self.moves) and self.moves[-1].kind == "left"
+        self.lag = next(iter(own(history.of("stalled", "still working"))), None)
+
+
+class ServiceEntry:
+    """What happened to the service as a whole.
+
+    Attributes:
+        calls: its work calls that a server handled. They show activity, and no effect.
+        failures: each attempt at an effect that it saw fail.
+        end_ms: until when it may have been running.
+        is_awaited: it outlived the test's body, and was waited for.
+        unsettled: the end of that wait, if it still had lag.
+        lifted: the end of a refusal that it could not have outlasted.
+        backlog: the start of the copies that followed the test's body.
+        lacks_server: a proxy could not reach its server.
+    """
+
+    def __init__(self, history: History) -> None:
+        self.starts, self.exits = history.of("started"), history.of("exited")
+        self.calls = [call for call in history.of("called", "call unanswered") if call.sequence]
+        self.failed_calls, self.lost_responses = history.of("call failed"), history.of("call unanswered")
+        self.refusals, self.refused_commits = history.of("refused"), history.of("commit refused")
+        self.failures = history.of("refused", "call failed", "call unanswered")
+        self.transaction_steps = [event for event in history.events if event.transaction]
+        self.test_end = history.first("test ended")
+        self.end_ms = max((event.time_ms for event in history.of("ended")), default=0)
+        self.is_awaited = bool(history.of("settled", "stalled", "still working"))
+        last_readings = [reading for reading in history.of("reading") if reading.moment == "after"]
+        if last_readings and not self.is_awaited:
+            self.end_ms = last_readings[0].time_ms
+        self.unsettled = history.first("stalled", "still working")
+        self.is_settled = self.is_awaited and not self.unsettled
+        self.lifted, self.backlog = history.first("lifted"), history.first("backlog")
+        self.makes_calls = bool(history.of("called"))
+        self.lacks_server = bool(history.of("unreachable"))

@@ -1,0 +1,376 @@
+"""The ledger of a run: what became of each input record at each sink. It states facts and judges nothing."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import cache, cached_property, partial
+from itertools import accumulate
+from typing import Final
+
+from barnabas.exploration.judging import letters
+from barnabas.exploration.judging.entries import Disturbance, GroupEntry, ServiceEntry, TopicEntry
+from barnabas.exploration.judging.linking import link
+from barnabas.exploration.judging.outcome_entry import OutcomeEntry
+from barnabas.exploration.judging.roles import Roles
+from barnabas.exploration.judging.rows import Row, has_records, rows_of
+from barnabas.exploration.observing.history import NO_GROUP, History, Record
+from barnabas.exploration.planning.fault import PROGRESS_KINDS, Fault
+from barnabas.testing.events import Event, Kind
+
+_JOIN_MS: Final = 2_000
+"""A client that leaves sooner after its JoinGroup has given up, and has not waited for the broker."""
+
+_LAST_EFFECT_MS: Final = 250
+"""A test that ends this close to an effect has reacted to that, and has not run out of time."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Account:
+    """The part of a ledger for one sink: an output topic, or a database or other server that gets calls.
+
+    Attributes:
+        groups: those whose input causes the effects.
+        has_commits: all of those commit offsets, so a commit can be compared with the effects.
+        rows: of that input. Without commits, one for each record that the producer tried to send.
+        effects: the stored batches, or the calls to which the server responded.
+        failures: the refused batches, or the failed calls.
+        holds: those that a fault delayed.
+    """
+
+    sink: str
+    is_calls: bool
+    groups: frozenset[str]
+    has_commits: bool
+    rows: Sequence[Row]
+    effects: Sequence[Event]
+    failures: Sequence[Event]
+    holds: Sequence[Event]
+
+    @cached_property
+    def count(self) -> int:
+        return len(self.effects) if self.is_calls else sum(batch.count for batch in self.effects)
+
+    @cached_property
+    def is_linked(self) -> bool:
+        return bool(self.rows) and all(row.due is not None for row in self.rows)
+
+    @cached_property
+    def consumed(self) -> list[tuple[Row, Event]]:
+        """The rows that were delivered and committed, each with its commit, in the order of the commits."""
+        pairs = [(row, row.commit) for row in self.rows if row.commit and row.is_consumed]
+        return sorted(pairs, key=lambda pair: (pair[1].number, pair[0].record.offset))
+
+    @property
+    def consumed_count(self) -> int:
+        return sum(row.count for row, _ in self.consumed)
+
+
+class Ledger:
+    """One run of a test on one broker or cluster.
+
+    Args:
+        base: the ledger without a fault, which says what is due. None if this is that ledger.
+
+    Attributes:
+        hit: the first request or call that the fault affected.
+        topic, group: return the entry for a name.
+        history, fault: for planning and reports. A property reads neither.
+    """
+
+    def __init__(
+        self, history: History, roles: Roles, fault: Fault, base: Ledger | None, *, has_failed: bool = False
+    ) -> None:
+        self.history, self.roles, self.fault, self.has_failed = history, roles, fault, has_failed
+        self.base: Ledger = base or self
+        self.hit = history.first("fault") if fault.is_injected else None
+        self.disturbance = Disturbance.of(fault, PROGRESS_KINDS.get(fault.kind, fault.kind))
+        self.topic, self.group = cache(partial(TopicEntry, history)), cache(partial(GroupEntry, history))
+        self.service = ServiceEntry(history)
+        self.outcome = OutcomeEntry(history, self.base.history, roles)
+
+    def _rows(self, groups: Collection[str], but: str = "") -> list[Row]:
+        rows = []
+        for topic in self.roles.topics_of(groups):
+            if topic != but:
+                rows += rows_of(self.history, topic, self.roles.readers[topic].intersection(groups))
+        return sorted(rows, key=lambda row: row.record.event.number)
+
+    @cached_property
+    def rows(self) -> dict[str, list[Row]]:
+        """The input of each of the service's groups, without effects."""
+        return {group: self._rows([group]) for group in self.roles.groups}
+
+    @cached_property
+    def committers(self) -> list[str]:
+        """The service's groups that commit without a fault."""
+        return [group for group in self.roles.groups if self.base.group(group).is_committer]
+
+    @cached_property
+    def inputs(self) -> list[Row]:
+        """The records that the service got from outside, each with the last commit that covers it."""
+        rows = self._rows(self.committers or self.roles.groups)
+        return [row for row in rows if not self.roles.outputs.get(row.record.event.topic)]
+
+    @cached_property
+    def input_keys(self) -> set[str]:
+        return {row.record.key for row in self.inputs} - {""}
+
+    @cached_property
+    def outputs(self) -> list[Account]:
+        """One for each output topic, in the same order in each ledger of a test."""
+        return [self._topic_account(topic) for topic in self.roles.outputs]
+
+    @cached_property
+    def accounts(self) -> list[Account]:
+        """Those, and one for each target of calls, by which faults are placed."""
+        return [*self.outputs, *map(self._call_account, self.roles.targets)]
+
+    def beside_base(self) -> list[tuple[Account, Account]]:
+        return list(zip(self.outputs, self.base.outputs, strict=True))
+
+    def _has_commits(self, groups: frozenset[str]) -> bool:
+        return bool(groups) and groups.issubset(self.base.history.committers)
+
+    def _topic_account(self, topic: str) -> Account:
+        history, groups = self.history, self.roles.outputs[topic]
+        attempts = [*history.records.get(topic, ()), *history.refusals.get(topic, ())]
+        attempts.sort(key=lambda record: record.event.number)
+        if self._has_commits(groups):
+            rows = self._rows(groups, but=topic)
+            if self._can_link(topic):
+                link(rows, attempts, self.base._rows(groups, but=topic), self.base.history.records[topic])
+        else:
+            rows = _sent_rows(attempts)
+        return Account(
+            sink=topic,
+            is_calls=False,
+            groups=groups,
+            has_commits=self._has_commits(groups),
+            rows=rows,
+            effects=[batch for batch in history.end.batches if batch.topic == topic],
+            failures=history.on_topic(topic, "refused"),
+            holds=history.on_topic(topic, "held"),
+        )
+
+    def _can_link(self, output: str) -> bool:
+        """Whether an output, and each topic on the way to it, has only keys of the input."""
+        base, sources = self.base.history, self.roles.topics_of(self.roles.outputs[output])
+        keys = set[str]()
+        for topic in sources:
+            if topic in self.roles.inputs:
+                if not (has_records(self.history, topic) and has_records(base, topic)):
+                    return False
+                keys.update(record.key for record in base.records[topic] if record.key)
+        for topic in (output, *(source for source in sources if source not in self.roles.inputs)):
+            if topic not in base.records or any(record.key not in keys for record in base.records[topic]):
+                return False
+        return output in self.history.records or not self.history.end.visible[output]
+
+    def _work_calls(self, target: str, *kinds: Kind) -> list[Event]:
+        return [call for call in self.history.of(*kinds) if call.target == target and call.sequence]
+
+    def _call_account(self, target: str) -> Account:
+        groups, answered = self.roles.targets[target], self._work_calls(target, "called", "call unanswered")
+        return Account(
+            sink=target,
+            is_calls=True,
+            groups=groups,
+            has_commits=self._has_commits(groups),
+            rows=self._rows(groups),
+            effects=answered,
+            failures=self._work_calls(target, "call failed"),
+            holds=self._work_calls(target, "call held"),
+        )
+
+    def input_count(self, groups: Collection[str]) -> int:
+        return sum(self.history.end.received[topic] for topic in self.roles.topics_of(groups))
+
+    def is_unread(self, groups: Collection[str]) -> bool:
+        """Whether the groups were sent less than without the fault."""
+        received, expected = self.history.end.received, self.base.history.end.received
+        return any(received[topic] < expected[topic] for topic in self.roles.topics_of(groups))
+
+    def is_finished(self, groups: Collection[str], before: Event | None = None) -> bool:
+        """Whether the groups were sent as much input as without the fault, and committed all of it."""
+        rows = [row for group in groups for row in self.rows.get(group, ()) if row.deliveries]
+        end = before.number if before else len(self.history.events)
+        return (
+            bool(rows)
+            and all(row.commit and row.commit.number < end for row in rows)
+            and not self.is_unread(groups)
+        )
+
+    def has_fixed_ratio(self, account: Account) -> bool:
+        """Whether each input seems to give the same output. An aggregate's count depends on timing."""
+        inputs = self.base.input_count(account.groups)
+        return (
+            not account.is_calls and inputs > 0 and self.base.history.end.visible[account.sink] % inputs == 0
+        )
+
+    def _without_internal(self, counts: Counter[str]) -> dict[str, int]:
+        return {topic: count for topic, count in counts.items() if topic not in self.roles.internal}
+
+    @cached_property
+    def surplus(self) -> dict[str, int]:
+        """The topics with more records than without the fault."""
+        return self._without_internal(self.history.end.visible - self.base.history.end.visible)
+
+    @cached_property
+    def missing(self) -> dict[str, int]:
+        return self._without_internal(self.base.history.end.visible - self.history.end.visible)
+
+    @cached_property
+    def dead_letters(self) -> dict[str, list[str]]:
+        return letters.dead_letters(self)
+
+    @cached_property
+    def detours(self) -> set[str]:
+        return letters.detours(self)
+
+    def may_be_diverted(self, account: Account) -> bool:
+        """Whether something else got more than without the fault, as a retry topic or an error table does."""
+        if self.detours - {account.sink}:
+            return True
+        if self.redelivery or not account.failures:
+            return False
+        if any(found.changed or (found.new and found.norm.is_written) for found in self.outcome.differences):
+            return True
+        is_unseen = self.outcome.unreadable or not self.history.readings.sources
+        return bool(is_unseen) and any(
+            call.number > account.failures[0].number for call in self.service.calls
+        )
+
+    @cached_property
+    def has_all_effects(self) -> bool:
+        """Whether the service has visible effects, and lacks none of them."""
+        if self.missing or self.outcome.doubt or any(found.lacking for found in self.outcome.differences):
+            return False
+        return bool(self.outputs or self.outcome.written)
+
+    @cached_property
+    def has_difference(self) -> bool:
+        """Whether it read less than without the fault, or left something else in Kafka or its outcome."""
+        return bool(
+            self.surplus or self.missing or self.outcome.differences or self.is_unread(self.roles.groups)
+        )
+
+    @cached_property
+    def redelivery(self) -> Event | None:
+        """The first redelivery of input after the fault, unless the test causes as many itself."""
+        inputs = {*self.roles.inputs, *self.roles.unsure}
+        own = [sent for sent in self.base.history.redeliveries if sent.topic in inputs]
+        again = [sent for sent in self.history.redeliveries if sent.topic in inputs]
+        if sum(sent.count for sent in again) <= sum(sent.count for sent in own):
+            return None
+        later = [sent for sent in again if not self.hit or sent.number > self.hit.number]
+        return min(later, key=lambda sent: sent.number, default=None)
+
+    def after_hit(self, *kinds: Kind) -> list[Event]:
+        return [event for event in self.history.of(*kinds) if not self.hit or event.number > self.hit.number]
+
+    def effective_at(self, commit: Event) -> int:
+        """Return the number of the event with which a commit took effect."""
+        return self.history.end.effective_at.get(commit.number, commit.number)
+
+    def last_commit(self, groups: Collection[str]) -> Event | None:
+        topics = self.roles.topics_of(groups)
+        commits = reversed(self.history.end.commits)
+        return next((commit for commit in commits if commit.group in groups and commit.topic in topics), None)
+
+    def departure(self, group: str) -> Event | None:
+        """Return the event with which a group left after the fault, if it never joined again."""
+        last = self.history.last_move(group)
+        return last if last and last.kind == "left" and self.hit and last.number > self.hit.number else None
+
+    @cached_property
+    def waiting_group(self) -> str | None:
+        """A group whose last JoinGroup got no response.
+
+        If a client comes back with a new member id, the broker waits for the old one's session timeout.
+        """
+        joins = [event for event in self.after_hit("request") if event.api in ("JoinGroup", "SyncGroup")]
+        for group, last in {request.group: request for request in joins}.items():
+            if last.api != "JoinGroup":
+                continue
+            for event in self.history.events[last.number + 1 :]:
+                if event.group in (group, "") and (
+                    event.kind in ("left", "ended") or event.api == "JoinGroup"
+                ):
+                    if event.time_ms - last.time_ms > _JOIN_MS:
+                        return group
+                    break
+        return None
+
+    @cached_property
+    def test_gave_up(self) -> bool:
+        """Whether the test failed while a service that outlives it still had effects to come."""
+        end = self.history.first("test ended")
+        if not (end and self.has_failed) or self._ended_at_full_count(end):
+            return False
+        for sent in self.history.of("delivered"):
+            if sent.number > end.number and sent.topic in self.roles.readers and self.history.of("settled"):
+                return True
+        late_ms = end.time_ms + _LAST_EFFECT_MS
+        finish = self.last_commit(self.roles.groups)
+        calls = [call for call in self.service.calls if not finish or call.number < finish.number]
+        # A test that waits for a number of requests ends at a repeated one.
+        is_at_repeat = any(found.repeated for found in self.outcome.differences) and self._follows_call(end)
+        if not is_at_repeat and any(call.time_ms > late_ms for call in calls):
+            return True
+        return any(effect.time_ms > late_ms for account in self.outputs for effect in account.effects)
+
+    def _follows_call(self, end: Event) -> bool:
+        return any(0 <= end.time_ms - call.time_ms < _LAST_EFFECT_MS for call in self.service.calls)
+
+    def _ended_at_full_count(self, end: Event) -> bool:
+        """A test that waits for a number of effects ends at a duplicate, before the service is done."""
+        for account, expected in self.beside_base():
+            seen = [effect for effect in account.effects if effect.number < end.number]
+            for effect, count in zip(seen, accumulate(batch.count for batch in seen), strict=True):
+                if count >= expected.count:
+                    if account.count > expected.count and end.time_ms - effect.time_ms < _LAST_EFFECT_MS:
+                        return True
+                    break
+        return False
+
+    def name(self, general: str) -> str:
+        """Return the real name of a topic or group."""
+        return self.history.names.get(general) or self.base.history.names.get(general, general)
+
+    def group_text(self, group: str) -> str:
+        return "A consumer" if group == NO_GROUP else f"Group {self.name(group)}"
+
+    def partition_text(self, event: Event) -> str:
+        return f"{self.name(event.topic)}-{event.partition}"
+
+    def commit_text(self, commit: Event) -> str:
+        return (
+            f"{self.group_text(commit.group)} committed {self.partition_text(commit)} up to {commit.offset}"
+        )
+
+    def record_text(self, record: Record) -> str:
+        where = f"{self.partition_text(record.event)} at {record.offset}"
+        return f"key {record.key} ({where})" if record.key else where
+
+    def effect_text(self, account: Account, row: Row | None) -> str:
+        """Name a row's effect, or one of the account's if the row is not known."""
+        what = f"call to {account.sink}" if account.is_calls else f"record of {self.name(account.sink)}"
+        return f"the {what} for {self.record_text(row.record)}" if row else f"a {what}"
+
+
+def _sent_rows(attempts: Sequence[Record]) -> list[Row]:
+    """Return a row for each record that a producer tried to send. An equal one after a refusal is a retry."""
+    rows: list[Row] = []
+    pending: dict[tuple[str, str], Row] = {}
+    for record in attempts:
+        row = pending.pop((record.key, record.value), None)
+        if row is None:
+            rows.append(row := Row(record, due=1))
+        if record.event.kind == "refused":
+            row.failures.append(record)
+            pending[record.key, record.value] = row
+        else:
+            row.effects.append(record)
+    return rows

@@ -1,0 +1,55 @@
+"""Says which records a service set aside after a failure, in a dead letter topic or an error table."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from barnabas.exploration.judging.ledger import Ledger
+
+
+def _copies(run: Ledger, topic: str) -> set[tuple[str, str]]:
+    known = [record for name in run.roles.inputs for record in run.topic(name).records]
+    known += (record for refused in run.history.refusals.values() for record in refused)
+    keys, values = {record.key for record in known} - {""}, {record.value for record in known}
+    records = run.topic(topic).records
+    return {(record.key, record.value) for record in records if record.key in keys or record.value in values}
+
+
+def _spare_tables(run: Ledger) -> list[tuple[str, str]]:
+    return [found.norm.table for found in run.outcome.differences if found.new and not found.norm.is_written]
+
+
+def dead_letters(run: Ledger) -> dict[str, list[str]]:
+    """Return each topic and table that holds the key or value of some records, with the key of each.
+
+    A topic that the service has consumed again is a retry topic, and holds nothing.
+    """
+    if not run.service.failures:
+        return {}
+    consumed = {commit.topic for group in run.roles.groups for commit in run.group(group).commits}
+    found = {}
+    for topic, count in run.surplus.items():
+        usual, copies = _copies(run.base, topic), _copies(run, topic)
+        if topic in consumed or (run.base.topic(topic).count and run.redelivery):
+            continue
+        found[run.name(topic)] = [key for key, _ in copies - usual][
+            : min(count, max(0, len(copies) - len(usual)))
+        ]
+    for quote in run.outcome.quotes:
+        keys = [key for key, _ in quote.records]
+        if (quote.target, quote.table) in _spare_tables(run):
+            found[quote.table] = keys
+        elif run.name(quote.topic) in found and not run.base.topic(quote.topic).count:
+            found[run.name(quote.topic)] = max(keys, found[run.name(quote.topic)], key=len)
+    return {place: keys for place, keys in found.items() if keys}
+
+
+def detours(run: Ledger) -> set[str]:
+    """Return the topics and spare tables that got more than without the fault, and may hold some input."""
+    unrelated = [quote for quote in run.outcome.quotes if not quote.count]
+    topics = run.surplus.keys() - {
+        quote.topic for quote in unrelated if not run.base.topic(quote.topic).count
+    }
+    tables = set(_spare_tables(run)) - {(quote.target, quote.table) for quote in unrelated}
+    return topics | {f"table {name}" for _, name in tables}

@@ -1,0 +1,237 @@
+"""What the runs without a fault agree on for each table, and how another run differs from that.
+
+A column that differs between those runs is left out, and so is a table in which they write different numbers
+of rows. A table that ends with the same size in each is compared whole. In one that grows, because the test
+never empties it, the rows that each run wrote are compared.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+from barnabas.exploration.observing.readings import Readings, Table
+from barnabas.exploration.observing.rows import NOW, Scalar
+
+Row = dict[str, Scalar]
+
+_PAIRED_MAX: Final = 200
+"""Pairing takes quadratic time, so further rows stay missing and extra."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Norm:
+    """One table in the runs without a fault. Its fields are JSON values, since other processes read it.
+
+    Attributes:
+        rows: what it ends with, or gains if it `grows`, with only the `columns` that are the same each time.
+        replaced: the rows that the service updates or deletes.
+        timed: rows that come with time and not with input, so their number says nothing.
+        written_count: how many rows the service was seen to change.
+        gains: for each number that carries over from run to run, how much a run adds to its total.
+        is_steady: the runs agree on it. Otherwise only `fewest` is compared.
+        fewest: the least number of rows that a run wrote to a table that is not steady.
+        is_requests: its rows are HTTP requests.
+    """
+
+    observer: str
+    name: str
+    columns: Sequence[str] = ()
+    rows: Sequence[str] = ()
+    replaced: Sequence[str] = ()
+    timed: Sequence[str] = ()
+    grows: bool = False
+    written_count: int = 0
+    gains: Mapping[str, float] = field(default_factory=dict)
+    is_steady: bool = True
+    fewest: int = 0
+    is_requests: bool = False
+
+    @property
+    def table(self) -> Table:
+        return self.observer, self.name
+
+    @property
+    def is_written(self) -> bool:
+        return self.written_count > 0
+
+    def project(self, rows: Counter[str] | None) -> Counter[str]:
+        projected = Counter[str]()
+        for text, count in (rows or {}).items():
+            row = json.loads(text)
+            projected[json.dumps({column: row.get(column) for column in self.columns})] += count
+        return projected
+
+    def content(self, run: Readings) -> Counter[str]:
+        return run.written(self.table) if self.grows else run.after.get(self.table, Counter())
+
+    def changes_by(self, run: Readings) -> int:
+        """Count the rows that a run changed. An empty table has none: the test may have emptied it."""
+        before, after = run.before.get(self.table), run.after.get(self.table)
+        if not after or before == after:
+            return 0
+        old, new = self.project(before), self.project(after)
+        return max((new - old).total(), (old - new).total(), 1 if self.gains else 0)
+
+    def gain(self, run: Readings, column: str) -> float:
+        def total(rows: Counter[str] | None) -> float:
+            values = (row.get(column) for row in _decoded(rows.elements() if rows else ()))
+            return sum(value for value in values if isinstance(value, int | float))
+
+        return round(total(run.after.get(self.table)) - total(run.before.get(self.table)), 6)
+
+
+class Change(NamedTuple):
+    """A row with other values than it should have, and that row before the run, if it existed."""
+
+    expected: Row
+    actual: Row
+    earlier: Row | None
+
+    @property
+    def columns(self) -> list[str]:
+        """Those that differ. The time of a harmless second write, as in `updated_at`, is no difference."""
+        return [
+            column
+            for column, value in self.expected.items()
+            if self.actual[column] != value and (value, self.actual[column]) != (None, NOW)
+        ]
+
+    @property
+    def is_excess(self) -> bool:
+        """Whether its numbers went from their earlier values past the expected ones."""
+        shares = []
+        for column in self.columns:
+            start = (self.earlier[column] if self.earlier else 0) or 0
+            values = start, self.expected[column], self.actual[column]
+            numbers = [value for value in values if isinstance(value, int | float)]
+            if len(numbers) == len(values) and numbers[1] != numbers[0]:
+                shares.append((numbers[2] - numbers[0]) / (numbers[1] - numbers[0]))
+        return bool(shares) and min(shares) > 1
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """How one table of a run differs from its norm.
+
+    Attributes:
+        repeated: extra rows that equal an expected one.
+        remaining: extra rows that the service deletes without a fault.
+        new: the other extra rows.
+    """
+
+    norm: Norm
+    missing: Sequence[Row] = ()
+    changed: Sequence[Change] = ()
+    repeated: Sequence[Row] = ()
+    remaining: Sequence[Row] = ()
+    new: Sequence[Row] = ()
+
+    @property
+    def lacking(self) -> list[Row]:
+        """The rows for which some work may still be missing."""
+        return [*self.missing, *(change.expected for change in self.changed), *self.remaining]
+
+
+def _decoded(rows: Iterable[str]) -> list[Row]:
+    return [json.loads(row) for row in rows]
+
+
+def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
+    sizes = {run.after.get(table, Counter()).total() for run in runs}
+    is_requests = runs[0].sources.get(table[0]) == "requests"
+    norm = Norm(observer=table[0], name=table[1], grows=len(sizes) > 1, is_requests=is_requests)
+    first, *others = (_decoded(norm.content(run).elements()) for run in runs)
+    columns, gains = [], {}
+    for column in dict.fromkeys(column for row in first for column in row):
+        values = Counter(row.get(column) for row in first)
+        if all(Counter(row.get(column) for row in rows) == values for rows in others):
+            columns.append(column)
+        elif not norm.grows and len(found := {norm.gain(run, column) for run in runs}) == 1 and any(found):
+            gains[column] = found.pop()
+    norm = replace(norm, columns=columns, gains=gains)
+    expected = norm.project(norm.content(runs[0]))
+    if any(norm.project(norm.content(run)) != expected for run in runs[1:]):
+        return replace(norm, is_steady=False, fewest=min(run.written(table).total() for run in runs))
+    replaced = norm.project(runs[0].before.get(table)) - norm.project(runs[0].after.get(table))
+    return replace(
+        norm,
+        rows=list(expected.elements()),
+        replaced=list(replaced.elements()),
+        written_count=max(map(norm.changes_by, runs)),
+    )
+
+
+def norms_of(runs: Sequence[Readings], starved: Sequence[Readings] = ()) -> list[Norm]:
+    """Return the norm of each table, given two or more runs without a fault, and any without input."""
+    norms = [_norm_of(table, runs) for table in dict.fromkeys(table for run in runs for table in run.after)]
+    for run in starved:
+        norms = [_without_unrelated(norm, run) for norm in norms]
+    return norms
+
+
+def _without_unrelated(norm: Norm, starved: Readings) -> Norm:
+    """Leave out what is written without any input too, as by a heartbeat or by the test."""
+    if not (norm.is_written and norm.changes_by(starved)):
+        return norm
+    found = _difference(norm, starved)
+    if not found.lacking:
+        return Norm(observer=norm.observer, name=norm.name, is_steady=False)
+    return replace(norm, timed=sorted({*norm.timed, *map(json.dumps, found.repeated)}))
+
+
+def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:
+    """Return the candidate with the most equal values. Earlier columns, where keys stand, decide a tie."""
+
+    def likeness(other: Row) -> tuple[int, list[bool]]:
+        equal = [other[column] == value for column, value in row.items()]
+        return sum(equal), equal
+
+    return max(candidates[:_PAIRED_MAX], key=likeness, default=None)
+
+
+def _difference(norm: Norm, run: Readings) -> Difference:
+    expected, actual = Counter(norm.rows), norm.project(norm.content(run))
+    for timed in norm.timed:
+        actual[timed] = expected[timed]
+    absent, surplus = _decoded((expected - actual).elements()), list((actual - expected).elements())
+    if not (absent or surplus):
+        due = {f"change of {column}": gain for column, gain in norm.gains.items()}
+        seen = {f"change of {column}": norm.gain(run, column) for column in norm.gains}
+        return Difference(norm, changed=[] if seen == due else [Change({**due}, {**seen}, None)])
+    if not norm.is_written:  # an earlier run with a fault may have left some
+        new = _decoded(run.written(norm.table).elements()) if surplus else []
+        return Difference(norm, missing=absent, new=new)
+    extra, replaced = _decoded(row for row in surplus if row not in expected), _decoded(norm.replaced)
+    missing, changed = absent[_PAIRED_MAX:], []
+    unpaired, absent = extra[_PAIRED_MAX:], absent[:_PAIRED_MAX]
+    for row in extra[:_PAIRED_MAX]:
+        if (wanted := _closest(row, absent)) is None:
+            unpaired.append(row)
+            continue
+        absent.remove(wanted)
+        change = Change(wanted, row, row if row in replaced else _closest(wanted, replaced))
+        if change.columns:
+            changed.append(change)
+    deleted = set(norm.replaced)
+    return Difference(
+        norm,
+        missing=[*absent, *missing],
+        changed=changed,
+        repeated=_decoded(row for row in surplus if row in expected),
+        remaining=[row for row in unpaired if json.dumps(row) in deleted],
+        new=[row for row in unpaired if json.dumps(row) not in deleted],
+    )
+
+
+def compare(norms: Sequence[Norm], run: Readings) -> list[Difference]:
+    """Return the difference of each table that has one."""
+    known = {norm.table: norm for norm in norms}
+    for observer, name in run.after:
+        is_requests = run.sources[observer] == "requests"
+        known.setdefault((observer, name), Norm(observer=observer, name=name, is_requests=is_requests))
+    differences = (_difference(norm, run) for norm in known.values() if norm.is_steady)
+    return [found for found in differences if found.lacking or found.repeated or found.new]

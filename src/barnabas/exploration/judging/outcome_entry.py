@@ -1,0 +1,131 @@
+"""The part of a ledger for what the service left outside Kafka: its tables, and its HTTP requests."""
+
+from __future__ import annotations
+
+import json
+from functools import cached_property
+from typing import Final, NamedTuple
+
+from barnabas.exploration.judging.norms import Difference, Norm, Row, compare
+from barnabas.exploration.judging.roles import Roles
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.observing.readings import Reading
+from barnabas.testing.events import Event
+
+NO_OUTCOME: Final = "the service makes calls whose outcome exploration cannot read"
+
+
+class LateWrite(NamedTuple):
+    """Rows that were missing at the end of a hold, and came before any further input.
+
+    Attributes:
+        held: the start of the reading at the end of the hold, and `seen`, the end of the later one.
+        earlier: the rows that the run had written to any table by the first.
+    """
+
+    norm: Norm
+    rows: list[Row]
+    held: Event
+    seen: Event
+    earlier: list[Row]
+
+
+class OutcomeEntry:
+    """The outcome of a run, beside that of the runs without a fault.
+
+    Attributes:
+        written: the tables that the service changes without a fault.
+        final: the start of the reading that is compared.
+        traces: for each topic and table, the marked copies that it shows, and `probes`, before the fault.
+        quotes: for each one that was written after a failure, the input that it holds.
+    """
+
+    def __init__(self, run: History, base: History, roles: Roles) -> None:
+        self._run, self._base, self._roles = run, base, roles
+        self.written = [norm for norm in base.norms if norm.is_written]
+        self.final = run.readings.final.start if run.readings.final else None
+        backlog, self.quotes = run.first("backlog"), run.of("quoted")
+        self.probes = [trace for trace in run.of("traced") if backlog and trace.number < backlog.number]
+        self.traces = run.of("traced")[len(self.probes) :]
+
+    @cached_property
+    def unreadable(self) -> str:
+        """Why the observers' readings cannot be compared, if they cannot."""
+        if not self._base.readings.sources:
+            return ""
+        for readings in (self._base.readings, self._run.readings):
+            if not readings.final:
+                return "the run ended before its outcome was read"
+            for name, error in readings.final.errors.items():
+                return f"{name} could not be read ({error})"
+        for name, source in self._base.readings.sources.items():
+            if name not in self._run.readings.sources and source != "requests":
+                return f"the test ended before it observed {name}"
+        return "" if self._base.repeats else "a second run without a fault gave no outcome to compare with"
+
+    @cached_property
+    def doubt(self) -> str:
+        """Why an equal outcome would prove nothing, if it would not."""
+        readings, sources = self._run.readings, self._base.readings.sources
+        if self.unreadable:
+            return self.unreadable
+        # Each of the test's own functions may read any one server.
+        own = [name for name in sources if sources[name] == "function" and name not in self._roles.targets]
+        if len(self._roles.targets.keys() - sources.keys()) > len(own):
+            return NO_OUTCOME
+        for name, error in readings.unknown_before.items():
+            return f"{name} could not be read before the service got its input ({error})"
+        for norm in self._base.norms:
+            if norm.fewest and readings.written(norm.table).total() < norm.fewest:
+                return f"{norm.name} differs in each run, and got fewer rows than without a fault"
+        differing = {found.norm.table for found in self.differences}
+        for norm in self.written:
+            if norm.table not in differing and not norm.changes_by(readings):
+                return f"{norm.name} had its rows before the run; if the service writes it, empty it first"
+        return ""
+
+    @cached_property
+    def unchanged(self) -> list[str]:
+        """The observers that show no steady change without a fault, except for HTTP with only lookups."""
+        sources, changed = self._base.readings.sources, {norm.observer for norm in self.written}
+        has_rows = {norm.observer for norm in self._base.norms}
+        return [
+            name
+            for name in sources
+            if name not in changed and (sources[name] != "requests" or name in has_rows)
+        ]
+
+    @cached_property
+    def differences(self) -> list[Difference]:
+        if self.unreadable or not self._base.repeats:
+            return []
+        return compare(self._base.norms, self._run.readings)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the service has an outcome, and that lacks nothing."""
+        return bool(self.written) and not self.doubt and not any(found.lacking for found in self.differences)
+
+    @cached_property
+    def late_write(self) -> LateWrite | None:
+        readings = [reading for reading in self._run.readings.all if not reading.errors]
+        held = next((reading for reading in readings if reading.start.moment == "held"), None)
+        if not held:
+            return None
+        inputs = (sent.number for sent in self._run.of("delivered") if sent.topic in self._roles.readers)
+        until = next((number for number in inputs if number > held.start.number), len(self._run.events))
+        for later in readings:
+            if held.end.number < later.end.number < until and (found := self._written_between(held, later)):
+                return found
+        return None
+
+    def _written_between(self, held: Reading, later: Reading) -> LateWrite | None:
+        earlier = []
+        for table, rows in held.tables.items():
+            before = self._run.readings.before.get(table)
+            earlier += [json.loads(row) for row in (rows - before if before else rows)]
+        for norm in self.written:
+            rows = norm.project(later.tables.get(norm.table)) - norm.project(held.tables.get(norm.table))
+            if rows:
+                return LateWrite(norm, [json.loads(row) for row in rows], held.start, later.end, earlier)
+        return None

@@ -1,0 +1,302 @@
+"""Nothing is lost: each effect happened, or its record was set aside as a dead letter."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from barnabas.exploration.judging.entries import Nature
+from barnabas.exploration.judging.ledger import Account, Ledger
+from barnabas.exploration.judging.properties import copies, tables
+from barnabas.exploration.judging.properties.commit_order import early_commit
+from barnabas.exploration.judging.properties.result import (
+    NO_EFFECT,
+    Basis,
+    Holds,
+    Observation,
+    Result,
+    Unknown,
+    Verdict,
+    capitalised,
+    combine,
+    link_of,
+    violation,
+)
+from barnabas.exploration.judging.rows import Row
+from barnabas.testing.events import Event
+
+NOT_COMMITTED: Final = "the input of the missing output is not committed"
+
+_PATIENT_MS: Final = 2_500
+"""A test that waits this long for a refused record has not been told of the error."""
+
+
+def check(run: Ledger, base: Ledger) -> Result:
+    if backlog := run.service.backlog:
+        return combine([copies.loss(run, backlog)])
+    return combine([*tables.loss(run), *_observations(run, base)])
+
+
+def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
+    for group in run.roles.groups:
+        for topic in run.roles.topics_of([group]):
+            yield _skipped(run, base, group, topic)
+        is_service = any(topic not in run.roles.outputs for topic in run.roles.topics_of([group]))
+        if (
+            is_service
+            and not run.outcome.written
+            and not any(group in account.groups for account in run.outputs)
+        ):
+            yield Unknown(NO_EFFECT)
+    for account, expected in run.beside_base():
+        yield _lost(run, base, account, expected)
+        yield _changed_output(run, base, account)
+        yield _whereabouts(run, account, expected)
+    for topic in run.missing:
+        yield _fewer_records(run, base, topic)
+    if run.is_unread(run.roles.groups) and all(now.count >= due.count for now, due in run.beside_base()):
+        yield Unknown("some input was not read, and no output shows what became of the rest")
+
+
+def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | None:
+    """A consumer moves past records that it was never sent, but was sent without the fault."""
+    has_restarted = bool(run.service.exits and run.group(group).lag)
+    if not (has_restarted or run.is_unread([group])):
+        return None
+    if not (run.topic(topic).is_itemised and base.topic(topic).is_itemised):
+        return None
+    if topic in run.roles.internal or run.roles.outputs.get(topic):
+        return None
+    # Without a commit, a restart would begin there too. A test may have its own reader at the end.
+    seeks = [] if base.topic(topic).seeks else run.after_hit("sought")
+    positions = {seek.place: seek for seek in sorted(seeks, key=lambda seek: seek.offset)}
+    commits = {commit.place: commit for commit in run.group(group).commits}
+    positions = commits | positions if has_restarted else positions | commits
+    rows, twins = (
+        [row for row in each.rows[group] if row.record.event.topic == topic] for each in (run, base)
+    )
+    unsent = []
+    for row, twin in zip(rows, twins, strict=False):
+        position = positions.get(row.record.event.place)
+        is_sent = bool(row.deliveries)
+        if has_restarted and not (row.commit or run.has_all_effects):  # the new process needs it again
+            is_sent = any(sent.number > run.service.exits[-1].number for sent in row.deliveries)
+        if twin.deliveries and not is_sent and position and row.record.offset < position.offset:
+            unsent.append(row.record)
+    if not unsent:
+        return None
+    position = positions[unsent[0].event.place]
+    has_offset = any(
+        commit.place == position.place and commit.offset <= unsent[0].offset
+        for commit in run.group(group).commits
+    )
+    moved = f"{run.group_text(group)} went on from {run.partition_text(position)} at {position.offset}"
+    return violation(
+        run,
+        "skipped",
+        topic,
+        unsent[0].event,
+        position,
+        harm=f"The service never gets {run.record_text(unsent[0])}.",
+        sentence=f"{run.commit_text(position) if position.group else moved}, "
+        f"but was never sent {len(unsent)} earlier record(s).",
+        record=unsent[0],
+        advice="Go on from exactly the committed offset." if has_offset else "",
+    )
+
+
+def _lost(run: Ledger, base: Ledger, account: Account, expected: Account) -> Verdict | None:
+    if run.may_be_diverted(account) or run.disturbance.nature is Nature.INPUT:
+        return None
+    if not account.has_commits:
+        return _dropped_send(run, account, expected)
+    # An effect that was never attempted may be one that a filter by time drops, or that a store still has.
+    is_always_due = all(row.due for row in account.rows) and not run.roles.internal
+    has_other_count = account.count != expected.count or run.redelivery is not None
+    is_attempt_due = is_always_due and has_other_count and not early_commit(base, expected, expected)
+    for row, commit in account.consumed:
+        if row.lacks_effect and not row.may_be_merged and (row.failures or is_attempt_due):
+            return _about_row(run, account, row, commit)
+    return _lost_by_count(run, account, expected)
+
+
+def _about_row(run: Ledger, account: Account, row: Row, commit: Event) -> Verdict:
+    refusal = row.failures[-1].event if row.failures else None
+    delivery = [sent for sent in row.deliveries if sent.number < commit.number][-1]
+    cause, evidence, advice = "lost", "that was refused and is stored nowhere", ""
+    if not refusal:
+        evidence = "that was never sent"
+        advice = "Commit no offset of a record whose work was dropped or cancelled."
+    elif refusal.number < delivery.number:
+        cause = "dropped_on_retry"
+        evidence = "that was refused, and not written when its input came again"
+    return violation(
+        run,
+        cause,
+        account.sink,
+        row.deliveries[0],
+        delivery,
+        refusal,
+        commit,
+        harm=f"{capitalised(run.effect_text(account, row))} is lost.",
+        sentence=f"{run.commit_text(commit)}, but {evidence}.",
+        link=link_of(run, account),
+        record=row.record,
+        advice=advice,
+    )
+
+
+def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict | None:
+    """Output was refused and stays missing, although its input is committed and was not read again."""
+    if account.count >= expected.count or not (account.consumed and run.is_finished(account.groups)):
+        return None
+    topics = run.roles.topics_of(account.groups)
+    again = max((sent.number for topic in topics for sent in run.topic(topic).redeliveries), default=-1)
+    last_stored = {record: batch.number for batch in account.effects for record in batch.records}
+    for refusal in account.failures:
+        is_retried = all(last_stored.get(record, -1) > refusal.number for record in refusal.records)
+        if refusal.number < again or (is_retried and run.disturbance.nature is Nature.RETRIED):
+            continue
+        commit, name = account.consumed[-1][1], run.name(account.sink)
+        return violation(
+            run,
+            "lost",
+            account.sink,
+            refusal,
+            commit,
+            harm=f"A failed send loses {expected.count - account.count} of {expected.count} "
+            f"records of {name}.",
+            sentence=f"{run.commit_text(commit)}, but the refused records are stored nowhere.",
+            link=link_of(run, account),
+        )
+    return None
+
+
+def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict | None:
+    """A producer without commits neither sends a refused record again nor reports the error."""
+    row = next((row for row in account.rows if row.lacks_effect), None)
+    if not account.failures or account.count >= expected.count or (account.rows and not row):
+        return None
+    refusal = row.failures[0].event if row else account.failures[0]
+    later = next((batch for batch in account.effects if batch.number > refusal.number), None)
+    if run.disturbance.nature is Nature.RETRIED or (account.groups and not later):
+        return None  # the client has given up, or a restart reads the input again
+    if run.outcome.differences:
+        return None  # it has not noted the record as sent
+    if run.has_failed:
+        end = run.service.test_end
+        has_waited = end is not None and end.time_ms - refusal.time_ms > _PATIENT_MS
+        # A producer that is stuck or keeps a position may still send the record after a restart.
+        has_sent_all = len(account.rows) >= expected.count and not account.effects
+        is_done = run.outcome.is_complete or (has_sent_all and not run.service.makes_calls)
+        # A producer that sends a batch and then reports its errors also seems to go on.
+        is_one_by_one = all(batch.count == 1 for batch in expected.effects)
+        is_unreported = (later and is_one_by_one) or (has_waited and is_done and not run.service.exits)
+        if not (row and is_unreported) or account.sink in run.roles.unsure:
+            return None
+    key = f" with key {row.record.key}" if row and row.record.key else ""
+    return violation(
+        run,
+        "lost",
+        account.sink,
+        refusal,
+        later,
+        harm=f"A record of {run.name(account.sink)}{key} is lost.",
+        sentence="It was refused and is stored nowhere, and its producer never sent it again. "
+        "This assumes that the producer did not report the error to its caller.",
+        advice="Check the result of each send. Keep a failed record for a retry, or report the error to "
+        "whoever supplied it.",
+    )
+
+
+def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
+    """Fewer records may be an aggregate's, or wait for a restart, so only a failed test makes it a loss."""
+    account = next((account for account in run.accounts if account.sink == topic), None)
+    groups = account.groups if account else frozenset[str]()
+    entry = run.topic(topic)
+    if not (entry.stored or entry.refusals) and not all(base.topic(other).is_known for other in run.surplus):
+        return None  # its name may be new in each run
+    if run.disturbance.nature is not Nature.RETRIED:
+        if not account or not account.has_commits or run.may_be_diverted(account):
+            return None
+        if run.redelivery and not run.has_fixed_ratio(account):
+            return None
+    refusal = next(reversed(entry.refusals), None)
+    if groups and not run.is_finished(groups):
+        advice = "The consumer stopped or got stuck. Retry, or restart the client, after a retriable error."
+    elif refusal and run.redelivery:
+        advice = (
+            "Its input came again and gave no output. Note a record as done only after its work succeeded."
+        )
+    elif refusal:
+        advice = "Check the result of each send, and keep the client's retries."
+    else:
+        advice = "The rest was never sent. Retry, or restart the client, after a retriable error."
+    stored, due, name = run.topic(topic).count, base.topic(topic).count, run.name(topic)
+    found = violation(
+        run,
+        "missing",
+        topic,
+        refusal,
+        run.redelivery,
+        run.last_commit(groups),
+        *map(run.departure, groups),
+        harm=f"{due - stored} record(s) of {name} never arrive.",
+        sentence=f"Only {stored} of {due} records of {name} were stored.",
+        advice=advice,
+        basis=Basis.FAILED_TEST,
+    )
+    return (
+        replace(found, link=link_of(run, account))
+        if account and run.disturbance.nature is not Nature.RETRIED
+        else found
+    )
+
+
+def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | None:
+    """An output has another value, as when state is lost. Equal ones show that its values are not random."""
+    records = run.topic(account.sink).records
+    expected = {record.value for record in base.topic(account.sink).records}
+    changed = [record for record in records if record.value not in expected]
+    if not (run.hit and 0 < len(changed) < len(records)) or run.may_be_diverted(account):
+        return None
+    return violation(
+        run,
+        "failure",
+        run.hit.api,
+        changed[0].event,
+        run.last_commit(account.groups),
+        harm=f"The output for {run.record_text(changed[0])} is wrong.",
+        sentence="Its value differs from that without the fault, and the test failed.",
+        advice="Commit no input whose result is only in memory, and restore state after a rebalance.",
+        basis=Basis.FAILED_TEST,
+    )
+
+
+def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Unknown:
+    """Say whether the ledger accounts for all effects, in case it shows no loss."""
+    name, lacking = run.name(account.sink), expected.count - account.count
+    uncovered = next((row for row, _ in account.consumed if row.lacks_effect), None)
+    if lacking <= 0:
+        if uncovered and not run.may_be_diverted(account):
+            return Unknown(f"the count is complete, but nothing shows {run.effect_text(account, uncovered)}")
+        return Holds()
+    if sum(map(len, run.dead_letters.values())) >= lacking and not run.is_unread(account.groups):
+        return Holds(f"what is missing went to {', '.join(run.dead_letters)}")
+    short = f"{name} has {account.count} of {expected.count} records"
+    if not account.has_commits:
+        return Unknown(f"{short}, and no commit shows whether the rest would be sent again")
+    if run.is_finished(account.groups):
+        return Unknown(f"{short} with all input committed, which an aggregate or a loss can cause")
+    if account.is_linked:
+        is_covered = uncovered is None
+    else:
+        is_one_to_one = expected.count == run.base.input_count(account.groups)
+        is_covered = not account.consumed or (is_one_to_one and account.consumed_count <= account.count)
+    if not is_covered:
+        return Unknown(f"{short}, and the history does not show which committed input they are for")
+    topics = run.roles.topics_of(account.groups)
+    if not run.last_commit(account.groups) and any(run.base.topic(name).is_joined_first for name in topics):
+        return Unknown(f"{short}, and without a commit, a restart may begin at the end")
+    return Unknown(NOT_COMMITTED)

@@ -1,0 +1,246 @@
+"""Each effect happens once, in this run and after a restart.
+
+At-least-once delivery allows a repeated effect, and a repeated request may be idempotent. So a repetition
+needs a failed test, unless the service uses transactions or nothing made it repeat.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from barnabas.exploration.judging.entries import Nature
+from barnabas.exploration.judging.ledger import Account, Ledger
+from barnabas.exploration.judging.properties import tables
+from barnabas.exploration.judging.properties.result import (
+    Basis,
+    Holds,
+    Observation,
+    Result,
+    Unknown,
+    Verdict,
+    combine,
+    link_of,
+    violation,
+)
+from barnabas.testing.events import OLD_TIMESTAMPS, Event
+
+
+def check(run: Ledger, base: Ledger) -> Result:
+    return combine([*tables.repetition(run), *_observations(run, base)])
+
+
+def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
+    for account, expected in run.beside_base():
+        yield _in_transactions(run, base, account, expected)
+        if account.count > expected.count or (run.redelivery and account.count < expected.count):
+            yield Unknown(f"{run.name(account.sink)} may have got some twice, which the test may allow")
+        else:
+            yield Holds()
+    for topic in run.surplus:
+        if base.topic(topic).count:
+            yield _resent(run, base, topic) or _repeated_records(run, base, topic)
+    for group in run.roles.groups:
+        yield _last_offset(run, base, group)
+        yield _uncommitted(run, base, group)
+    yield _redelivered(run)
+
+
+def _in_transactions(run: Ledger, base: Ledger, account: Account, expected: Account) -> Verdict | None:
+    commit, name = run.last_commit(account.groups), run.name(account.sink)
+    is_transactional = expected.effects and all(batch.transaction for batch in expected.effects)
+    if not (commit and account.has_commits and is_transactional) or run.disturbance.nature is Nature.INPUT:
+        return None
+    groups = [ledger.group(group) for ledger in (base, run) for group in account.groups]
+    if not any(other.transaction for group in groups for other in group.accepted_commits):
+        cause, harm = "bypassed_transaction", f"A crash here writes records of {name} twice."
+        evidence = f" outside the transaction that wrote {name}"
+    elif account.count > expected.count and run.has_fixed_ratio(account) and not _has_more_input(run):
+        cause, harm = "visible_twice", f"Consumers of {name} get records twice, despite transactions."
+        evidence = f", and its transactions made {account.count} records visible instead of {expected.count}"
+    else:
+        return None
+    return violation(
+        run,
+        cause,
+        account.sink,
+        run.redelivery,
+        *[step for step in run.service.transaction_steps if step.ending][-1:],
+        commit,
+        harm=harm,
+        sentence=f"{run.commit_text(commit)}{evidence}.",
+        link=link_of(run, account),
+        basis=Basis.HABIT if cause == "bypassed_transaction" else Basis.FAULT,
+    )
+
+
+def _has_more_input(run: Ledger) -> bool:
+    return not run.surplus.keys().isdisjoint(run.roles.inputs)
+
+
+def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
+    """Records are stored again although their response was only late, and no input was delivered again."""
+    stored = [batch for batch in run.after_hit("stored") if batch.topic == topic]
+    is_late = run.disturbance.nature is Nature.DELAY and topic == run.disturbance.topic
+    # A service with input in Kafka repeats output after any crash, so its test decides whether it may.
+    is_allowed = any(account.sink == topic and account.has_commits for account in run.accounts)
+    if not (stored and is_late) or run.redelivery or (is_allowed and not run.has_failed) or run.test_gave_up:
+        return None
+    # A producer on a timer writes more in a longer run, so only a record that is otherwise unique counts.
+    before, now = base.topic(topic).records, run.topic(topic).records
+    are_distinct = len({(record.key, record.value) for record in before}) == len(before) > 0
+    keys_before, keys_now = Counter(record.key for record in before), Counter(record.key for record in now)
+    copies = Counter((record.key, record.value) for record in now)
+    for key, value in stored[0].records:
+        is_key_unique = keys_before[key] == 1 < len(before)
+        is_key_repeated = keys_now[key] > keys_before[key] > 0 and (run.has_failed or is_key_unique)
+        if (are_distinct and copies[key, value] > 1) or is_key_repeated:
+            with_key = f" with key {key}" if key else ""
+            return violation(
+                run,
+                "resent",
+                topic,
+                stored[0],
+                next((batch for batch in stored[1:] if key in dict(batch.records)), None),
+                harm=f"A record of {run.name(topic)}{with_key} is stored twice.",
+                sentence="It was stored, and sent again when its response was late.",
+            )
+    return None
+
+
+def _repeated_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
+    has_failed_elsewhere = run.service.failures and not run.topic(topic).refusals
+    if has_failed_elsewhere and not (run.disturbance.nature is Nature.RETRIED or run.redelivery):
+        return None  # it may be a dead letter topic
+    stored = run.topic(topic).batches
+    seen, pair = dict[tuple[str, str], Event](), stored[-1:]
+    for batch in stored:
+        if first := next((seen[record] for record in batch.records if record in seen), None):
+            pair = [first, batch]
+            break
+        seen.update(dict.fromkeys(batch.records, batch))
+    if run.redelivery:
+        advice = "Its input came again, so make the effect idempotent or use transactions."
+    elif any(batch.producer == "idempotent" for batch in stored):
+        advice = (
+            "The producer is idempotent, so the application sent them again. Leave retries to the client."
+        )
+    else:
+        advice = "Turn on enable.idempotence."
+    has_expired = run.disturbance.restarts_broker and any(batch.detail == OLD_TIMESTAMPS for batch in stored)
+    return violation(
+        run,
+        "expired_producer" if has_expired else "duplicates",
+        topic,
+        run.redelivery,
+        *pair,
+        harm=f"Records of {run.name(topic)} were stored twice.",
+        sentence=f"It has {run.topic(topic).count} instead of {base.topic(topic).count}.",
+        advice="" if has_expired else f"{advice} If duplicates are allowed, let the test allow them.",
+        basis=Basis.FAILED_TEST,
+    )
+
+
+def _has_other_values(run: Ledger, account: Account) -> bool:
+    usual = {record.value for record in run.base.topic(account.sink).records}
+    return any(record.value not in usual for record in run.topic(account.sink).records)
+
+
+def _redelivered(run: Ledger) -> Verdict | None:
+    """Input came again, and the result differs in a way that no other verdict names."""
+    again = run.redelivery
+    if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
+        return None
+    is_retry = run.service.failures and run.service.failures[0].number < again.number
+    if is_retry and (run.roles.targets or run.detours):
+        return None
+    if not (run.has_difference or any(_has_other_values(run, account) for account in run.outputs)):
+        return None
+    groups, places = run.roles.readers[again.topic], ", ".join(run.dead_letters)
+    letters = f" A record that was done went to {places}." if places and run.has_all_effects else ""
+    return violation(
+        run,
+        "redelivery",
+        again.topic,
+        again,
+        run.last_commit(groups),
+        harm=f"The result is wrong when records of {run.name(again.topic)} come again.",
+        sentence=f"{run.group_text(min(groups))} was sent {run.partition_text(again)} again from offset "
+        f"{again.offset}, committed all of it, and the test failed.{letters}",
+        basis=Basis.FAILED_TEST,
+    )
+
+
+def _one_short(run: Ledger, group: str) -> Event | None:
+    """Return a group's last commit if it left with each partition's last record done but not committed.
+
+    A service that merely stopped before its last commit made the one before it earlier, or made its first
+    commit beyond its first record.
+    """
+    own = run.group(group)
+    deliveries = [sent for name in {one.topic for one in own.commits} for sent in run.topic(name).deliveries]
+    starts = {sent.place: sent.number for sent in reversed(deliveries)}
+    ends = {sent.place: sent.end for sent in sorted(deliveries, key=lambda sent: sent.end)}
+    commits: dict[tuple[tuple[str, int], int], Event] = {}
+    for commit in own.accepted_commits:
+        if commit.number > starts.get(commit.place, commit.number):
+            commits.setdefault((commit.place, commit.offset), commit)
+    offsets = dict(commits.keys())
+    if not (commits and run.group(group).has_left):
+        return None
+    if any(offset != ends.get(place, 0) - 1 for place, offset in offsets.items()):
+        return None
+    last, count = list(commits.values())[-1], run.base.input_count([group])
+    outputs = [pair for pair in run.beside_base() if group in pair[0].groups]
+    if not outputs:
+        return last if len(commits) == count > 2 * len(offsets) else None
+    for account, expected in outputs:
+        if sum(batch.count for batch in account.effects if batch.number < last.number) < expected.count:
+            return None
+    return last if any(expected.count == count for _, expected in outputs) else None
+
+
+def _last_offset(run: Ledger, base: Ledger, group: str) -> Verdict | None:
+    if not (_one_short(base, group) and (commit := _one_short(run, group))):
+        return None
+    return violation(
+        run,
+        "last_offset",
+        group,
+        commit,
+        run.group(group).moves[-1],
+        harm=f"Each restart processes {run.partition_text(commit)} at {commit.offset} again.",
+        sentence=f"{run.group_text(group)} left with the offset of that record committed, and not the next.",
+        basis=Basis.HABIT,
+    )
+
+
+def _uncommitted(run: Ledger, base: Ledger, group: str) -> Verdict | None:
+    """A group commits after its last effect and leaves, but has never committed one of its partitions."""
+    commit, accounts = run.last_commit([group]), [one for one in run.accounts if group in one.groups]
+    if not (commit and run.group(group).has_left and base.is_finished([group])):
+        return None
+    is_busy = any(effect.number > commit.number for account in accounts for effect in account.effects)
+    has_trouble = run.service.refused_commits or run.service.failures or run.service.exits or run.redelivery
+    if is_busy or has_trouble or run.missing or run.is_unread([group]):
+        return None
+    if run.has_failed and not run.has_all_effects:
+        return None  # nothing shows that its work was done
+    committed = {other.place for other in run.group(group).commits}
+    known = {row.record.event.place for row in base.rows[group]}
+    is_widened = any(row.record.event.place not in known for row in run.rows[group])
+    for row in run.rows[group]:
+        if is_widened and row.deliveries and row.record.event.place not in committed:
+            partition = run.partition_text(row.record.event)
+            return violation(
+                run,
+                "uncommitted",
+                group,
+                row.deliveries[0],
+                commit,
+                run.group(group).moves[-1],
+                harm=f"A restart processes all of {partition} again.",
+                sentence=f"{run.group_text(group)} did all its work and left, but never committed that.",
+                record=row.record,
+            )
+    return None

@@ -1,0 +1,249 @@
+"""The service goes on. It may exit at an error, but must not give up at a rebalance or be stuck."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from barnabas.exploration.judging.entries import Nature
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.properties import unusual_input
+from barnabas.exploration.judging.properties.result import (
+    Basis,
+    Holds,
+    Observation,
+    Result,
+    Unknown,
+    Verdict,
+    combine,
+    violation,
+)
+from barnabas.exploration.observing.history import NO_GROUP
+from barnabas.testing.events import Event
+
+_AT_ONCE_MS: Final = 500
+_SOON_MS: Final = 2_000
+_SILENT_MS: Final = 8_000
+"""Longer than any client's default wait before it joins again."""
+
+_REREADS_MIN: Final = 3
+_REREADING_MS: Final = 15_000
+
+UNSETTLED: Final = "the service still had lag when the run ended"
+LIFTED: Final = "the service went on only after the permanent refusal was lifted; waiting may be its design"
+
+
+def check(run: Ledger, base: Ledger) -> Result:
+    return combine(_observations(run, base))
+
+
+def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
+    nature = run.disturbance.nature
+    for group in run.roles.groups:
+        if nature is not Nature.INPUT:
+            yield _never_returns(run, base, group) or _stuck(run, base, group)
+        if run.service.unsettled:
+            yield Unknown(UNSETTLED)
+        elif _has_waited_for_lift(run, group):
+            yield Unknown(LIFTED)
+        elif run.is_finished([group]) or (run.has_all_effects and not run.service.backlog):
+            yield Holds()
+        elif group in run.committers or not run.committers:
+            yield Unknown("the run ended before all input was committed")
+    if nature is Nature.INPUT:
+        yield unusual_input.stop(run, base) or unusual_input.failed_test(run, base)
+        yield _without_new_partition(run, base)
+    elif nature is Nature.RETRIED and run.hit:
+        yield _at_retriable_error(run, run.hit)
+
+
+def _has_waited_for_lift(run: Ledger, group: str) -> bool:
+    """Whether the output that was refused for good is stored, once we had ended that."""
+    lifted, batches = run.service.lifted, run.topic(run.disturbance.topic).batches
+    commit = run.last_commit([group])
+    return bool(lifted and batches and commit and commit.number > lifted.number)
+
+
+def _without_new_partition(run: Ledger, base: Ledger) -> Unknown | None:
+    topic = run.disturbance.topic
+    now, usual = ({record.event.partition for record in each.topic(topic).records} for each in (run, base))
+    if not run.topic(topic).inserted and now <= usual:
+        return Unknown(f"no record of {run.name(topic)} went to a new partition")
+    return None
+
+
+def _has_work_left(run: Ledger, group: str) -> bool:
+    """Its client may have fetched records that the application never saw."""
+    topics = run.roles.topics_of([group])
+    if not any(sent.topic in topics for sent in run.after_hit("delivered")):
+        return run.is_unread([group])
+    short = [account for account in run.accounts if group in account.groups and account.sink in run.missing]
+    return run.has_failed and not run.is_finished([group]) and any(map(run.has_fixed_ratio, short))
+
+
+def _never_returns(run: Ledger, base: Ledger, group: str) -> Verdict | None:
+    """A consumer gives up at the fault. The end of a test also makes it leave, but at another time."""
+    hit = run.hit
+    if (
+        not hit
+        or group == NO_GROUP
+        or not base.group(group).moves
+        or run.service.exits
+        or run.service.is_settled
+    ):
+        return None
+    if hit.group != group and (hit.group or run.disturbance.nature is not Nature.RETRIED):
+        return None
+    if run.has_failed and run.after_hit("commit refused", "refused"):
+        return None  # to stop at an error is correct
+    test_end, end_ms = run.service.test_end, run.service.end_ms
+    has_joined = any(event.group == group for event in run.after_hit("joined"))
+    if left := run.departure(group):
+        is_clear = not has_joined or end_ms - left.time_ms > _SOON_MS
+        is_gone = left.time_ms - hit.time_ms <= (_SOON_MS if is_clear else _AT_ONCE_MS)
+        is_gone = is_gone and not (test_end and test_end.number < left.number)
+    else:
+        active_ms = max(event.time_ms for event in (hit, *_activity(run, group)))
+        is_gone = not has_joined and hit.group == group and end_ms - active_ms > _SILENT_MS
+    if not (is_gone and _has_work_left(run, group)):
+        return None
+    return violation(
+        run,
+        "never_returns",
+        group,
+        run.last_commit([group]),
+        left,
+        harm=f"The rest of {', '.join(map(run.name, run.roles.topics_of([group])))} is never processed.",
+        sentence=f"{run.group_text(group)} {'left' if left else 'fell silent'} "
+        "at the fault and never came back.",
+    )
+
+
+def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
+    """A service that outlives the test's body does not reach a lag of zero, although the fault is over."""
+    end = run.group(group).lag
+    if not (end and run.hit and base.service.is_awaited) or base.group(group).lag or run.waiting_group:
+        return None
+    if run.service.lacks_server:
+        return None  # the test has stopped a server that the service needs
+    pending = [row for row in run.rows[group] if not row.commit or row.commit.number > end.number]
+    if not pending:
+        return None
+    row = pending[0]
+    troubles = [run.hit, *run.service.refusals]
+    troubles += (call for call in run.service.failed_calls if call.time_ms < end.time_ms - _SILENT_MS)
+    over = max(event.number for event in troubles)
+    rereads = [sent for sent in row.deliveries if over < sent.number < end.number]
+    commits = [other.commit for other in run.rows[group] if other.commit and other.commit.number < end.number]
+    since = max([run.hit, *commits], key=lambda event: event.number)
+    is_rereading = sum(sent.number > since.number for sent in rereads) >= _REREADS_MIN
+    is_overdue = end.time_ms - since.time_ms > _REREADING_MS
+    left = _left_while_working(run, group, since, end)
+    if left and is_overdue:
+        evidence = "lost its member while that was still working on the batch, as after max.poll.interval.ms"
+    elif is_rereading and is_overdue:
+        evidence = f"was sent that record {len(row.deliveries)} times, and never committed it"
+    elif end.kind == "stalled" and not _may_only_wait(
+        run, base, group, end, sum(one.count for one in pending)
+    ):
+        seconds = (end.time_ms - run.hit.time_ms) // 1000
+        evidence = f"neither commits nor changes its outcome {seconds} s after the fault began"
+        evidence += ". A longer backoff before a retry looks the same"
+    else:
+        return None
+    return violation(
+        run,
+        "stuck",
+        group,
+        *row.deliveries[:_REREADS_MIN],
+        *commits[-1:],
+        *run.service.exits[:1],
+        left,
+        end,
+        harm=f"The service is stuck at {run.record_text(row.record)}.",
+        sentence=f"{run.group_text(group)} {evidence}.",
+        record=row.record,
+        advice=_stuck_advice(run, has_left=left is not None, is_rereading=is_rereading),
+    )
+
+
+def _stuck_advice(run: Ledger, *, has_left: bool, is_rereading: bool) -> str:
+    if is_rereading and not has_left:
+        return "Skip a record that is already done, and send one that always fails to a dead letter topic."
+    if has_left or (run.service.backlog and not run.service.exits):
+        return "Take fewer records with each poll, and finish them within max.poll.interval.ms."
+    if run.service.exits:
+        return "A restart must cope with what the last process left, such as a lock or a row that is stored."
+    if run.service.failures:
+        return "After an error, reconnect and retry that record, or exit so that the service is restarted."
+    return "After a rebalance or an error from Kafka, poll again, or exit so that the service is restarted."
+
+
+def _activity(run: Ledger, group: str) -> list[Event]:
+    return [event for account in run.accounts if group in account.groups for event in account.effects]
+
+
+def _left_while_working(run: Ledger, group: str, since: Event, end: Event) -> Event | None:
+    """Return the event with which a member left during a backlog, if its work went on without a commit."""
+    moves = sorted([*run.group(group).moves, *run.service.exits], key=lambda event: event.number)
+    moves = [move for move in moves if since.number < move.number < end.number]
+    if not (run.service.backlog and moves and moves[0].kind == "left"):
+        return None
+    left, until = moves[0], moves[1] if len(moves) > 1 else end
+    is_working = any(
+        left.time_ms + _SOON_MS < work.time_ms <= until.time_ms for work in _activity(run, group)
+    )
+    return left if is_working and until.kind != "exited" else None
+
+
+def _may_be_starting(run: Ledger, group: str, end: Event) -> bool:
+    """Whether a restarted service has had less than three times as long as it first took to join."""
+    starts = [start for start in run.service.starts if start.number < end.number]
+    joins = [move for move in run.group(group).moves if move.kind == "joined" and move.number < end.number]
+    if not run.service.exits or (joins and joins[-1].number > run.service.exits[-1].number):
+        return False
+    first = next((row.deliveries[0] for row in run.rows[group] if row.deliveries), None)
+    if len(starts) < 2 or not first:
+        return True
+    startup_ms = (joins[0] if joins else first).time_ms - starts[0].time_ms
+    recent = [start for start in starts if end.time_ms - start.time_ms < max(3 * startup_ms, _SILENT_MS)]
+    return 0 < len(recent) < _REREADS_MIN  # more are a crash loop
+
+
+def _may_only_wait(run: Ledger, base: Ledger, group: str, end: Event, pending: int) -> bool:
+    """Whether a silent service may be starting, be slow, wait for a transaction, or only owe a commit."""
+    if _may_be_starting(run, group, end):
+        return True
+    steps = {step.transaction: step for step in run.service.transaction_steps if step.number < end.number}
+    if run.service.exits and not all(step.ending for step in steps.values()):
+        return True
+    if backlog := run.service.backlog:
+        rows = [row for row in base.rows[group] if row.deliveries]
+        commits = [row.commit for row in rows if row.commit]
+        if not (rows and commits) or any(len(trace.offsets) > backlog.count for trace in run.outcome.traces):
+            return True
+        work = _activity(base, group) or commits
+        busy_ms = max(event.time_ms for event in work) - rows[0].deliveries[0].time_ms
+        has_begun = any(event.number > backlog.number for event in _activity(run, group))
+        return not has_begun and busy_ms / len(rows) * pending > end.time_ms - backlog.time_ms
+    # The commit of the next record makes up for one that is missing.
+    lacks_effects = run.missing or any(found.lacking for found in run.outcome.differences)
+    if lacks_effects or run.is_unread([group]):
+        return False
+    return run.has_all_effects or bool(run.service.refused_commits)
+
+
+def _at_retriable_error(run: Ledger, hit: Event) -> Verdict | None:
+    departures = (run.departure(group) for group in run.committers if not run.is_finished([group]))
+    has_quit = any(left and left.time_ms - hit.time_ms < _SOON_MS for left in departures)
+    if not (run.has_difference or has_quit):
+        return None
+    return violation(
+        run,
+        "failure",
+        hit.api,
+        *run.after_hit("refused", "left")[:2],
+        harm=f"One failed {hit.api} request, which clients normally retry, fails the test.",
+        sentence=f"The test failed after a fault in the {hit.api} request of client {hit.client!r}.",
+        basis=Basis.FAILED_TEST,
+    )

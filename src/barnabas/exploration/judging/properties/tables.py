@@ -1,0 +1,259 @@
+"""What the differences of an outcome say about loss and about repetition.
+
+A missing row is a loss, and a second equal row is a duplicate. A number that went past its expected value is
+a duplicate too. A correct service may leave other differences, such as a count of attempts, so those need a
+failed test.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from barnabas.exploration.judging import rows as ledger_rows
+from barnabas.exploration.judging.entries import Nature
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.norms import Change, Difference, Norm, Row
+from barnabas.exploration.judging.properties.result import (
+    Basis,
+    Holds,
+    Observation,
+    Unknown,
+    Verdict,
+    violation,
+)
+from barnabas.exploration.observing.rows import Scalar
+
+COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
+
+_COLUMNS_MAX: Final = 5
+_VALUE_CHARS_MAX: Final = 40
+
+
+class Harm(NamedTuple):
+    """One wrong row, in words."""
+
+    norm: Norm
+    row: Row
+    text: str
+    basis: Basis
+
+
+def _value_text(value: Scalar) -> str:
+    text = "null" if value is None else str(value)
+    return text if len(text) <= _VALUE_CHARS_MAX else f"{text[:_VALUE_CHARS_MAX]}..."
+
+
+def keys_in(run: Ledger, rows: Iterable[Row]) -> set[str]:
+    """Return the keys of the input that some rows have as a value, or as a part of a path."""
+    values = {
+        part for row in rows for value in row.values() for part in (str(value), *re.split("[/?]", str(value)))
+    }
+    return run.input_keys & values
+
+
+def row_text(run: Ledger, norm: Norm, row: Row, but: Sequence[str] = ()) -> str:
+    noun = "request" if norm.is_requests else "row"
+    shown = {column: value for column, value in row.items() if column not in but}
+    if len(keys := keys_in(run, [shown])) == 1 and (but or input_of(run, row)):
+        return f"the {noun} for {keys.pop()}"
+    columns = [f"{column} {_value_text(value)}" for column, value in shown.items()]
+    return f"the {noun} with {', '.join(columns[:_COLUMNS_MAX])}" if columns else f"a {noun}"
+
+
+def input_of(run: Ledger, row: Row) -> ledger_rows.Row | None:
+    """Return the only input record whose key a row has."""
+    keys = keys_in(run, [row])
+    found = [entry for entry in run.inputs if entry.record.key in keys]
+    return found[0] if len(found) == 1 else None
+
+
+def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
+    values = ", and ".join(
+        f"{column} {_value_text(change.actual[column])} instead of {_value_text(change.expected[column])}"
+        for column in change.columns[:_COLUMNS_MAX]
+    )
+    text = f"{norm.name}: {row_text(run, norm, change.expected, change.columns)} has {values}"
+    return Harm(norm, change.expected, text, basis)
+
+
+def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
+    """Beside other effects, a table that has no row of its own for each record may be a log of batches."""
+    is_only_effect = len(run.outcome.written) <= 1 and not run.outputs
+    has_row_for_each = min(norm.written_count, len(set(norm.rows))) >= len(run.base.inputs)
+    return Basis.FAULT if is_only_effect or has_row_for_each or keys_in(run, [row]) else Basis.FAILED_TEST
+
+
+def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
+    norm = found.norm
+    # Requests that cannot be told apart may have been sent in larger batches.
+    is_rebatched = norm.is_requests and bool(found.changed or len(set(norm.rows)) < len(norm.rows))
+    for row in found.missing[:1]:
+        others = f", with {len(found.missing) - 1} more" if found.missing[1:] else ""
+        text = f"{norm.name}: {row_text(run, norm, row)} is missing{others}"
+        yield Harm(norm, row, text, Basis.FAILED_TEST if is_rebatched else _basis(run, norm, row))
+    for row in found.remaining[:1]:
+        yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} is not deleted", Basis.FAULT)
+    for change in found.changed:
+        if not change.is_excess:
+            is_untouched = change.actual == change.earlier
+            yield _change_harm(run, norm, change, Basis.FAULT if is_untouched else Basis.FAILED_TEST)
+
+
+def repetitions(run: Ledger, found: Difference) -> Iterator[Harm]:
+    norm = found.norm
+    for row in found.repeated[:1]:
+        basis = Basis.FAILED_TEST if norm.is_requests else _basis(run, norm, row)
+        verb = "succeeded" if norm.is_requests else "is there"
+        times = found.repeated.count(row)
+        often = "once too often" if times == 1 else f"{times} times too often"
+        yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} {verb} {often}", basis)
+    for change in [change for change in found.changed if change.is_excess]:
+        may_count_attempts = all(change.expected[column] in (None, 0, 1) for column in change.columns)
+        basis = Basis.FAULT if change.earlier or norm.gains else _basis(run, norm, change.expected)
+        yield _change_harm(
+            run, norm, change, Basis.FAILED_TEST if may_count_attempts or norm.is_requests else basis
+        )
+    for row in found.new[:1]:
+        yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} is unexpected", Basis.FAILED_TEST)
+
+
+def _worst(harms: Iterable[Harm]) -> Harm | None:
+    return min(harms, key=lambda harm: harm.basis is Basis.FAILED_TEST, default=None)
+
+
+def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str, advice: str) -> Verdict:
+    entry, service = input_of(run, harm.row), run.service
+    return violation(
+        run,
+        cause,
+        harm.norm.observer,
+        *(entry.deliveries[:1] if entry else ()),
+        *service.failures[:1],
+        *service.exits[:1],
+        run.redelivery,
+        entry.commit if entry else None,
+        run.last_commit(run.committers),
+        *(service.failed_calls[-1:] if cause == "lost" else ()),
+        harm=f"{harm.text}.",
+        sentence=sentence,
+        advice=advice,
+        link=("|".join(run.roles.topics_of(run.roles.groups)), harm.norm.observer),
+        table=harm.norm.name,
+        record=entry.record if entry else None,
+        basis=harm.basis,
+    )
+
+
+def _loss_advice(run: Ledger) -> tuple[str, str]:
+    """Return what the service met, and the fix for losing work at that."""
+    if run.service.failed_calls:
+        return "a call had failed", (
+            "If a call fails, do not commit: retry its whole transaction until it succeeds, exit, or use a "
+            "dead letter topic."
+        )
+    if run.service.exits:
+        return "a restart", (
+            "Commit an offset, or note a record as done, only once all its work is stored. After a restart, "
+            "go on from exactly the committed offset."
+        )
+    if run.service.lost_responses:
+        return "a response was lost", "When a connection breaks, repeat the whole transaction on the new one."
+    if run.service.refusals:
+        return "a send was refused", "If a send fails, do not commit before the rest of the work is done."
+    return "the fault", "Commit no offset of a record whose work was dropped or cancelled, as at a rebalance."
+
+
+def _is_set_aside(run: Ledger, found: Difference) -> bool:
+    """Whether the dead letters account for all that a table lacks."""
+    keys = max(run.dead_letters.values(), key=len, default=[])
+    others = Counter(row.record.key for row in run.inputs) - Counter(keys)
+    for row in found.lacking if others else ():
+        if own := keys_in(run, [row]):
+            if own <= others.keys():  # it may be the row of a record that is no dead letter
+                return False
+        elif row not in found.missing or run.service.lost_responses:
+            return False
+    rows_per_record = math.ceil(found.norm.written_count / max(1, len(run.base.inputs)))
+    return len(found.lacking) <= len(keys) * rows_per_record
+
+
+def loss(run: Ledger) -> Iterator[Observation]:
+    outcome = run.outcome
+    if outcome.doubt:
+        yield Unknown(outcome.doubt)
+    has_call_fault = run.service.failed_calls or run.service.lost_responses or run.service.exits
+    if outcome.unchanged and not outcome.written and (has_call_fault or not run.outputs):
+        yield Unknown(
+            f"{outcome.unchanged[0]} shows no change that is the same in each run without a fault; empty it "
+            "before the input is sent, or use observe for what the service does write"
+        )
+    if not (harm := _worst(harm for found in outcome.differences for harm in _losses(run, found))):
+        yield Holds() if outcome.written else None
+        return
+    commits = [row.commit for group in run.committers for row in run.rows[group] if row.commit]
+    commit = max(commits, key=lambda event: event.number, default=None)
+    if not (commit and outcome.final and run.is_finished(run.committers, before=outcome.final)):
+        yield Unknown(f"{harm.text}, and no commit shows that the service was done")
+    elif run.dead_letters and all(_is_set_aside(run, found) for found in outcome.differences):
+        yield Holds(f"what is missing went to {', '.join(run.dead_letters)}")
+    elif run.service.failures and (places := run.detours - set(run.roles.outputs)):
+        yield Unknown(f"{harm.text}, and may be in {', '.join(sorted(map(run.name, places)))}")
+    else:
+        yield Unknown(harm.text)
+        if run.disturbance.nature is Nature.INPUT or run.service.unsettled:
+            return
+        # A group that never commits would get its input again, and a usual output may have a dead letter.
+        if len(run.committers) < len(run.roles.groups) or run.dead_letters:
+            harm = harm._replace(basis=Basis.FAILED_TEST)
+        trouble, advice = _loss_advice(run)
+        sentence = f"{run.commit_text(commit)}, and had no input left after {trouble}."
+        lost = _verdict(run, "lost", harm, sentence, advice)
+        if run.service.failed_calls and commit.number < run.service.failed_calls[0].number:
+            sentence = f"{run.commit_text(commit)} before the call that failed."
+            yield replace(lost, cause="early_commit", sentence=sentence, advice=COMMIT_LAST, merged=(lost,))
+        else:
+            yield lost
+
+
+def repetition(run: Ledger) -> Iterator[Observation]:
+    outcome = run.outcome
+    written = [found for found in outcome.differences if found.norm.is_written]
+    if not (harm := _worst(harm for found in written for harm in repetitions(run, found))):
+        if outcome.doubt:
+            yield Unknown(outcome.doubt)
+        elif outcome.written:
+            yield Holds()
+        return
+    yield Unknown(harm.text)
+    if run.service.lost_responses and not run.service.exits:
+        why = "The server handled a call whose response was lost"
+    elif run.redelivery:
+        why = "Its input came again"
+    elif run.service.failures:
+        why = "A later step failed"
+    else:
+        return
+    if harm.norm.is_requests:
+        advice = "Make the request idempotent, as with an idempotency key that comes from the record."
+    else:
+        advice = (
+            "Make the write idempotent: use an upsert, or store the record's id under a unique key in the "
+            "same transaction. If at-least-once delivery is enough, accept duplicates."
+        )
+    if run.disturbance.nature is not Nature.INPUT and run.roles.groups:
+        yield _verdict(run, "duplicates", harm, f"{why}, and the work took effect again.", advice)
+
+
+def other_difference(run: Ledger) -> str:
+    """Describe a difference that is neither a loss nor allowed in a safe run, if there is one."""
+    for found in run.outcome.differences:
+        is_allowed = found.norm.is_requests and not (found.new or found.changed)
+        if not is_allowed and found.norm.name not in run.dead_letters:
+            for harm in repetitions(run, found):
+                return harm.text
+    return ""

@@ -1,0 +1,107 @@
+"""The rows of a ledger: each input record, with its deliveries and the commit that covers it."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from barnabas.exploration.observing.history import History, Record
+from barnabas.testing.events import Event
+
+
+@dataclass(slots=True, eq=False)
+class Row:
+    """One input record, or one record that a producer without input tried to send.
+
+    Attributes:
+        commit: the one after which none of the service's groups would read the record again.
+        count: above 1, it stands for so many records that were only counted, and that shared their fate.
+        due: how many effects it has without the fault; None if its effects cannot be linked to it.
+        effects: the distinct ones that were stored.
+        failures: the attempts that failed.
+        may_be_merged: a missing effect may be part of another with the same key, as in an aggregate.
+    """
+
+    record: Record
+    deliveries: Sequence[Event] = ()
+    commit: Event | None = None
+    count: int = 1
+    due: int | None = None
+    effects: list[Record] = field(default_factory=list)
+    failures: list[Record] = field(default_factory=list)
+    may_be_merged: bool = False
+
+    @property
+    def lacks_effect(self) -> bool:
+        return len(self.effects) < (self.due or 0)
+
+    @property
+    def is_consumed(self) -> bool:
+        """Whether it was delivered, and then committed."""
+        return bool(self.commit and self.deliveries and self.deliveries[0].number < self.commit.number)
+
+
+class _Partition:
+    """The deliveries of one partition until its topic is recreated, and each group's commits that advance."""
+
+    def __init__(self) -> None:
+        self.deliveries: list[Event] = []
+        self.commits: defaultdict[str, list[Event]] = defaultdict(list)
+
+    def commit_of(self, offset: int, groups: Collection[str]) -> Event | None:
+        covering = []
+        for group in groups:
+            commits = self.commits[group]
+            index = bisect_right(commits, offset, key=lambda commit: commit.offset)
+            if index == len(commits):
+                return None
+            covering.append(commits[index])
+        return max(covering, key=lambda commit: commit.number, default=None)
+
+    def counted_rows(self, groups: Collection[str]) -> Iterator[Row]:
+        """Yield a row for each range of delivered offsets within which no delivery or commit ends."""
+        bounds = {offset for sent in self.deliveries for offset in (sent.offset, sent.end)}
+        bounds.update(commit.offset for group in groups for commit in self.commits[group])
+        waiting = sorted(self.deliveries, key=lambda sent: -sent.offset)
+        covering: list[Event] = []
+        for start, end in pairwise(sorted(bounds)):
+            while waiting and waiting[-1].offset <= start:
+                covering.append(waiting.pop())
+            covering = sorted((sent for sent in covering if sent.end > start), key=lambda sent: sent.number)
+            if covering:
+                record = Record("", "", start, covering[0])
+                yield Row(record, tuple(covering), self.commit_of(start, groups), end - start)
+
+
+def has_records(history: History, topic: str) -> bool:
+    """Whether each record of a topic is known with its offset. Unusual input shifts the offsets."""
+    if topic not in history.records or history.on_topic(topic, "inserted"):
+        return False
+    return history.end.received[topic] <= len(history.records[topic]) or bool(history.of("transaction"))
+
+
+def rows_of(history: History, topic: str, groups: Collection[str]) -> list[Row]:
+    """Return the rows of a topic that `groups` read, without their effects."""
+    partitions: defaultdict[tuple[int, int], _Partition] = defaultdict(_Partition)
+    effective = {commit.number for commit in history.end.commits}
+    events = history.on_topic(topic, "seeded", "stored", "delivered", "committed")
+    topic_id = next((event.topic_id for event in events if event.topic_id), 0)
+    for event in events:
+        topic_id = event.topic_id or topic_id
+        partition = partitions[topic_id, event.partition]
+        if event.kind == "delivered":
+            partition.deliveries.append(event)
+        elif event.number in effective:
+            commits = partition.commits[event.group]
+            if not commits or event.offset > commits[-1].offset:
+                commits.append(event)
+    if not has_records(history, topic):
+        return [row for partition in partitions.values() for row in partition.counted_rows(groups)]
+    rows = []
+    for record in history.records[topic]:
+        commit = partitions[topic_id, record.event.partition].commit_of(record.offset, groups)
+        rows.append(Row(record, history.deliveries(record), commit))
+    return rows

@@ -1,0 +1,330 @@
+"""Checks a run for every property, and combines the results: findings, safe, or not judged.
+
+The ledger decides. The test's result only confirms what a correct service might do too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
+from barnabas.exploration.judging.properties.copies import ONLY_PROGRESS
+from barnabas.exploration.judging.properties.loss import NOT_COMMITTED
+from barnabas.exploration.judging.properties.progress import LIFTED, UNSETTLED
+from barnabas.exploration.judging.properties.result import (
+    NO_EFFECT,
+    Basis,
+    Holds,
+    Result,
+    Unknown,
+    Verdict,
+    Violated,
+)
+from barnabas.exploration.judging.properties.tables import other_difference
+from barnabas.exploration.judging.roles import GivenRoles, roles_of
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import NO_FAULT, PROGRESS_KINDS, Fault
+from barnabas.exploration.planning.placement import PLACEMENTS
+from barnabas.testing.events import HEARTBEATS
+
+Causes = Collection[tuple[str, str]]
+"""The cause and subject of each finding that an exploration has established."""
+
+EARLY: Final = ("early_commit", "commit_ahead")
+OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
+"""Which of these a service that commits early shows in a run depends on a race."""
+
+_EXPLANATIONS: Final = (
+    "expired_producer",
+    "duplicates",
+    "early_commit",
+    "lost",
+    "missing",
+    "redelivery",
+    "failure",
+)
+"""The causes that can explain a failed test, the most specific first."""
+
+
+class Clearance(NamedTuple):
+    """The end of a run without a finding.
+
+    Attributes:
+        has_stopped: the application stopped and a restart would go on, or it waits for the broker.
+        is_chance: the application chose at random, so another run may give a finding.
+    """
+
+    is_safe: bool
+    reason: str
+    has_stopped: bool = False
+    is_chance: bool = False
+
+    def __str__(self) -> str:
+        return f"{'safe' if self.is_safe else 'not judged'}: {self.reason}"
+
+
+@dataclass(frozen=True, slots=True)
+class Assessment:
+    """The findings of a run, and its clearance in case it has none.
+
+    Attributes:
+        is_undisturbed: the test passed, with the same deliveries and output as without the fault.
+    """
+
+    verdicts: Sequence[Verdict]
+    clearance: Clearance
+    is_undisturbed: bool = False
+
+
+@lru_cache(maxsize=16)
+def base_ledger(history: History, given: GivenRoles = ()) -> Ledger:
+    return Ledger(history, roles_of(history, given), NO_FAULT, None)
+
+
+def check_all(run: Ledger) -> dict[str, Result]:
+    checked = PLACEMENTS[run.fault.method].checks
+    unchecked = Unknown("this fault does not test it", applies=False)
+    return {
+        name: check(run, run.base) if name in checked else unchecked for name, check in PROPERTIES.items()
+    }
+
+
+def _excuse(run: Ledger) -> str:
+    """Return why the test's failure says nothing about the service, if it does not."""
+    spec = run.fault.spec
+    if spec.is_retried and run.waiting_group and not run.surplus:
+        return f"group {run.name(run.waiting_group)} waited for a lost member's session timeout"
+    if spec.only_delays or run.test_gave_up:
+        return "the test failed after a delay that the fault caused"
+    if run.fault.kind in PROGRESS_KINDS:
+        return "only progress is judged"
+    if run.hit and run.hit.group in run.roles.test_groups:
+        return "the fault hit the test's own consumer"
+    if spec.is_retried or spec.changes_input:
+        return ""
+    return "" if run.is_finished(run.committers) else "the test failed before all input was committed"
+
+
+def _with_one_cause(verdicts: Sequence[Verdict], established: Causes) -> list[Verdict]:
+    """Give the label of an early commit to whatever follows from it at the same sink."""
+    labels = {verdict.subject: verdict.cause for verdict in verdicts if verdict.cause in EARLY}
+    labels |= {subject: cause for cause, subject in established if cause in EARLY}
+    found: dict[tuple[str, str], Verdict] = {}
+    for verdict in sorted(verdicts, key=lambda verdict: verdict.cause not in EARLY):
+        cause = (
+            labels.get(verdict.subject, verdict.cause)
+            if verdict.cause in OF_AN_EARLY_COMMIT
+            else verdict.cause
+        )
+        first = found.get((cause, verdict.subject), verdict)
+        basis = verdict.basis if first.basis is Basis.HABIT else first.basis
+        found[cause, verdict.subject] = replace(
+            first, cause=cause, merged=(*first.merged, verdict), basis=basis
+        )
+    if any(verdict.cause == "skipped" for verdict in verdicts):  # the skipped records remain as lag
+        return [verdict for verdict in found.values() if verdict.cause != "stuck"]
+    return list(found.values())
+
+
+def _findings(run: Ledger, violations: Sequence[Verdict], established: Causes) -> list[Verdict]:
+    spec, is_confirmed = run.fault.spec, run.has_failed and not _excuse(run)
+    found = []
+    for verdict in _with_one_cause(
+        [one for one in violations if one.basis is not Basis.FAILED_TEST], established
+    ):
+        # A habit is reported once, and by a fault whose replay shows it every time.
+        is_habit = verdict.basis is Basis.HABIT
+        if verdict.cause in EARLY:
+            is_shown = not (is_habit or spec.is_retried) or any(one.cause == "lost" for one in verdict.merged)
+        else:
+            is_new = run.fault.may_stop_application and (verdict.cause, verdict.subject) not in established
+            is_shown = is_new or not is_habit
+        if is_shown:
+            found.append(verdict)
+    if not is_confirmed:
+        return found
+    causes = (run.fault.kind,) if spec.changes_input else _EXPLANATIONS
+    explanations = [
+        one for cause in causes for one in violations if one.basis is Basis.FAILED_TEST and one.cause == cause
+    ]
+    if not found:
+        return _with_one_cause(explanations[:1], established)
+    if run.fault.may_stop_application:
+        return found
+    merged = (*found[0].merged, *explanations[:1])
+    return [
+        replace(
+            found[0], basis=Basis.FAILED_TEST, link=found[0].link if found[0].table else None, merged=merged
+        )
+    ]
+
+
+def _why_replay_shows_nothing(run: Ledger) -> str:
+    if not run.redelivery:
+        return "no record was delivered again"
+    if run.fault.spec.signal and run.hit and run.hit.api in HEARTBEATS:
+        # A call may be only a login or the start of a transaction, so it does not show finished work.
+        stored = [batch for batch in run.history.of("stored") if batch.topic in run.roles.outputs]
+        if not stored or stored[0].number > run.hit.number:
+            return "the service was killed before it tried to commit, and perhaps before its first effect"
+    if end := run.history.first("test ended"):
+        for account, expected in run.beside_base():
+            repeated = [effect for effect in account.effects if effect.number > run.redelivery.number]
+            if account.count > expected.count and repeated and repeated[0].number > end.number:
+                return "an effect was repeated only after the test had ended, so the test could not check it"
+        again = [call for call in run.service.calls if call.number > run.redelivery.number]
+        if run.outcome.differences and again and again[0].number > end.number:
+            return "a request was repeated only after the test had ended, so the test could not check it"
+    return ""
+
+
+def _why_not_safe(run: Ledger, note: str) -> str:
+    """Return why a run is not safe although its properties hold. `note` says where missing records went."""
+    placement = PLACEMENTS[run.fault.method]
+    if run.service.unsettled:
+        return UNSETTLED
+    if run.base.service.is_awaited and not run.service.is_awaited:
+        return "the run ended before the service had settled"
+    if run.service.backlog:
+        return ""
+    if run.fault.spec.changes_input and not run.has_all_effects and not note:
+        return run.outcome.doubt or "the result differs with this input, which may be by design"
+    if not run.fault.spec.changes_input and (difference := other_difference(run)):
+        return difference
+    if run.dead_letters and run.has_all_effects and run.outcome.written:
+        return f"a record was handled, and also went to {', '.join(run.dead_letters)}"
+    if run.has_failed and not note and not _is_spread(run):
+        if run.fault.spec.changes_input:
+            return "the application dealt with the input, and the test's own check failed"
+        return _excuse(run) or "the test failed, but its outcome shows nothing wrong"
+    extra = run.detours - set(run.roles.outputs)
+    if extra and run.outcome.written and not (note or run.service.failures or run.fault.spec.changes_input):
+        return f"{run.name(min(extra))} got records although no attempt failed"
+    return _why_replay_shows_nothing(run) if placement.redelivers and not note else ""
+
+
+def _is_spread(run: Ledger) -> bool:
+    return run.fault.spec.changes_input and run.fault.topic in run.roles.outputs
+
+
+def _has_stopped(run: Ledger) -> bool:
+    """Whether the groups with missing output have left, and nothing of ours restarts them."""
+    workers = {group for now, due in run.beside_base() if now.count < due.count for group in now.groups}
+    return all(map(run.departure, workers)) and not (run.roles.has_listener or run.history.of("declared"))
+
+
+def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) -> Clearance:
+    """A run is safe if the service settled, its outcome is equal, and it could have shown otherwise."""
+    if run.has_failed and run.fault.spec.is_retried and run.waiting_group and (excuse := _excuse(run)):
+        return Clearance(False, excuse, has_stopped=True)
+    settled: dict[str, Holds | Unknown] = {}
+    remark = ""
+    for name, result in results.items():
+        settled[name] = result.otherwise if isinstance(result, Violated) else result
+        verdicts = result.verdicts if isinstance(result, Violated) else ()
+        certain = [verdict for verdict in verdicts if verdict.basis is not Basis.FAILED_TEST]
+        for verdict in _with_one_cause(certain, established):
+            if (verdict.cause, verdict.subject) not in established:
+                return Clearance(
+                    False, f"it shows {verdict.cause}, but this fault is not the one to confirm that"
+                )
+            settled[name] = Unknown(verdict.harm, applies=False)
+            remark = f"; but it shows the known {verdict.cause} too"
+    for name in (ORDER,) if _is_spread(run) else PLACEMENTS[run.fault.method].tests:
+        if isinstance(doubt := settled[name], Unknown) and doubt.applies:
+            has_stopped = doubt.reason == NOT_COMMITTED and _has_stopped(run)
+            return Clearance(False, doubt.reason, has_stopped, doubt.is_chance)
+    if settled[PROGRESS] == Unknown(LIFTED):
+        return Clearance(False, LIFTED)
+    note = loss.note if isinstance(loss := settled[NO_LOSS], Holds) else ""
+    if reason := _why_not_safe(run, note):
+        return Clearance(False, reason)
+    if isinstance(loss, Unknown) and loss.reason == ONLY_PROGRESS:
+        remark = f"; {ONLY_PROGRESS}"
+    held = [name for name, result in settled.items() if isinstance(result, Holds)]
+    return Clearance(
+        True, ", ".join(f"{one} ({note})" if one == NO_LOSS and note else one for one in held) + remark
+    )
+
+
+def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
+    results = check_all(run)
+    violations = [
+        one for result in results.values() if isinstance(result, Violated) for one in result.verdicts
+    ]
+    verdicts, clearance = _findings(run, violations, established), _clearance(run, results, established)
+    has_differences = run.redelivery or run.has_difference
+    if (
+        not (run.accounts or run.base.history.readings.sources)
+        and not clearance.is_safe
+        and not clearance.has_stopped
+    ):
+        clearance = Clearance(False, NO_EFFECT)
+    return Assessment(verdicts, clearance, not (run.has_failed or verdicts or has_differences))
+
+
+def counterparts(
+    fault: Fault, runs: Sequence[History], baselines: Sequence[History]
+) -> list[tuple[History, list[History]]]:
+    """Pair each history that a fault hit with those that may be of the same test without it.
+
+    A command can start many brokers. A history that is incomplete has no counterpart.
+    """
+    pairs = []
+    for run in runs:
+        if not (run.of("fault") or (not fault.is_injected and run.general_name(fault.topic) in run.names)):
+            continue
+        found = [base for base in baselines if base.fixture == run.fixture]
+        found = [base for base in found if len(base.events) > len(base.of("ended", "test ended"))]
+        found = [base for base in found if base.groups_by_topic == run.groups_by_topic] or found
+        found = [base for base in found if base.end.received == run.end.received] or found
+        is_whole = not any(history.of("truncated") for history in (run, *found))
+        pairs.append((run, found if is_whole else []))
+    return pairs
+
+
+def _agreed(candidates: Sequence[Assessment]) -> Assessment:
+    """Of several brokers that may be the same test's, any one that fits shows that nothing is wrong."""
+    causes = set.intersection(*({verdict.cause for verdict in one.verdicts} for one in candidates))
+    return Assessment(
+        [verdict for verdict in candidates[0].verdicts if verdict.cause in causes],
+        max((one.clearance for one in candidates), key=lambda clearance: clearance.is_safe),
+        all(one.is_undisturbed for one in candidates),
+    )
+
+
+def assess(
+    fault: Fault,
+    runs: Sequence[History],
+    baselines: Sequence[History],
+    *,
+    has_failed: bool,
+    roles: GivenRoles = (),
+    established: Causes = (),
+) -> Assessment:
+    """Judge a run that `fault` hit, given its histories and those of a run without it."""
+    incomplete = Assessment(
+        [], Clearance(False, "its history is incomplete, or has no counterpart without the fault")
+    )
+    brokers, is_excused = [], False
+    for history, bases in counterparts(fault, runs, baselines):
+        candidates = []
+        for base in (base_ledger(one, roles) for one in bases):
+            general = replace(fault, topic=history.general_name(fault.topic))
+            run = Ledger(history, base.roles, general, base, has_failed=has_failed)
+            candidates.append(_assess_ledger(run, established))
+        brokers.append(_agreed(candidates) if candidates else incomplete)
+        is_excused |= bool(candidates) and not any(one.verdicts for one in candidates)
+    brokers = brokers or [incomplete]
+    verdicts = [verdict for broker in brokers for verdict in broker.verdicts]
+    if fault.may_stop_application:
+        if not all(broker.verdicts for broker in brokers):  # another test may be the one that failed
+            verdicts = [verdict for verdict in verdicts if verdict.basis is not Basis.FAILED_TEST]
+    elif has_failed and not (verdicts or is_excused):
+        verdicts = [Verdict(cause="failure", subject=fault.option, basis=Basis.FAILED_TEST)]
+    clearance = min((broker.clearance for broker in brokers), key=lambda one: (one.is_safe, one.has_stopped))
+    return Assessment(verdicts, clearance, all(broker.is_undisturbed for broker in brokers))

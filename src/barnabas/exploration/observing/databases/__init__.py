@@ -1,0 +1,1 @@
+"""Reads the tables of PostgreSQL, MySQL and SQLite databases."""

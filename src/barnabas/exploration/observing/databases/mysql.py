@@ -1,0 +1,103 @@
+"""Reads the tables of a MySQL or MariaDB database.
+
+In a deadlock between a query and DROP TABLE, the server fails the query. The reader then tries again.
+"""
+
+import socket
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Any, Final
+
+import pymysql
+
+from barnabas.exploration.observing.databases.login import Login
+from barnabas.exploration.observing.tables import Catalog, Query, Tables, UnreadableError, quoted
+from barnabas.testing.processes import sleep
+
+_RETRIABLE: Final = (1205, 1213, 1146, 1054, 1412)
+"""A lock timeout, a deadlock, a dropped table or column, and a table that is newer than the snapshot."""
+
+_TABLES: Final = (
+    "SELECT table_name, table_type FROM information_schema.tables WHERE table_schema = DATABASE()"
+)
+_COLUMNS: Final = """
+    SELECT table_name, column_name, column_key = 'PRI', data_type LIKE '%int',
+        extra LIKE '%auto_increment%' OR column_default LIKE 'nextval(%'
+    FROM information_schema.columns WHERE table_schema = DATABASE() ORDER BY table_name, ordinal_position
+"""
+_REFERENCES: Final = """
+    SELECT table_name, column_name, referenced_table_name, referenced_column_name
+    FROM information_schema.key_column_usage
+    WHERE table_schema = DATABASE() AND referenced_table_schema = DATABASE()
+"""
+
+
+def read(login: Login, server: socket.socket) -> Tables:
+    """Log in and read. Locked tables are retried until the caller shuts the socket down."""
+    if not login.database:
+        raise UnreadableError("the URL names no database")
+    tls = login.tls()
+    connection = pymysql.Connection(
+        host=login.host,
+        user=login.user,
+        password=login.password.encode(),
+        database=login.database,
+        ssl=tls or None,
+        ssl_disabled=tls is False,
+        defer_connect=True,
+    )
+
+    def query(statement: str) -> Sequence[Sequence[Any]]:
+        with connection.cursor() as cursor:
+            cursor.execute(statement)
+            return list(cursor.fetchall())
+
+    try:
+        connection.connect(server)
+        with closing(connection):
+            query("SET SESSION sql_mode = 'ANSI_QUOTES', lock_wait_timeout = 1")
+            query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
+            while (tables := _snapshot(query)) is None:
+                sleep(0.02)
+            return tables
+    except pymysql.DatabaseError as error:
+        raise UnreadableError(error.args[-1]) from None
+
+
+def _snapshot(query: Query) -> Tables | None:
+    """Return None if a table is locked or was redefined."""
+    try:
+        catalog = _catalog(query)
+        query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+        return catalog.read(query) if catalog else None
+    except pymysql.DatabaseError as error:
+        if error.args[0] not in _RETRIABLE:
+            raise
+        return None
+    finally:
+        query("ROLLBACK")
+
+
+def _catalog(query: Query) -> Catalog | None:
+    """Return None if the server left out a table's columns, as it does during DDL."""
+    types = {row[0]: row[1] for row in query(_TABLES)}
+    columns = query(_COLUMNS)
+    widths = Counter(table for table, *_ in columns)
+    key_widths = Counter(table for table, _, is_key, *_ in columns if is_key)
+    for table, column, *_ in columns:
+        if column == "next_val" and widths[table] <= 2:  # how Hibernate emulates a sequence
+            types[table] = "SEQUENCE"
+    has_sequence = "SEQUENCE" in types.values()
+    tables = {table for table, kind in types.items() if kind in ("BASE TABLE", "SYSTEM VERSIONED")}
+    for table in tables - widths.keys():
+        query(f"SELECT 1 FROM {quoted(table)} LIMIT 0")  # raises if the cause is a missing privilege
+        return None
+    catalog = Catalog()
+    for table, column, is_key, is_integer, is_serial in columns:
+        if table in tables:
+            catalog.add_column(table, column, quoted(table))
+        if is_serial or (has_sequence and is_key and is_integer and key_widths[table] == 1):
+            catalog.generated.add((table, column))
+    catalog.add_references(query(_REFERENCES))
+    return catalog

@@ -1,0 +1,69 @@
+"""Reads all user tables of a database, in one snapshot and without their generated keys.
+
+A driver is imported at the first reading. It gets a connected socket, so no option of the URL can send it
+to another server, and shutting that socket down ends a reading in any state.
+"""
+
+import os
+import re
+import socket
+import threading
+from collections.abc import Callable
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+from barnabas.exploration.observing.databases.login import Login
+from barnabas.exploration.observing.tables import TIMEOUT_S, Tables, UnreadableError
+from barnabas.system.extras import install_hint
+from barnabas.testing.processes import now_s
+from barnabas.testing.proxy import _shut_down
+
+_MODULES: Final = {"postgres": "postgresql", "postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql"}
+_SCHEME: Final = re.compile(r"(?:[\w-]+:)*(\w+)(?:\+[\w.-]+)?://")
+
+
+def reader_for(url: str) -> Callable[[], Tables] | None:
+    """Return a reader for a URL of PostgreSQL, MySQL or MariaDB, or None. It raises UnreadableError."""
+    scheme = _SCHEME.match(url.lower())
+    if not scheme or scheme[1] not in _MODULES:
+        return None
+    return partial(_read_server, _MODULES[scheme[1]], Login.of(url))
+
+
+def read_sqlite(path: str | os.PathLike[str]) -> Tables:
+    """Return the tables of a SQLite file, or none if it is missing. Raises UnreadableError."""
+    from barnabas.exploration.observing.databases import sqlite  # noqa: PLC0415 - Python can be built without SQLite
+
+    try:
+        return sqlite.read(Path(path).resolve()) if Path(path).exists() else {}
+    except (UnreadableError, OSError) as error:
+        raise UnreadableError(f"cannot read {path}: {error}") from None
+
+
+def _read_server(module: str, login: Login) -> Tables:
+    try:
+        read: Callable[[Login, socket.socket], Tables] = import_module(f"{__package__}.{module}").read
+    except ImportError:
+        raise UnreadableError(f"reading the tables needs {install_hint('databases')}") from None
+    deadline_s = now_s() + TIMEOUT_S
+    try:
+        # TLS detaches the socket that it wraps, so the timer needs a duplicate.
+        with socket.create_connection((login.host, login.port), TIMEOUT_S) as server, server.dup() as spare:
+            server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            timer = threading.Timer(deadline_s - now_s(), _shut_down, [spare])
+            timer.daemon = True
+            timer.start()
+            try:
+                return read(login, server)
+            finally:
+                timer.cancel()
+                _shut_down(spare)
+    except Exception as error:  # a driver may raise anything at a response that it does not expect
+        reason = str(error) or type(error).__name__
+    if now_s() >= deadline_s - 0.05:  # this clock is coarser than the timer's
+        reason = f"it took more than {TIMEOUT_S} s; a table may be locked"
+    for password in filter(None, (login.password, os.environ.get("PGPASSWORD"))):
+        reason = re.sub(rf"(?<!\w){re.escape(password)}(?!\w)", "***", reason)
+    raise UnreadableError(f"cannot read the database at {login.host}:{login.port}: {reason}")

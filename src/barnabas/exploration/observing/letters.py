@@ -1,0 +1,55 @@
+"""Finds a record's key or value in a dead letter or in a row of an error table, however it is wrapped."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Final
+
+from barnabas.exploration.observing.rows import NOW, columns_of, text_of
+
+_DISTINCTIVE_CHARS_MIN: Final = 3
+"""A shorter key or value must be a whole field, since any text may have a 1 in it."""
+
+
+def _fields(value: object, now: datetime) -> set[str]:
+    return {str(field) for field in columns_of(value, now).values() if field not in (None, "", NOW)}
+
+
+def _words(texts: Iterable[str]) -> set[str]:
+    return set(re.findall(r"\w+", " ".join(texts)))
+
+
+class Original:
+    """A record that may have been set aside."""
+
+    def __init__(self, key: bytes, value: bytes, position: str, now: datetime) -> None:
+        self.key, self.fields = text_of(key), _fields(value, now)
+        self.words, self.position = _words([self.key, *self.fields]), _words([position])
+        self.is_binary = bool(value) and text_of(value) == value.hex()
+        self.encodings = []
+        if len(value) >= _DISTINCTIVE_CHARS_MIN:
+            self.encodings = [text_of(value), value.hex(), base64.b64encode(value).decode()]
+
+
+class Letter:
+    """A record or a row that a service wrote after a failure."""
+
+    def __init__(self, content: object, now: datetime) -> None:
+        self._fields = _fields(content, now)
+        self._text, self._words = "\n".join(self._fields), _words(self._fields)
+
+    def has_value_of(self, record: Original) -> bool:
+        has_fields = bool(record.fields) and record.fields <= self._fields
+        return has_fields or any(encoding in self._text for encoding in record.encodings)
+
+    def has_key_of(self, record: Original) -> bool:
+        if len(record.key) < _DISTINCTIVE_CHARS_MIN or record.key not in self._text:
+            return record.key in self._fields
+        return bool(re.search(rf"(?<!\w){re.escape(record.key)}(?!\w)", self._text))
+
+    def may_refer_to(self, record: Original) -> bool:
+        """Whether it has a part of the record or its position, or whether that cannot be told."""
+        return record.is_binary or record.position <= self._words or not record.words.isdisjoint(self._words)

@@ -1,0 +1,130 @@
+"""Calls the functions that read a service's outcome, and writes what changed to the history."""
+
+from __future__ import annotations
+
+import threading
+from collections import Counter
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import TYPE_CHECKING, Final
+
+from barnabas.exploration.observing.rows import rows_of
+from barnabas.testing.events import Event, Moment, Source
+
+if TYPE_CHECKING:
+    from barnabas.testing.journal import Journal
+
+READ_TIMEOUT_S: Final = 10
+_FIRST_CALL_WAIT_S: Final = 2
+"""Other calls wait this long for the reading at the first one. They may be the observer's own."""
+
+_Rows = Counter[tuple[str, str]]
+
+
+@dataclass(eq=False, slots=True)
+class Observer:
+    """One function that reads an outcome.
+
+    Attributes:
+        function: that of a proxy's requests returns None while its traffic is not known to be HTTP.
+        pending: its latest call. One that never returns is not repeated.
+    """
+
+    name: str
+    function: Callable[[], object]
+    source: Source
+    pending: Future[_Rows | None] | None = field(default=None, init=False)
+
+    def read(self) -> _Rows | None:
+        if self.pending is None or self.pending.done():
+            self.pending = Future()
+            threading.Thread(target=self._call, args=[self.pending], daemon=True).start()
+            if wait([self.pending], READ_TIMEOUT_S).done:
+                return self.pending.result()
+        raise TimeoutError(f"it did not return within {READ_TIMEOUT_S} s")
+
+    def _call(self, result: Future[_Rows | None]) -> None:
+        try:
+            found = self.function()
+            is_other_protocol = found is None and self.source == "requests"
+            result.set_result(None if is_other_protocol else rows_of(self.name, found, datetime.now()))
+        except Exception as error:
+            result.set_exception(error)
+
+
+class Observers:
+    """The observers of one test broker or cluster. Without a journal it calls none. Any thread may use it."""
+
+    def __init__(self) -> None:
+        self.all: list[Observer] = []
+        self._journal: Journal | None = None
+        self._lock = threading.Lock()
+        self._rows: dict[str, _Rows] = {}
+        self._first_calls: dict[str, threading.Event] = {}
+        self._has_input = False
+
+    @property
+    def is_recording(self) -> bool:
+        return self._journal is not None
+
+    def record(self, journal: Journal | None) -> None:
+        self._journal, self._rows, self._first_calls, self._has_input = journal, {}, {}, False
+        self.read("before")
+
+    def add(self, observer: Observer) -> None:
+        self.all.append(observer)
+        self.read("before", observer.name)
+
+    def before_input(self) -> None:
+        """Read at the test's first write, by when it has usually emptied its database."""
+        if self._journal and not self._has_input:
+            self._has_input = True
+            for observer in [] if self._journal.has_delivery() else list(self.all):
+                if observer.source == "function":  # a proxy's server is read at its first call
+                    self.read("before", observer.name)
+
+    def before_call(self, target: str) -> None:
+        """Read before a target gets its first call after a delivery."""
+        if not (self._journal and self._journal.has_delivery()):
+            return
+        done = threading.Event()
+        if (first := self._first_calls.setdefault(target, done)) is not done:
+            first.wait(_FIRST_CALL_WAIT_S)
+            return
+        if target in self._rows:
+            self.read("before", target)
+        elif len(self._first_calls) == 1:
+            self.read("before")
+        done.set()
+
+    def read(self, moment: Moment, name: str | None = None) -> None:
+        """Read all observers, or one. Of those with one name, the test's latest function counts."""
+        ranked = sorted(self.all, key=lambda observer: observer.source == "function")
+        chosen = {observer.name: observer for observer in ranked if name in (None, observer.name)}
+        if not (chosen and (journal := self._journal)):
+            return
+        with self._lock:
+            journal.write(Event(kind="reading", moment=moment))
+            for observer in chosen.values():
+                if event := self._change_of(observer):
+                    journal.write(event)
+
+    def _change_of(self, observer: Observer) -> Event | None:
+        try:
+            rows = observer.read()
+        except Exception as error:
+            reason = f"{type(error).__name__}: {error}".partition("\n")[0][:300]
+            return Event(kind="unobserved", target=observer.name, source=observer.source, error=reason)
+        if rows is None:
+            return None
+        previous = self._rows.get(observer.name, Counter())
+        self._rows[observer.name] = rows
+        return Event(
+            kind="observed",
+            target=observer.name,
+            source=observer.source,
+            added=tuple((rows - previous).elements()),
+            removed=tuple((previous - rows).elements()),
+        )

@@ -1,0 +1,120 @@
+"""Turns what an observer returns into rows that can be stored in a history and compared.
+
+A row is the JSON text of an object whose values are scalars. Nested fields become columns with dotted names,
+so that one field which is new in each run does not hide the others.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+import zlib
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Set
+from contextlib import suppress
+from dataclasses import asdict, is_dataclass
+from datetime import datetime, timedelta
+from decimal import Decimal
+from typing import Any, Final
+
+from barnabas.exploration.observing.tables import ROWS_MAX
+from barnabas.testing.name_patterns import pattern_of
+
+Scalar = str | int | float | bool | None
+
+NOW: Final = "the current time"
+"""Replaces a timestamp within a day of the run, in whatever time zone."""
+
+BYTES_MAX: Final = 8 * 1024 * 1024
+
+_TIMESTAMP: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d)[\d:.,Z+ -]*")
+_SECRET_NAME: Final = re.compile(r"passw(?:or)?d|secret|token|api.?key|authorization", re.IGNORECASE)
+_SECRET_PARAMETER: Final = re.compile(rf"((?:{_SECRET_NAME.pattern})=)([^&\s]+)", re.IGNORECASE)
+
+
+def _hidden(secret: str) -> str:
+    """Return a hash that shows a change, and is too short to find the secret by."""
+    return f"<hidden {zlib.crc32(secret.encode(errors='replace')) & 0xFFFF:04x}>"
+
+
+def text_of(data: bytes) -> str:
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        return data.hex()
+
+
+def _plain(value: Any, now: datetime) -> Any:
+    """Return a value as JSON's types. Text that is a JSON object counts as that object."""
+    if value is None or isinstance(value, int):
+        return value
+    if isinstance(value, float | Decimal) and math.isfinite(value):
+        # The last digits of a sum depend on the order of its terms.
+        return int(value) if value == int(value) else float(f"{value:.14g}")
+    if is_dataclass(value) and not isinstance(value, type):
+        value = asdict(value)
+    elif hasattr(value, "_asdict"):
+        value = value._asdict()
+    elif isinstance(value, bytes | bytearray | memoryview):
+        value = text_of(bytes(value))
+    if hasattr(value, "keys"):
+        return {str(_plain(name, now)): _plain(field, now) for name, field in dict(value).items()}
+    if isinstance(value, Iterable) and not isinstance(value, str):
+        elements = [_plain(element, now) for element in value]
+        return sorted(elements, key=str) if isinstance(value, Set) else elements
+    text = str(value)
+    with suppress(ValueError, RecursionError):
+        if text.startswith("{"):
+            return _plain(json.loads(text), now)
+        time = _TIMESTAMP.fullmatch(text)
+        if time and abs(datetime.fromisoformat(time[1]) - now) < timedelta(days=1):
+            return NOW
+    return text
+
+
+def _columns(name: str, value: Any) -> Iterator[tuple[str, Scalar]]:
+    if isinstance(value, dict):
+        for field, nested in value.items():
+            yield from _columns(f"{name}.{field}" if name else field, nested)
+    elif isinstance(value, list) and not name:
+        for position, nested in enumerate(value, 1):
+            yield from _columns(f"column {position}", nested)
+    elif isinstance(value, list):
+        yield name, json.dumps(value, sort_keys=True, ensure_ascii=False)
+    elif isinstance(value, str) and _SECRET_NAME.search(name):
+        yield name, _hidden(value)
+    elif isinstance(value, str):
+        yield name or "value", _SECRET_PARAMETER.sub(lambda found: found[1] + _hidden(found[2]), value)
+    else:
+        yield name or "value", value
+
+
+def columns_of(value: object, now: datetime) -> dict[str, Scalar]:
+    return dict(_columns("", _plain(value, now)))
+
+
+def _entries(name: str, result: object) -> Iterator[tuple[str, object]]:
+    if isinstance(result, Mapping):
+        for key, value in list(result.items()):
+            if isinstance(value, list):
+                table = pattern_of(text_of(key) if isinstance(key, bytes) else str(key))
+                yield from ((table, row) for row in value)
+            else:
+                yield name, {"key": key, "value": value}
+    elif isinstance(result, Iterable) and not isinstance(result, str | bytes):
+        yield from ((name, row) for row in result)
+    elif result is not None:
+        yield name, result
+
+
+def rows_of(name: str, result: object, now: datetime) -> Counter[tuple[str, str]]:
+    """Return each table and row of an observer's result. Raises ValueError if it is too large."""
+    rows, size_bytes = Counter[tuple[str, str]](), 0
+    for count, (table, value) in enumerate(_entries(name, result), 1):
+        row = json.dumps(columns_of(value, now))
+        size_bytes += len(table) + len(row)
+        if count > ROWS_MAX or size_bytes > BYTES_MAX:
+            raise ValueError(f"it has more than {ROWS_MAX:,} rows or {BYTES_MAX >> 20} MB")
+        rows[table, row] += 1
+    return rows

@@ -1,0 +1,453 @@
+"""Where exploration places each kind of fault, by what happened in the run without one.
+
+A function here yields one list for each site, with the most revealing fault first. `request_plan` places the
+faults that clients retry.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from barnabas.exploration.judging.ledger import Account, Ledger
+from barnabas.exploration.judging.linking import rows_by_key
+from barnabas.exploration.judging.properties import COMMIT_ORDER, NO_LOSS, ORDER, PROGRESS, PROPERTIES
+from barnabas.exploration.judging.properties.commit_order import early_commit
+from barnabas.exploration.planning.fault import Fault
+from barnabas.testing.events import Event
+from barnabas.testing.kinds import ACTIONS
+
+_SHORT_HOLD: Final = ("2",)
+_LONG_HOLD: Final = ("6",)
+"""It outlasts the default auto.commit.interval.ms."""
+
+_PROMPT_MS: Final = 1_500
+_CLOSING_MS: Final = 500
+_TIMER_MS: Final = 4_000
+"""Before this, an automatic commit with the default interval cannot be due."""
+
+_CALLS_MAX: Final = 4
+
+
+class Reader(NamedTuple):
+    """A group whose members read a topic."""
+
+    group: str
+    topic: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sites:
+    """The places for faults that the roles and the user's filters allow.
+
+    Attributes:
+        other_written: changelogs, and the test's own topics if the user has named them.
+        supplies: the inputs whose producer may be what the test is about.
+        inferred_test_readers: they only seem to be the test's.
+    """
+
+    base: Ledger
+    inputs: Sequence[str]
+    outputs: Sequence[Account]
+    other_written: Sequence[str]
+    supplies: Sequence[str]
+    targets: Sequence[Account]
+    readers: Sequence[Reader]
+    inferred_test_readers: Sequence[Reader]
+
+
+Queues = Iterator[list[Fault]]
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """How exploration uses one kind of fault.
+
+    Attributes:
+        place: given the sites and the fault without arguments or filters.
+        description: for the manual.
+        tests: the properties that must hold for a run to be safe.
+        aims_at: the causes after which more of its kind at the same site would only repeat a finding.
+        redelivers: a run shows nothing unless records are delivered again.
+        checks: the properties that can give a finding.
+        fallback: the fault that takes its place if it could not be injected.
+    """
+
+    place: Callable[[Sites, Fault], Iterable[list[Fault]]]
+    description: str
+    tests: tuple[str, ...] = (NO_LOSS,)
+    aims_at: tuple[str, ...] = ()
+    redelivers: bool = False
+    checks: tuple[str, ...] = tuple(PROPERTIES)
+    fallback: str = ""
+
+
+def group_filter(group: str) -> str:
+    """Return a group's name without its number. Groups with one pattern are told apart by their topic."""
+    return group.partition("#")[0] if "*" in group else group
+
+
+def _commits_promptly(base: Ledger, group: str) -> bool:
+    """Whether a group committed soon after its first records, neither by a timer nor because it closed."""
+    history = base.history
+    start = next((event for event in history.of("joined", "assigned") if event.group == group), None)
+    row = next((row for row in base.rows.get(group, ()) if row.is_consumed), None)
+    if not (start and row and row.commit):
+        return False
+    commit = row.commit
+    is_closing = not any(
+        event.kind in ("stored", "called", "settled")
+        or (event.group == group and event.time_ms > commit.time_ms + _CLOSING_MS)
+        for event in history.events[commit.number :]
+    )
+    is_soon = commit.time_ms < min(row.deliveries[0].time_ms + _PROMPT_MS, start.time_ms + _TIMER_MS)
+    return is_soon and not is_closing
+
+
+def _hold_for(base: Ledger, account: Account) -> tuple[str]:
+    return _SHORT_HOLD if all(_commits_promptly(base, group) for group in account.groups) else _LONG_HOLD
+
+
+def _at_last_record(sites: Sites, fault: Fault) -> Fault:
+    """Move a fault to the request with a topic's last record, unless that is also its first request."""
+    history = sites.base.history
+    requests = [
+        one for one in history.of("request") if one.api == "Produce" and fault.topic in one.topic.split()
+    ]
+    if len(requests) < 2:
+        return fault
+    # Each broker of a cluster counts only the records that it stores.
+    is_spread = len({request.broker for request in requests}) > 1
+    ends = Counter[int]()
+    for batch in history.on_topic(fault.topic, "stored"):
+        ends[batch.partition] = max(ends[batch.partition], batch.offset) + batch.count
+    return replace(fault, from_record=max(ends.values(), default=0) if is_spread else ends.total())
+
+
+def _none(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.outputs:
+        if account.has_commits and not sites.base.roles.internal:
+            found = early_commit(sites.base, account, account)
+            if found and found.record:
+                yield [replace(fault, topic=account.sink)]
+
+
+def _hold_output(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.outputs:
+        if account.has_commits:
+            held = replace(fault, topic=account.sink, arguments=_hold_for(sites.base, account))
+            yield [replace(held, arguments=_SHORT_HOLD), held, _at_last_record(sites, held)]
+
+
+def _refuse_output(sites: Sites, fault: Fault) -> Queues:
+    committed = [account.sink for account in sites.outputs if account.has_commits]
+    for topic in dict.fromkeys(
+        [*committed, *(account.sink for account in sites.outputs), *sites.other_written]
+    ):
+        refused = replace(fault, topic=topic)
+        yield [refused, replace(refused, is_lasting=topic in committed), _at_last_record(sites, refused)]
+
+
+def _refuse_alone(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.outputs:
+        keys = list(rows_by_key(row for row in account.rows if row.due).values())
+        if account.has_commits and keys:
+            record = next((rows for rows in keys if len(rows) > 1), keys[0])[0].record
+            position = sites.base.history.records[record.event.topic].index(record) + 1
+            yield [replace(fault, topic=account.sink, input=record.event.topic, arguments=(str(position),))]
+
+
+def _late_response(sites: Sites, fault: Fault) -> Queues:
+    for topic in (*(account.sink for account in sites.outputs), *sites.other_written, *sites.supplies):
+        yield [replace(fault, topic=topic)]
+
+
+def _after_records(fault: Fault, reader: Reader, count: int) -> Fault:
+    return replace(fault, topic=reader.topic, group=group_filter(reader.group), arguments=(str(count),))
+
+
+def _before_last_record(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    if fault.spec.signal and not sites.base.roles.has_listener:
+        return
+    first_topics = {reader.group: reader for reader in reversed(sites.readers)}
+    for reader in reversed(first_topics.values()):
+        if reader.group in history.committers or fault.spec.signal:
+            yield [_after_records(fault, reader, max(1, history.end.received[reader.topic] - 1))]
+
+
+def _take_partitions(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    for group, topic in sites.readers:
+        commits = [commit for commit in history.end.commits if commit.group == group]
+        is_timely = _commits_promptly(sites.base, group) or any(commit.transaction for commit in commits)
+        if not is_timely or sites.base.input_count([group]) < 2:
+            continue
+        offsets, totals = dict[tuple[str, int], int](), list[int]()
+        for commit in commits:
+            offsets[commit.place] = commit.offset
+            if sum(offsets.values()) > (totals[-1] if totals else 0):
+                totals.append(sum(offsets.values()))
+        # A group that may start at the end skips its records unless its first commit has succeeded.
+        positions = [*(totals[1:2] if history.joins_first(topic) else ()), *totals[-1:]]
+        taken = replace(fault, group=group_filter(group), topic=topic if "*" in group else "")
+        yield [replace(taken, from_record=position) for position in positions]
+
+
+def _rebalance_mid_batch(sites: Sites, fault: Fault) -> Queues:
+    history = sites.base.history
+    for reader in (*sites.readers, *sites.inferred_test_readers):
+        queue = [_after_records(fault, reader, history.end.received[reader.topic] // 2)]
+        if reader in sites.readers and history.joins_first(reader.topic):
+            queue.append(_after_records(fault, reader, 0))
+        yield queue
+
+
+def _calls_of_first_record(account: Account) -> list[Event]:
+    """Return the last calls for the first record, the latest first. A transaction's commit is among them."""
+    calls = list(account.effects)
+    rows = sum(row.count for row in account.rows if row.deliveries)
+    if account.consumed:
+        commit = account.consumed[0][1]
+        if before := [call for call in calls if call.number < commit.number]:
+            calls, rows = before, sum(row.count for row, covering in account.consumed if covering is commit)
+    # Fewer calls than records are a batch. Opening a connection adds some for the first record.
+    count = len(calls) - len(calls) // rows * (rows - 1) if rows else len(calls)
+    return calls[:count][::-1][:_CALLS_MAX]
+
+
+def _at_call(fault: Fault, call: Event) -> Fault:
+    return replace(fault, target=call.target, after=call.sequence - 1)
+
+
+def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fault]:
+    """Aim at the last calls before the first commit, and at those of the first record.
+
+    A batch has another size in each run, so a request that is always the same, as COMMIT is, is named.
+    """
+    of_record, commit = _calls_of_first_record(account), account.consumed[0][1] if account.consumed else None
+    before = [call for call in account.effects if not commit or call.number < commit.number]
+    constant = {call.digest for other in sites.base.history.repeats for call in other.of("called")}
+    if before and before[-1].digest == of_record[0].digest:
+        before = []  # each record has its own transaction
+    faults = [
+        replace(fault, target=call.target, only=call.digest)
+        if call.digest in constant
+        else _at_call(fault, call)
+        for call in before[:-3:-1]
+        if call not in of_record
+    ]
+    return faults + [_at_call(fault, call) for call in of_record]
+
+
+def _from_first_call(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener or not fault.spec.signal:
+        for account in sites.targets:
+            yield [replace(fault, target=account.sink)]
+
+
+def _hold_calls(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.targets:
+        if account.has_commits:
+            held = replace(fault, target=account.sink, arguments=_hold_for(sites.base, account))
+            yield [held, _at_call(held, _last_call_with_data(account))]
+
+
+def _last_call_with_data(account: Account) -> Event:
+    uses = Counter(call.digest for call in account.effects)
+    return ([call for call in account.effects if uses[call.digest] == 1] or account.effects)[-1]
+
+
+def _fail_call(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.targets:
+        yield [_at_call(fault, _last_call_with_data(account)), *_at_decisive_calls(sites, fault, account)]
+
+
+def _at_calls_of_first_record(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener or not fault.spec.signal:
+        for account in sites.targets:
+            yield _at_decisive_calls(sites, fault, account)
+
+
+def _at_inputs(sites: Sites, fault: Fault) -> Queues:
+    for topic in sites.inputs:
+        yield [replace(fault, topic=topic)]
+
+
+def _after_the_test(sites: Sites, fault: Fault) -> Queues:
+    for topic in sites.inputs:
+        if sites.base.service.is_awaited and topic in sites.base.roles.readers:
+            yield [replace(fault, topic=topic)]
+
+
+def _restart_waiting(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener:
+        yield from _after_the_test(sites, fault)
+
+
+def _rebalance_held(sites: Sites, fault: Fault) -> Queues:
+    for account in sites.targets:
+        for group in sorted(account.groups.intersection(reader.group for reader in sites.readers)):
+            yield [replace(fault, target=account.sink, group=group_filter(group))]
+
+
+def _at_inputs_of_service(sites: Sites, fault: Fault) -> Queues:
+    """A consumer without effects that nobody has declared may be the test itself."""
+    base = sites.base
+    workers = {group for account in base.accounts for group in account.groups}
+    for topic in sites.inputs:
+        is_service = (
+            base.roles.source or base.outcome.written or workers & base.roles.readers.get(topic, set())
+        )
+        if is_service and topic not in base.roles.unsure and "#" not in topic:
+            yield [replace(fault, topic=topic)]
+
+
+def _nowhere(_sites: Sites, _fault: Fault) -> Queues:
+    yield from ()
+
+
+def _add_partitions(sites: Sites, fault: Fault) -> Queues:
+    for topic in (*sites.inputs, *(account.sink for account in sites.outputs)):
+        if "#" not in topic:  # a topic gets its number at its first write, which is too late
+            yield [replace(fault, topic=topic)]
+
+
+_EARLY: Final = ("early_commit", "commit_ahead")
+_LOST: Final = (*_EARLY, "lost", "dropped_on_retry")
+_TWICE: Final = ("duplicates", "redelivery")
+
+PLACEMENTS: Final[Mapping[str, Placement]] = {
+    "none": Placement(_none, "If the first run already commits ahead of a record, a second confirms that."),
+    "hold_output": Placement(
+        _hold_output,
+        "Each output topic is held for 2 seconds at its first and last record. Unless its consumer commits "
+        "as it goes, the hold also lasts 6 seconds, which outlasts an automatic commit.",
+        tests=(NO_LOSS, COMMIT_ORDER),
+        aims_at=_EARLY,
+    ),
+    "refuse_output": Placement(
+        _refuse_output,
+        "The first and the last record of each output topic is refused, and every record "
+        "if its input is committed.",
+        aims_at=_LOST,
+    ),
+    "redeliver": Placement(
+        _before_last_record,
+        "The first commit after a delivery is refused, and the member loses its partitions. The last record "
+        "is withheld until it has joined again, so the test cannot end before the others come again.",
+        aims_at=_TWICE,
+        redelivers=True,
+    ),
+    "take_partitions": Placement(
+        _take_partitions,
+        "If a group commits as it goes, the commit of its last record is refused. So is its second commit, "
+        "if it joined before its first record was written.",
+        aims_at=_TWICE,
+        redelivers=True,
+    ),
+    "rebalance_mid_batch": Placement(
+        _rebalance_mid_batch,
+        "Each group is rebalanced after half of its input, and before its first record if it joined before "
+        "that was written. The rest waits, so the test cannot end before a heartbeat.",
+        aims_at=("skipped", "never_returns"),
+    ),
+    "refuse_alone": Placement(
+        _refuse_alone,
+        "Where output has the keys of its input, the first record whose key comes again is delivered without "
+        "those after it. Its output is refused once, and then the rest is released.",
+        tests=(NO_LOSS, ORDER),
+    ),
+    "late_response": Placement(
+        _late_response, "The first record of each output topic gets its response 6 seconds late."
+    ),
+    "fail_calls": Placement(
+        _from_first_call,
+        "From the first call after a delivery, all calls to its target fail for 6 seconds.",
+        aims_at=_LOST,
+    ),
+    "hold_calls": Placement(
+        _hold_calls,
+        "One record is delivered alone, and its calls are held, as output is. So is the last call.",
+        tests=(NO_LOSS, COMMIT_ORDER),
+        aims_at=_EARLY,
+    ),
+    "drop_call_response": Placement(
+        _at_calls_of_first_record,
+        "Each of the last four calls for the first record succeeds, and its response is lost. So "
+        "do the last two before the first commit.",
+        aims_at=(*_TWICE, "stuck"),
+    ),
+    "fail_call": Placement(
+        _fail_call, "Each of those calls fails once, and so does the last call.", aims_at=(*_LOST, "stuck")
+    ),
+    "rebalance_held": Placement(
+        _rebalance_held,
+        "From the first call on, all are held until a second after the group's rebalance began.",
+    ),
+    "crash": Placement(
+        _before_last_record,
+        "A declared service gets SIGKILL at its first commit after a delivery, which is not stored. The last "
+        "record is withheld until it is back.",
+        redelivers=True,
+    ),
+    "crash_at_call": Placement(
+        _at_calls_of_first_record,
+        "It gets SIGKILL after each call whose response `drop_call_response` loses.",
+        aims_at=(*_LOST, *_TWICE, "stuck"),
+    ),
+    "deploy": Placement(
+        _before_last_record,
+        "A declared service gets SIGTERM while its first output or commit is in flight. The last record is "
+        "withheld until it is back.",
+    ),
+    "deploy_at_call": Placement(
+        _from_first_call, "It gets SIGTERM while its first call is held for a second."
+    ),
+    "restart_waiting": Placement(
+        _restart_waiting,
+        "After the test's body it is stopped, gets five [marked copies](#marked-copies), and is "
+        "started again.",
+        tests=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, PROGRESS),
+    ),
+    "marked_backlog": Placement(
+        _after_the_test,
+        "After the test's body, a declared service or a Spring context gets 1,300 marked copies in each "
+        "input topic.",
+        tests=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, PROGRESS),
+        fallback="backlog",
+    ),
+    "backlog": Placement(
+        _nowhere,
+        "If it cannot get past a marked copy, it gets 600 plain ones instead.",
+        tests=(PROGRESS,),
+        checks=(NO_LOSS, PROGRESS),
+    ),
+    "poison_progress": Placement(
+        _at_inputs_of_service,
+        "The first batch of each input topic gets a value that cannot be decoded. Only progress is judged.",
+        tests=(PROGRESS,),
+        checks=(PROGRESS,),
+    ),
+    "partitions_progress": Placement(
+        _at_inputs_of_service,
+        "Each input topic gets two more partitions. Only progress is judged.",
+        tests=(PROGRESS,),
+        checks=(PROGRESS,),
+    ),
+    **{
+        action: Placement(_nowhere, "See [faults in requests](#faults-in-requests).")
+        for action, kind in ACTIONS.items()
+        if kind.is_retried
+    },
+    "add_aborted": Placement(_at_inputs, "Each input topic gets aborted copies of its records."),
+    "add_tombstones": Placement(_at_inputs, "Each input topic gets records with a null value."),
+    "add_poison": Placement(_at_inputs, "Each input topic gets values that cannot be decoded."),
+    "add_gaps": Placement(_at_inputs, "Each input topic gets gaps in its offsets."),
+    "add_partitions": Placement(_add_partitions, "Each input and output topic gets two more partitions."),
+}
+"""By the name of the fault's method."""

@@ -1,0 +1,331 @@
+"""Chooses and orders the faults of an exploration, from the history of the run without a fault."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
+from itertools import zip_longest
+from typing import Final
+
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.roles import TEST, GivenRoles, Roles, roles_of
+from barnabas.exploration.judging.verdicts import base_ledger
+from barnabas.exploration.observing.history import NO_GROUP, History
+from barnabas.exploration.planning import request_plan
+from barnabas.exploration.planning.fault import (
+    APPLICATION_KINDS,
+    INPUT_KINDS,
+    PROGRESS_KINDS,
+    SERVICE_KINDS,
+    Fault,
+)
+from barnabas.exploration.planning.placement import PLACEMENTS, Reader, Sites, group_filter
+from barnabas.testing.events import HEARTBEATS, POLLING, Event
+from barnabas.testing.kinds import REQUESTS, NoFault, RebalanceMidBatch
+from barnabas.testing.name_patterns import DECLARED_SERVICE
+
+DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQUESTS)
+KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
+
+
+def parse_kinds(text: str) -> tuple[str, ...]:
+    """Read a comma-separated list of kinds, `default` and `all`, or raise ValueError.
+
+    A leading `!` leaves a kind out, of the default if the list names no other.
+    """
+    wanted, excluded = set[str](), set[str]()
+    for entry in text.replace("-", "_").replace(" ", "").split(","):
+        if (name := entry.removeprefix("!")) not in (*KINDS, "default", "all"):
+            raise ValueError(f"{name!r} is not a kind of fault; use all, default, {', '.join(KINDS)}")
+        (wanted if name == entry else excluded).update(
+            {"all": KINDS, "default": DEFAULT_KINDS}.get(name, [name])
+        )
+    excluded.update(kind for kind, whole in PROGRESS_KINDS.items() if whole in excluded)
+    if not (chosen := (wanted or set(DEFAULT_KINDS)) - excluded):
+        raise ValueError(f"{text!r} leaves no kind of fault")
+    return tuple(kind for kind in KINDS if kind in chosen)
+
+
+def _admits(patterns: Collection[str], names: Collection[str]) -> bool:
+    """Whether a name passes the patterns, of which those that begin with `!` exclude.
+
+    An empty list of names passes every filter.
+    """
+    wanted = [one for one in patterns if not one.startswith("!")] or ["*"]
+    return not names or any(
+        any(fnmatchcase(name, one) for one in wanted)
+        and not any(fnmatchcase(name, one[1:]) for one in patterns if one.startswith("!"))
+        for name in names
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scope:
+    """What the user wants explored.
+
+    Attributes:
+        topics, clients: patterns for the topics and client ids of the requests that get faults.
+    """
+
+    kinds: Sequence[str] = DEFAULT_KINDS
+    topics: Sequence[str] = ()
+    clients: Sequence[str] = ()
+    roles: GivenRoles = ()
+
+    @property
+    def left_out(self) -> list[str]:
+        return [kind for kind in KINDS if kind not in self.kinds]
+
+    @property
+    def is_explicit(self) -> bool:
+        """Whether the user names where faults go, which overrides the guess of what is the test's own."""
+        return any(not one.startswith("!") for one in (*self.topics, *self.clients))
+
+    def admits(self, events: Iterable[Event]) -> bool:
+        return any(
+            _admits(self.topics, one.topic.split()) and _admits(self.clients, [one.client]) for one in events
+        )
+
+    def spares(self, request: Event, base: History) -> bool:
+        """Whether a request is the test's own, and the user has not asked for faults in that.
+
+        Where roles are only inferred, that is only its seeding.
+        """
+        roles = roles_of(base, self.roles)
+        if self.is_explicit or (tuple(self.kinds) == (REQUESTS,) and not roles.source):
+            return False
+        if sender := roles.sender_of(request):
+            return sender == TEST
+        topics = set(request.topic.split())
+        if request.api == "Produce":
+            return bool(topics) and topics <= roles.seeds
+        if request.api in ("InitProducerId", "AddPartitionsToTxn", "EndTxn"):
+            written = [batch.topic for batch in base.of("stored") if batch.client == request.client]
+            # A producer that the test shares with the service gets its id for whoever sends first.
+            if roles.source and request.api == "InitProducerId":
+                written = written[:1]
+            return bool(written) and roles.seeds.issuperset(written)
+        if not roles.source:
+            return False
+        if request.group:
+            return request.group not in roles.groups
+        return bool(topics) and topics.isdisjoint(roles.readers)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The faults to try, in order, and a description of what they leave out.
+
+    Attributes:
+        roles: what it took for input, output and the test's own reading.
+        written: the topics that clients wrote, other than input, with their real names.
+        source: of the roles; empty if some are only inferred.
+    """
+
+    faults: list[Fault]
+    notes: list[str]
+    roles: list[str] = field(default_factory=list)
+    written: dict[str, str] = field(default_factory=dict)
+    source: str = ""
+
+
+def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
+    """Return the first fault of each queue, then the second of each, and so on."""
+    return list(dict.fromkeys(fault for turn in zip_longest(*queues) for fault in turn if fault))
+
+
+def _sites(base: Ledger, scope: Scope) -> Sites:
+    history, roles = base.history, base.roles
+    members = {
+        request.group for request in history.of("request") if request.api in ("JoinGroup", *HEARTBEATS)
+    }
+    written = [topic for topic in history.end.visible if scope.admits(history.on_topic(topic, "stored"))]
+    read = [topic for topic in history.groups_by_topic if scope.admits(history.on_topic(topic, "delivered"))]
+    readers, test_readers = list[Reader](), list[Reader]()
+    for topic in read:
+        readers += (
+            Reader(group, topic) for group in sorted(members.intersection(roles.readers.get(topic, ())))
+        )
+        groups = members & roles.test_groups.intersection(roles.test_readers.get(topic, ()))
+        test_readers += (Reader(group, topic) for group in sorted(groups))
+    without_input = [topic for topic, groups in roles.outputs.items() if not groups and scope.is_explicit]
+    return Sites(
+        base=base,
+        inputs=[topic for topic in read if topic in (*roles.inputs, *without_input)],
+        outputs=[account for account in base.accounts if not account.is_calls and account.sink in written],
+        other_written=[
+            topic
+            for topic in written
+            if (topic in roles.inputs and scope.is_explicit)
+            or (topic in roles.internal and topic not in read)
+        ],
+        supplies=[topic for topic in written if topic in roles.inputs and topic in roles.unsure],
+        targets=[
+            account
+            for account in base.accounts
+            if account.is_calls and not set(read).isdisjoint(roles.topics_of(account.groups))
+        ],
+        readers=readers + test_readers if scope.is_explicit else readers,
+        inferred_test_readers=[] if roles.source else test_readers,
+    )
+
+
+def _only(api: str, request: Event, roles: Roles) -> str | None:
+    """Return the filter that keeps a fault from the test's clients; None if only they use the API."""
+    if roles.has_listener:
+        return DECLARED_SERVICE
+    if api == "Produce":
+        names = [*roles.outputs, *sorted(roles.internal)]
+    elif api in ("Fetch", "ListOffsets"):
+        names = list(roles.readers)
+    elif request.group or api == "FindCoordinator":
+        names = [group_filter(group) for group in roles.groups if group != NO_GROUP]
+    else:
+        return ""
+    return "|".join(dict.fromkeys(names)) or None
+
+
+def _aimed(fault: Fault, targets: Sequence[tuple[Event, History]], scope: Scope) -> Fault | None:
+    """Return a fault so that it spares the test's clients, or None if it could hit only those."""
+    roles = [roles_of(base, scope.roles) for _, base in targets]
+    is_known = all(each.source for each in roles) and not scope.is_explicit
+    # Only the first request of a polling API is recorded, and the filter moves its fault to the service's.
+    is_movable = is_known and targets[0][0].api in POLLING
+    if not is_movable and all(scope.spares(request, base) for request, base in targets):
+        return None
+    if not is_known:
+        return fault
+    filters = [_only(request.api, request, each) for (request, _), each in zip(targets, roles, strict=True)]
+    if all(text is None for text in filters):
+        return None
+    return replace(fault, only="|".join(dict.fromkeys(filter(None, filters))))
+
+
+def _request_faults(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
+    requests: dict[tuple[str, str, int], list[tuple[Event, History]]] = {}
+    for base in bases:
+        # In pytest the count starts again with the test's body, so the last request with a number counts.
+        for event in {(one.api, one.sequence, one.broker): one for one in base.of("request")}.values():
+            requests.setdefault((base.fixture, event.api, event.sequence), []).append((event, base))
+    ranks: dict[Fault, int] = {}
+    turns: Counter[Fault] = Counter()
+    spared = filtered = 0
+    for fault in request_plan.by_api(seen):
+        targets = [
+            (event, base)
+            for api in fault.arguments[:1] or HEARTBEATS
+            for event, base in requests.get((fault.fixture, api, fault.after), ())
+            if fault.broker in (None, event.broker)
+        ]
+        if targets and not scope.admits(event for event, _ in targets):
+            filtered += 1
+        elif not (aimed := _aimed(fault, targets, scope) if targets else fault):
+            spared += 1
+        else:  # the application's first Produce request comes first, however many the seeding took
+            ranks[aimed] = turns[replace(fault, after=0)]
+            turns[replace(fault, after=0)] += 1
+    notes = []
+    if spared:
+        notes.append(f"{spared} fault(s) in the requests of the test's own clients")
+    if filtered:
+        notes.append(f"{filtered} fault(s) that the filters exclude")
+    return Plan(sorted(ranks, key=ranks.__getitem__), notes)
+
+
+def _role_lines(base: Ledger) -> Iterator[str]:
+    def groups(names: Iterable[str]) -> str:
+        texts = (
+            "a consumer without a group" if name == NO_GROUP else f"group {base.name(name)}" for name in names
+        )
+        return ", ".join(sorted(texts))
+
+    roles = base.roles
+    for topic in roles.inputs:
+        if topic in roles.readers:
+            yield f"input: {base.name(topic)}, read by {groups(roles.readers[topic])}"
+    for topic, writers in roles.outputs.items():
+        yield f"output: {base.name(topic)}, from {groups(writers) or 'a producer without input in Kafka'}"
+    for target, callers in roles.targets.items():
+        yield f"calls: {target}, from {groups(callers)}"
+    if written := base.outcome.written:
+        yield f"outcome: {', '.join(dict.fromkeys(norm.name for norm in written))}"
+    if roles.internal:
+        yield f"internal: {', '.join(sorted(map(base.name, roles.internal)))}"
+    for topic, readers in roles.test_readers.items():
+        yield f"the test's own reading: {base.name(topic)}, by {groups(readers)}"
+    for topic in roles.unsure:
+        yield f"uncertain: the service may be the producer of {base.name(topic)}, or its consumer"
+
+
+def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]:
+    """Say what the chosen kinds leave out."""
+    roles, history = base.roles, base.history
+    if RebalanceMidBatch.explored_as in scope.kinds:
+        rebalanced = {fault.group for fault in faults if fault.spec is RebalanceMidBatch}
+        for group in roles.groups:
+            if group != NO_GROUP and group_filter(group) not in rebalanced:
+                yield f"a rebalance of group {base.name(group)}"
+    if "partitions" in scope.kinds:
+        for topic in roles.inputs:
+            if "#" in topic:
+                yield f"more partitions for {base.name(topic)}, whose name is random"
+    for account in base.accounts:
+        if "hold_output" in scope.kinds and account.groups and not account.has_commits:
+            yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
+    yield from _unsteady(base)
+    if roles.has_listener and not roles.readers:
+        yield "calls, a crash and a deploy, because the service has no input in Kafka"
+    elif history.of("called") and not roles.targets:
+        yield "calls, because none of them followed the delivery of a record"
+    if not scope.is_explicit:
+        yield from _spared_by_inference(base, scope)
+
+
+def _unsteady(base: Ledger) -> Iterator[str]:
+    for group in base.roles.groups:
+        if group != NO_GROUP and base.group(group).lag:
+            yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
+    if unsteady := [norm.name for norm in base.history.norms if not norm.is_steady]:
+        yield f"the rows of {', '.join(unsteady)}, which differ between two runs without a fault"
+
+
+def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
+    roles, history = base.roles, base.history
+    if "take_partitions" in scope.kinds and not roles.source:
+        for group in sorted(roles.test_groups.intersection(history.committers)):
+            yield f"the commits of group {base.name(group)}, which only reads output"
+    for topic in roles.unsure:
+        if topic in roles.outputs and not INPUT_KINDS.keys().isdisjoint(scope.kinds):
+            yield f"unusual input for {base.name(topic)}, which only the test seems to read"
+        if topic in roles.inputs and "refuse_output" in scope.kinds:
+            yield f"the producer of {base.name(topic)} in full, because it may be the test"
+
+
+def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
+    """Plan an exploration: one fault of each kind, the most revealing first, before a second of any."""
+    complete = [base for base in bases if not base.of("truncated")]
+    requests = _request_faults(seen, complete, scope) if REQUESTS in scope.kinds else Plan([], [])
+    ledgers = [base_ledger(base, scope.roles) for base in complete]
+    queues = [requests.faults]
+    for ledger in ledgers:
+        sites = _sites(ledger, scope)
+        for method, placement in PLACEMENTS.items():
+            queues += placement.place(sites, Fault(ledger.history.fixture, None, method, (), 0))
+    queues = [queue for queue in queues if queue and queue[0].kind in scope.kinds]
+    queues = [queue for queue in queues if PROGRESS_KINDS.get(queue[0].kind) not in scope.kinds]
+    first = [queue[0] for queue in queues if queue[0].spec is NoFault]
+    queues = [queue for queue in queues if queue[0].spec is not NoFault]
+    by_kind = (_in_turns(queue for queue in queues if queue[0].kind == kind) for kind in scope.kinds)
+    faults = list(dict.fromkeys([*first, *_in_turns(by_kind)]))
+    notes = requests.notes + [note for ledger in ledgers for note in _notes(ledger, scope, faults)]
+    if len(complete) < len(bases):
+        notes.append("faults that need a history, because the test's is too long")
+    return Plan(
+        faults,
+        list(dict.fromkeys(notes)),
+        list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
+        {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
+        min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
+    )

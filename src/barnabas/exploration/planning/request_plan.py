@@ -1,0 +1,76 @@
+"""Plans the faults in the requests that a test sent. Clients retry each, so a correct test passes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from barnabas.exploration.planning.fault import Fault
+from barnabas.testing.events import POLLING
+
+Counts = Mapping[tuple[str, int | None], Mapping[str, int]]
+
+_LOST: Final = ("drop_request", "drop_response")
+_ALL: Final = (*_LOST, "error", "restart")
+
+# API -> its retriable error and its faults. A lost JoinGroup response or LeaveGroup request is left out:
+# on Kafka too, it stalls the group for a session timeout, which is longer than tests wait.
+_FAULTS: Final = {
+    "Produce": ("NOT_LEADER_OR_FOLLOWER", _ALL),
+    "OffsetCommit": ("COORDINATOR_LOAD_IN_PROGRESS", _ALL),
+    "EndTxn": ("COORDINATOR_LOAD_IN_PROGRESS", _ALL),
+    "TxnOffsetCommit": ("COORDINATOR_LOAD_IN_PROGRESS", (*_LOST, "error")),
+    "ShareAcknowledge": ("NOT_LEADER_OR_FOLLOWER", (*_LOST, "error")),
+    "Fetch": ("NOT_LEADER_OR_FOLLOWER", _ALL),
+    "ShareFetch": ("", _LOST),
+    "Heartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
+    "ConsumerGroupHeartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
+    "StreamsGroupHeartbeat": ("COORDINATOR_LOAD_IN_PROGRESS", ("rebalance", "drop_request", "error")),
+    "AddPartitionsToTxn": ("CONCURRENT_TRANSACTIONS", (*_LOST, "error")),
+    "AddOffsetsToTxn": ("CONCURRENT_TRANSACTIONS", (*_LOST, "error")),
+    "InitProducerId": ("COORDINATOR_LOAD_IN_PROGRESS", (*_LOST, "error")),
+    "JoinGroup": ("COORDINATOR_LOAD_IN_PROGRESS", ("drop_request", "error")),
+    "SyncGroup": ("REBALANCE_IN_PROGRESS", (*_LOST, "error")),
+    "OffsetFetch": ("COORDINATOR_LOAD_IN_PROGRESS", ("drop_request", "error")),
+    "ListOffsets": ("NOT_LEADER_OR_FOLLOWER", ("drop_request", "error")),
+    "FindCoordinator": ("COORDINATOR_NOT_AVAILABLE", ("drop_request", "error")),
+}
+
+_CONNECTING: Final = ("ApiVersions", "SaslHandshake", "SaslAuthenticate", "GetTelemetrySubscriptions")
+
+_TO_ANY_BROKER: Final = ("InitProducerId", "FindCoordinator")
+
+
+def unplanned(seen: Counts) -> list[str]:
+    """Name the requests at which `plan` places no fault, apart from those that set up a connection."""
+    return sorted(
+        {
+            f"{api} after the first" if api in _FAULTS else api
+            for counts in seen.values()
+            for api, count in counts.items()
+            if (api in POLLING and count > 1) or api not in (*_FAULTS, *_CONNECTING)
+        }
+    )
+
+
+def plan(seen: Counts) -> list[Fault]:
+    """Return the faults to try, given request counts: on each API's first request, then its second, etc."""
+    return sorted(by_api(seen), key=lambda fault: fault.after)
+
+
+def by_api(seen: Counts) -> list[Fault]:
+    """Return the faults of `plan` by API and method, the most revealing first."""
+    faults = [
+        Fault(
+            fixture,
+            None if api in _TO_ANY_BROKER else broker,
+            method,
+            {"rebalance": (), "error": (api, error)}.get(method, (api,)),
+            after,
+        )
+        for api, (error, methods) in _FAULTS.items()
+        for method in methods
+        for (fixture, broker), counts in sorted(seen.items(), key=lambda one: (one[0][0], one[0][1] or 0))
+        for after in range(min(counts.get(api, 0), 1) if api in POLLING else counts.get(api, 0))
+    ]
+    return list(dict.fromkeys(faults))

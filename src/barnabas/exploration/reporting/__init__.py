@@ -1,0 +1,1 @@
+"""Turns verdicts into findings with advice, a summary and an HTML page."""

@@ -1,0 +1,250 @@
+"""The results of an exploration, grouped by cause and explained in the application's terms."""
+
+from __future__ import annotations
+
+import textwrap
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from barnabas.exploration.judging.properties.result import Verdict
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import NO_FAULT, Fault
+from barnabas.exploration.reporting.advice import CAUSES, assumption, fix
+from barnabas.testing.events import Event
+
+_SHOWN_LINES_MAX: Final = 40
+_LINE_CHARS_MAX: Final = 300
+_NAMES_MAX: Final = 5
+_EVENTS_MAX: Final = 8
+_ENDING_LINES_MAX: Final = 3
+
+ENDED_EARLY: Final = "it was ended, because its verdict was certain"
+
+_OF_A_FAILED_TEST: Final = ("missing", "failure", "redelivery")
+_WIDER_CAUSES: Final = {
+    "commit_ahead": ("early_commit",),
+    "dropped_on_retry": ("lost", "redelivery"),
+    "resent": ("duplicates",),
+    "reordered": ("failure",),
+    "skipped": _OF_A_FAILED_TEST,
+    "never_returns": _OF_A_FAILED_TEST,
+    "stuck": ("never_returns", *_OF_A_FAILED_TEST),
+}
+
+_EVENT_TEXTS: Final = {
+    "fault": "the fault hit {detail}",
+    "seeded": "the test wrote {count} record(s) to {place}",
+    "inserted": "{detail} went into {place} at offset {offset}",
+    "held": "{count} record(s) for {place} from {client!r} were held",
+    "stored": "{client!r} stored {count} record(s) in {place}",
+    "refused": "{count} record(s) for {place} from {client!r} were not stored: {error}",
+    "delivered": "{client!r} was sent {count} record(s) of {place} from offset {offset}",
+    "sought": "{client!r} fetched {place} from offset {offset}",
+    "committed": "group {group} committed {place} up to {offset}",
+    "commit refused": "group {group} could not commit {place} up to {offset}: {error}",
+    "transaction": "transaction {transaction!r}: {ending}",
+    "left": "a member left group {group}",
+    "call held": "a call to {target} was held",
+    "called": "a call to {target} succeeded",
+    "call failed": "a call to {target} failed",
+    "call unanswered": "{target} handled a call, and its response was lost",
+    "reading": "the outcome was read while no call got through",
+    "observed": "the outcome had changed",
+    "exited": "the service exited with {detail}",
+    "stalled": "group {group} still had lag",
+    "still working": "group {group} still had lag",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """The result of one run of a test or command.
+
+    Attributes:
+        is_hit: the fault hit a request.
+        failure: one line, or None if the run passed.
+        details: the traceback or output.
+        report: of the brokers, if the user asked for it.
+    """
+
+    is_hit: bool
+    failure: str | None = None
+    details: str = ""
+    histories: Sequence[History] = ()
+    report: str = ""
+
+    @property
+    def ending(self) -> str:
+        """The failure in brackets, with the last lines of its output if the failure is only an exit code."""
+        if self.failure is None:
+            return ""
+        lines = [one for one in self.details.splitlines() if one.strip()]
+        last = lines[-_ENDING_LINES_MAX - 1 : -1] if lines[-1:] == [f"({self.failure})"] else []
+        return "\n".join([f" ({self.failure})", *(f"    {one[:_LINE_CHARS_MAX]}" for one in last)])
+
+
+@dataclass(slots=True)
+class Findings:
+    """The result of a search for faults that break a test.
+
+    Attributes:
+        tried: how many faults hit a request.
+        broken: the faults with a confirmed finding, each with its first run.
+        unconfirmed: the faults that gave one only once, or that hit no request when the test failed.
+        left: how many faults exceeded the budget.
+        is_repeatable: False if the search stopped because the test failed without a fault.
+        known: the faults with an accepted finding. They are not in `broken`.
+        unreached: the faults that hit no request.
+        verdicts: of each fault in `broken`.
+        safe: the faults whose run is shown to be safe.
+        used: the acceptances that covered a finding.
+        runs: how often the test ran, with the runs that confirm a finding.
+        unjudged: the faults with neither a finding nor a safe run, each with the reason.
+        repeats: the faults that were left out, because the cause that they aim at was established.
+        held: for each property, the number of safe runs in which it held.
+        topics: those whose Produce requests a fault hit.
+    """
+
+    tried: int = 0
+    broken: dict[Fault, Outcome] = field(default_factory=dict)
+    unconfirmed: list[Fault] = field(default_factory=list)
+    left: int = 0
+    is_repeatable: bool = True
+    known: list[Fault] = field(default_factory=list)
+    unreached: list[Fault] = field(default_factory=list)
+    verdicts: dict[Fault, Verdict] = field(default_factory=dict)
+    safe: list[Fault] = field(default_factory=list)
+    used: set[str] = field(default_factory=set)
+    runs: int = 0
+    unjudged: dict[Fault, str] = field(default_factory=dict)
+    repeats: list[Fault] = field(default_factory=list)
+    topics: set[str] = field(default_factory=set)
+    held: Counter[str] = field(default_factory=Counter)
+
+    def unneeded(self, accepted: Sequence[str]) -> list[str]:
+        """Return the acceptances that cover no finding."""
+        return [
+            text
+            for text in accepted
+            if text not in self.used
+            and (text in CAUSES or not any(one.is_covered_by(text) for one in self.known))
+        ]
+
+    def by_cause(self) -> list[list[Fault]]:
+        """Return the faults in `broken`, in one list for each cause and subject."""
+        groups: dict[tuple[str, str], list[Fault]] = {}
+        for fault, verdict in self.verdicts.items():
+            groups.setdefault((verdict.cause, verdict.subject), []).append(fault)
+        return list(groups.values())
+
+    def headline(self, fault: Fault) -> str:
+        return headline(self.verdicts[fault], self.broken[fault])
+
+
+def check_acceptance(text: str) -> str:
+    """Return the text of a known finding, CAUSE, FAULT or FAULT*, or raise ValueError."""
+    if text not in CAUSES:
+        fault = Fault.parse(text.removesuffix("*"), is_pattern=True)
+        if text.endswith("*") and (fault.after or fault.from_record or fault.broker is not None):
+            raise ValueError(f"{text!r}: * stands for every after and broker, so give neither")
+    return text
+
+
+def accepted_as(verdict: Verdict) -> list[str]:
+    """Return the causes whose acceptance covers a verdict: its own, and those with less evidence for it."""
+    cause, kinds = verdict.cause, [event.kind for event in verdict.events]
+    causes = [cause, *_WIDER_CAUSES.get(cause, ())]
+    if cause == "lost" and not {"refused", "call failed"}.intersection(kinds) and kinds:
+        causes += ["missing", "redelivery"]
+    attempts = [kind for kind in kinds if kind in ("call failed", "committed")]
+    if cause == "lost" and attempts[-1:] == ["call failed"]:  # it was still trying after its last commit
+        causes.append("early_commit")
+    if (cause == "duplicates" and verdict.table) or (cause == "missing" and "delivered" in kinds):
+        causes.append("redelivery")
+    if cause == "read_uncommitted" and any(event.isolation == "read_committed" for event in verdict.events):
+        causes.append("aborted")
+    return list(
+        dict.fromkeys([*causes, *(wider for other in verdict.merged for wider in accepted_as(other))])
+    )
+
+
+def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
+    """Return the acceptances that cover a finding."""
+    causes = accepted_as(verdict)
+    faults = [fault]
+    if "early_commit" in causes and fault.method not in NO_FAULT.spec.variant_of and not verdict.table:
+        # Any fault can show the early commit for which a hold or a refusal at its topic was accepted.
+        faults.append(replace(NO_FAULT, topic=verdict.subject))
+    return {
+        text
+        for text in accepted
+        if (text in causes if text in CAUSES else any(shown.is_covered_by(text) for shown in faults))
+    }
+
+
+def options(faults: Sequence[Fault]) -> str:
+    return " ".join(fault.option for fault in faults[:_NAMES_MAX]) + (" ..." if faults[_NAMES_MAX:] else "")
+
+
+def excerpt(text: str) -> str:
+    """Return a failure's text, indented, and without its middle if it is long."""
+    lines = [line[:_LINE_CHARS_MAX] for line in text.strip("\n").splitlines()]
+    if (extra := len(lines) - _SHOWN_LINES_MAX) > 0:
+        start = _SHOWN_LINES_MAX // 4
+        lines[start : start + extra] = [f"... {extra} line(s) left out ..."]
+    return textwrap.indent("\n".join(lines), "    ")
+
+
+def headline(verdict: Verdict, outcome: Outcome) -> str:
+    return (
+        printable(f"{verdict.harm or verdict.sentence} [{verdict.cause}]")
+        if verdict.sentence
+        else str(outcome.failure)
+    )
+
+
+def uncompared(*, has_failed: bool) -> str:
+    """Return the result of a replay that has no run without its fault."""
+    result = "failed" if has_failed else "passed"
+    return f"the test {result} with the fault; add ,compare=yes to judge its outcome"
+
+
+def printable(line: str) -> str:
+    return line if line.isprintable() else repr(line)
+
+
+def _history_lines(events: Sequence[Event]) -> list[str]:
+    """Describe events, with the seconds since the first."""
+    told = [one for one in events if one.kind in _EVENT_TEXTS][:_EVENTS_MAX]
+    lines = []
+    for one in told:
+        fields = {name: getattr(one, name) for name in Event.__slots__} | {
+            "place": f"{one.topic}-{one.partition}"
+        }
+        text = _EVENT_TEXTS[one.kind].format_map(fields)
+        if one.kind == "fault" and one.client:
+            text += f" from {one.client!r}"
+        if one.transaction and one.kind in ("stored", "committed"):
+            text += " in a transaction"
+        if keys := list(dict.fromkeys(key for key, _ in one.records if key)):
+            text += f" (key {', '.join(keys[:_NAMES_MAX])}{', ...' if keys[_NAMES_MAX:] else ''})"
+        lines.append(printable(f"    {(one.time_ms - told[0].time_ms) / 1000:6.2f} s  {text}"))
+    return lines
+
+
+def explain(verdict: Verdict, outcome: Outcome) -> str:
+    """Return a finding in full: the harm, the evidence, the fix, and the test's own failure."""
+    lines = []
+    if verdict.sentence:
+        lines += [f"  {headline(verdict, outcome)}", f"  {printable(verdict.sentence)}"]
+        lines += _history_lines(verdict.events)
+        if assumed := assumption(verdict):
+            lines.append(f"  {assumed}")
+        lines.append(f"  Fix: {fix(verdict)}")
+    if outcome.failure is not None and outcome.details:
+        lines.append(excerpt(outcome.details))
+    if outcome.report:
+        lines.append(excerpt(outcome.report))
+    return "\n".join(lines)

@@ -1,0 +1,111 @@
+"""Writes the results of explorations as one HTML page, with the console's templates and style.
+
+A section is rendered where its test ran, because only text travels between pytest's processes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.reporting.advice import assumption, fix
+from barnabas.exploration.reporting.findings import Findings, excerpt, options
+from barnabas.exploration.reporting.timeline import Row, timelines
+from barnabas.exploration.running.search import for_replay
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
+
+_WITH_FINDINGS: Final = '<article class="with-findings">'
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """One cause. `timelines` has the run with the fault and the one without, unless it has no history."""
+
+    cause: str
+    sentence: str
+    fault: str
+    others: str
+    fix: str
+    replay: str
+    details: str
+    timelines: Sequence[Sequence[Row]]
+    harm: str = ""
+    assumption: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Section:
+    """The result of one test or command."""
+
+    name: str
+    summary: Sequence[str]
+    findings: Sequence[Finding] = ()
+
+    def html(self) -> str:
+        return _environment().get_template("exploration_test.html").render(test=self).strip()
+
+
+def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
+    """Return each cause as the page shows it."""
+    result = []
+    for fault, *others in findings.by_cause():
+        verdict, outcome = findings.verdicts[fault], findings.broken[fault]
+        finding = Finding(
+            cause=verdict.cause,
+            sentence=verdict.sentence or str(outcome.failure),
+            fault=fault.option,
+            others=options(others),
+            harm=verdict.harm,
+            assumption=assumption(verdict),
+            fix=fix(verdict),
+            replay=replay(for_replay(fault, outcome)),
+            details="" if outcome.failure is None else excerpt(outcome.details or outcome.failure),
+            timelines=timelines(verdict),
+        )
+        result.append(finding)
+    return result
+
+
+def prepare(file: str) -> Path:
+    """Empty a report's file, so that no earlier result passes for this one, or raise ValueError.
+
+    Call it before the exploration, which may take minutes.
+    """
+    path = Path(file).absolute()
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        write(path, [])
+    except OSError as error:
+        raise ValueError(f"cannot write the report {file}: {error.strerror}") from None
+    return path
+
+
+def write(path: Path, sections: Sequence[str]) -> None:
+    """Write the page, given the `html` of each section. Those with findings come first."""
+    sections = sorted(sections, key=lambda html: not html.startswith(_WITH_FINDINGS))
+    environment = _environment()
+    assert environment.loader
+    style = environment.loader.get_source(environment, "console.css")[0]
+    text = environment.get_template("exploration.html").render(
+        sections=sections, style=style, visit={"credentials": None}, error=None
+    )
+    path.write_text(text, "utf-8", "backslashreplace")
+
+
+@cache
+def _environment() -> Environment:
+    from jinja2 import ChoiceLoader, Environment, PackageLoader, StrictUndefined  # noqa: PLC0415
+
+    return Environment(
+        loader=ChoiceLoader([PackageLoader("barnabas.web.console", one) for one in ("templates", "static")]),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )

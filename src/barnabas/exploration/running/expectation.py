@@ -1,0 +1,89 @@
+"""What the runs without a fault tell a rerun about when its service is done."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING
+
+from barnabas.exploration.judging.norms import Norm
+from barnabas.exploration.observing.history import History
+from barnabas.testing.name_patterns import pattern_of
+
+if TYPE_CHECKING:
+    from barnabas.exploration.reporting.findings import Outcome
+
+
+@dataclass(frozen=True, slots=True)
+class Expectation:
+    """It only says how long to wait, and never decides a verdict.
+
+    Attributes:
+        lagging: the patterns of the groups that keep some lag, as one that never commits does.
+        outcomes: the norms of each broker of the test or command.
+    """
+
+    lagging: Sequence[str] = ()
+    outcomes: Sequence[Sequence[Norm]] = ()
+
+    @classmethod
+    def of(cls, baselines: Sequence[History]) -> Expectation:
+        lagging = [
+            pattern_of(history.names[event.group])
+            for history in baselines
+            for event in history.of("stalled", "still working")
+        ]
+        return cls(lagging, [history.norms for history in baselines if history.repeats])
+
+    @classmethod
+    def parse(cls, text: str) -> Expectation:
+        fields = json.loads(text)
+        return cls(fields["lagging"], [[Norm(**norm) for norm in norms] for norms in fields["outcomes"]])
+
+    def text(self) -> str:
+        return json.dumps(asdict(self))
+
+
+def _has_outcome(history: History) -> bool:
+    readings = history.readings
+    return bool(readings.sources and readings.final and not readings.final.errors)
+
+
+def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> list[History]:
+    """Return the baselines, each with the history of the same test in another run without a fault."""
+    unpaired = sorted(filter(_has_outcome, others), key=lambda history: history.events[0].time_ms)
+    paired = {}
+    for base in sorted(filter(_has_outcome, baselines), key=lambda history: history.events[0].time_ms):
+        found = [other for other in unpaired if _test_of(other) == _test_of(base)]
+        found = [other for other in found if _values(other) == _values(base)] or found
+        if found:
+            unpaired.remove(found[0])
+            paired[base] = History(base.recorded, base.fixture)
+            paired[base].repeats = [found[0], *found[0].repeats]
+            paired[base].starved = found[0].starved
+    return [paired.get(base, base) for base in baselines]
+
+
+def with_starved(base: History, starved: Sequence[History]) -> History:
+    """Return a baseline that knows the outcome of a run without input."""
+    result = History(base.recorded, base.fixture)
+    result.repeats = base.repeats
+    result.starved = [*base.starved, *(other.readings for other in starved if _has_outcome(other))]
+    return result
+
+
+def _test_of(history: History) -> object:
+    return history.fixture, history.readings.sources
+
+
+def _values(history: History) -> set[str]:
+    return {record.value for records in history.records.values() for record in records}
+
+
+def repeated(baselines: Sequence[History], run: Callable[[], Outcome]) -> list[History]:
+    """Run the test without a fault again if it has an outcome, and return the baselines with that repeat."""
+    if not any(map(_has_outcome, baselines)):
+        return list(baselines)
+    second = run()
+    return with_repeats(baselines, second.histories if second.failure is None else ())

@@ -1,0 +1,438 @@
+"""Runs a test with its faults, and confirms each new finding before it reports it.
+
+Time is saved where a run could add nothing. Faults in the requests of different APIs share a run, and run
+alone only if that one is not clean. A cause is confirmed once, and the faults that aim at it are then left
+out. A rerun ends when it has gone quiet with a result that an earlier run kept to its end.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Generator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from barnabas.exploration.judging.properties import PROPERTIES
+from barnabas.exploration.judging.properties.result import Basis, Verdict
+from barnabas.exploration.judging.roles import GivenRoles
+from barnabas.exploration.judging.verdicts import OF_AN_EARLY_COMMIT, Assessment, Causes, Clearance, assess
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.placement import PLACEMENTS
+from barnabas.exploration.planning.plan import Scope
+from barnabas.exploration.reporting.findings import (
+    ENDED_EARLY,
+    Findings,
+    Outcome,
+    covering,
+    excerpt,
+    explain,
+    headline,
+)
+from barnabas.exploration.running.expectation import with_repeats, with_starved
+from barnabas.testing.kinds import REQUESTS
+
+IsCertain = Callable[[Sequence[History]], bool]
+"""Given the histories of a run that has gone quiet, says whether it may be ended."""
+
+_SHARED_FAILURES_MAX: Final = 2
+"""After this many shared runs that were not clean although each fault's own run is, sharing saves no time."""
+
+_CHANCES_MAX: Final = 3
+
+_STAYED_AWAY_MS: Final = 5_000
+
+
+class _NotRepeatableError(Exception):
+    """The test fails without a fault. The argument is its output."""
+
+
+def assess_outcome(
+    fault: Fault,
+    outcome: Outcome,
+    baselines: Sequence[History],
+    roles: GivenRoles = (),
+    established: Causes = (),
+) -> Assessment:
+    has_failed = outcome.failure is not None
+    found = assess(
+        fault, outcome.histories, baselines, has_failed=has_failed, roles=roles, established=established
+    )
+    if fault.is_injected and not outcome.is_hit:
+        return replace(found, clearance=Clearance(False, "the fault met no request"))
+    return found
+
+
+def for_replay(fault: Fault, outcome: Outcome) -> Fault:
+    """Return the fault that replays a finding. If the test passes, only a comparison shows it."""
+    return replace(fault, is_compared=True) if fault.spec.is_retried and outcome.failure is None else fault
+
+
+def _count(histories: Sequence[History], topic: str) -> int:
+    return sum(one.end.visible[topic] for one in histories)
+
+
+def _identities(verdicts: Sequence[Verdict]) -> set[object]:
+    """Return what a second run must repeat. Which label a loss or a failed test gets may depend on a race."""
+    return {
+        OF_AN_EARLY_COMMIT
+        if verdict.cause in OF_AN_EARLY_COMMIT
+        else verdict.basis is Basis.FAILED_TEST or verdict.cause
+        for verdict in verdicts
+    }
+
+
+def _stopper(fault: Fault) -> str:
+    """Name what the application meets. It may stop for good at one error, and come back after another."""
+    api = fault.arguments[:1] if fault.kind == REQUESTS else ()
+    return (*api, *fault.spec.variant_of, fault.method)[0]
+
+
+def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
+    """Group the faults that may share a run: at most one for each API. A rebalance could hide a loss."""
+    runs: list[list[Fault]] = []
+    shared: list[list[Fault]] = []
+    for fault in faults:
+        if not (fault.counts_all_requests and fault.arguments):
+            runs.append([fault])
+            continue
+        for run in shared:
+            if all(one.fixture == fault.fixture and one.arguments[0] != fault.arguments[0] for one in run):
+                run.append(fault)
+                break
+        else:
+            shared.append([fault])
+            runs.append(shared[-1])
+    return runs
+
+
+@dataclass(frozen=True, slots=True)
+class _Result:
+    """What became of a fault: its confirmed verdicts, or else its clearance. Without either, it never ran."""
+
+    fault: Fault
+    outcome: Outcome = field(default_factory=lambda: Outcome(False))
+    clearance: Clearance | None = None
+    verdicts: Sequence[Verdict] = ()
+    is_unconfirmed: bool = False
+
+
+@dataclass(slots=True, kw_only=True)
+class _Search:
+    """`examine` may run on several threads. Only `record` changes the results, in the order of the plan.
+
+    Attributes:
+        starved: for some input topics, the run in which they could not be read.
+        seen: the cause and subject of each verdict that a complete run gave.
+        confirmed: the same, of those that were confirmed.
+        stays_stopped: the faults after which a complete run failed, and the application did not restart.
+        unshared: the APIs whose faults run alone, because the run of one was not clean.
+        has_passed_again: some rerun has passed, so the test can be repeated.
+    """
+
+    run_test: Callable[[Fault | None, IsCertain | None], Outcome]
+    replay: Callable[[Fault], str]
+    accepted: Sequence[str]
+    baselines: Sequence[History]
+    scope: Scope
+    is_one_test: bool
+    findings: Findings
+    starved: dict[str, Outcome] = field(default_factory=dict)
+    seen: set[tuple[str, str]] = field(default_factory=set)
+    confirmed: set[tuple[str, str]] = field(default_factory=set)
+    stays_stopped: set[str] = field(default_factory=set)
+    unshared: set[str] = field(default_factory=set)
+    shared_failures: int = 0
+    has_passed_again: bool = False
+    lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def run(self, fault: Fault | None, *, may_end: bool = False) -> Outcome:
+        with self.lock:
+            self.findings.runs += 1
+        if fault and not fault.is_injected:
+            return replace(self.run_test(None, None), is_hit=True)
+        if not (fault and may_end and (self.seen or self.stays_stopped)):
+            return self.run_test(fault, None)
+        judged: list[History] = []
+
+        def is_certain(histories: Sequence[History]) -> bool:
+            if result := self._is_certain(fault, histories):
+                judged[:] = histories
+            return result
+
+        outcome = self.run_test(fault, is_certain)
+        # What the clients do when they are stopped is no effect of the fault.
+        return replace(outcome, histories=judged) if judged and outcome.failure is not None else outcome
+
+    def _assess(
+        self, fault: Fault, outcome: Outcome, baselines: Sequence[History] | None = None
+    ) -> Assessment:
+        baselines = self.baselines if baselines is None else baselines
+        return assess_outcome(fault, outcome, baselines, self.scope.roles, frozenset(self.confirmed))
+
+    def _sample(self, fault: Fault) -> tuple[Outcome, Assessment]:
+        """Run the test with a fault, and again if only chance may have prevented a finding."""
+        for _ in range(_CHANCES_MAX):
+            outcome = self.run(fault, may_end=True)
+            found = self._assess(fault, outcome)
+            if found.verdicts or not found.clearance.is_chance:
+                break
+        return outcome, found
+
+    def _is_certain(self, fault: Fault, histories: Sequence[History]) -> bool:
+        if len(histories) < len(self.baselines):
+            return False  # the command has more tests to run
+        attempts = (one.of("held", "stored", "refused", "call held", "called") for one in histories)
+        if any(each and each[-1].kind in ("held", "call held") for each in attempts):
+            return False  # it is quiet only because it waits
+        found = self._assess(fault, Outcome(True, ENDED_EARLY, histories=histories))
+        if verdicts := found.verdicts:
+            # The exploration passes despite an accepted finding, so the rest of that run must be judged.
+            return all(
+                (one.cause, one.subject) in self.seen
+                and not (one.basis is Basis.FAILED_TEST or covering(self.accepted, fault, one))
+                for one in verdicts
+            )
+        # A rebalance that waits for another member's heartbeat looks like a stall at first.
+        is_settled = fault.kind != REQUESTS or all(map(_has_waited, histories))
+        is_known = is_settled and _stopper(fault) in self.stays_stopped
+        return is_known and found.clearance.has_stopped
+
+    def examine(self, faults: list[Fault]) -> list[_Result]:
+        sharing = [one for one in faults if self.unshared.isdisjoint(one.arguments[:1])]
+        cleared = self._share(sharing) if sharing[1:] and self.shared_failures < _SHARED_FAILURES_MAX else {}
+        results = [(cleared or {}).get(fault) or self._attempt(fault) for fault in faults]
+        if cleared is None:
+            failed = [
+                one.fault
+                for one in results
+                if one.outcome.is_hit and not self._assess(one.fault, one.outcome).is_undisturbed
+            ]
+            self.shared_failures += set(sharing).isdisjoint(failed)
+            self.unshared |= {one.arguments[0] for one in failed}
+        return results
+
+    def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
+        """Run faults together, and return those that hit, or None if one could hide another's effect.
+
+        A redelivery repairs a loss, and a delay lets a test miss duplicates.
+        """
+        together = replace(faults[0], others=tuple(faults[1:]))
+        outcome = self.run(together)
+        found = self._assess(together, outcome)
+        if not found.is_undisturbed:
+            return None
+        hits = {
+            hit.api
+            for history in outcome.histories
+            for hit in history.of("fault")
+            if not any(self.scope.spares(hit, base) for base in self.baselines)
+        }
+        shared = found.clearance
+        if shared.is_safe and len(hits) > 1:
+            shared = shared._replace(
+                reason=f"{shared.reason}, in one run with {len(hits) - 1} other fault(s)"
+            )
+        return {one: _Result(one, outcome, shared) for one in faults if one.arguments[0] in hits}
+
+    def _attempt(self, fault: Fault) -> _Result:
+        if self._would_repeat(fault):
+            return _Result(fault)
+        first, found = self._sample(fault)
+        # A row without the key of any input may be a heartbeat's, or the test's own.
+        if links := [one.link for one in found.verdicts if one.link and one.table and not one.record]:
+            self._starve(fault, links[0][0])
+            found = self._assess(fault, first)
+        verdicts, clearance = found.verdicts, found.clearance
+        self.has_passed_again |= first.failure is None
+        if not first.is_hit and (fallback := PLACEMENTS[fault.method].fallback):
+            return self._attempt(replace(fault, method=fallback))
+        if self._hit_seeding(fault, first):
+            return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
+        if not verdicts:
+            if not (self.has_passed_again or fault.may_stop_application or clearance.has_stopped):
+                self._control()
+            if clearance.has_stopped and first.failure is not None and all(map(_has_waited, first.histories)):
+                self.stays_stopped |= {_stopper(fault)}
+            return _Result(fault, first, clearance)
+        if all(self._is_established(fault, one) for one in verdicts) and first.is_hit:
+            return _Result(fault, first, verdicts=verdicts)
+        self.seen |= {(one.cause, one.subject) for one in verdicts}
+        if not (confirmed := self._confirm(fault, first, verdicts)):
+            self.seen &= self.confirmed
+            why = "a second run did not repeat this" if first.is_hit else "the fault met no request"
+            doubt = Clearance(False, f"{why}: {headline(verdicts[0], first)}")
+            return _Result(fault, first, doubt, is_unconfirmed=True)
+        if not (caused := [one for one in confirmed if self._is_caused(fault, one)]):
+            self.seen &= self.confirmed
+            return _Result(fault, first, Clearance(False, "that topic is written without the input too"))
+        self.confirmed |= {(one.cause, one.subject) for one in caused}
+        return _Result(fault, first, verdicts=caused)
+
+    def _would_repeat(self, fault: Fault) -> bool:
+        """Whether this fault would repeat a reported finding."""
+        for other, verdict in list(self.findings.verdicts.items()):
+            is_same_site = (other.group or other.topic, other.target) == (
+                fault.group or fault.topic,
+                fault.target,
+            )
+            is_alike = (other.kind, other.fixture) == (fault.kind, fault.fixture) and is_same_site
+            if is_alike and verdict.cause in PLACEMENTS[fault.method].aims_at:
+                return True
+        return False
+
+    def _is_established(self, fault: Fault, verdict: Verdict) -> bool:
+        """Whether one more sight of a confirmed cause leaves the result of the exploration as it is."""
+        key = verdict.cause, verdict.subject
+        is_reported = any(key == (one.cause, one.subject) for one in list(self.findings.verdicts.values()))
+        return key in self.confirmed and (is_reported or bool(covering(self.accepted, fault, verdict)))
+
+    def _hit_seeding(self, fault: Fault, outcome: Outcome) -> bool:
+        """Requests do not arrive in the same order in every run, so a fault can hit what the plan spared."""
+        hits = [hit for history in outcome.histories for hit in history.of("fault")]
+        return (
+            fault.kind == REQUESTS
+            and bool(hits)
+            and all(any(self.scope.spares(hit, base) for base in self.baselines) for hit in hits)
+        )
+
+    def _control(self) -> Outcome:
+        if (control := self.run(None)).failure is not None:
+            raise _NotRepeatableError(control.details)
+        self.has_passed_again = True
+        return control
+
+    def _confirm(self, fault: Fault, first: Outcome, verdicts: Sequence[Verdict]) -> list[Verdict]:
+        """Return the verdicts that a second run repeats, also when compared with a new run without faults."""
+        last, found = self._sample(fault) if first.is_hit else (first, self._assess(fault, first))
+        if not (again := _identities(verdicts) & _identities(found.verdicts)):
+            return []
+        control = self._control()
+        again &= _identities(
+            self._assess(fault, last, with_repeats(control.histories, self.baselines)).verdicts
+        )
+        return [one for one in verdicts if last.is_hit and _identities([one]) <= again]
+
+    def _is_caused(self, fault: Fault, verdict: Verdict) -> bool:
+        """Whether output needs the input. It may be another test's."""
+        if not verdict.link or verdict.table:
+            return True
+        sources, sink = verdict.link
+        expected = _count(self.baselines, sink)
+        received = sum(one.end.received[source] for one in self.baselines for source in sources.split("|"))
+        if self.is_one_test and expected == received:
+            return True
+        return _count(self._starve(fault, sources), sink) < expected
+
+    def _starve(self, fault: Fault, sources: str) -> Sequence[History]:
+        if sources not in self.starved:
+            error = ("Fetch", "NOT_LEADER_OR_FOLLOWER")
+            run = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
+            self.baselines = [with_starved(base, run.histories) for base in self.baselines]
+            self.starved[sources] = run
+        return self.starved[sources].histories
+
+    def record(self, result: _Result) -> str:
+        """Add a result to the findings, and describe it."""
+        findings, fault, outcome = self.findings, result.fault, result.outcome
+        findings.tried += outcome.is_hit and fault.is_injected
+        hits = (hit for history in outcome.histories for hit in history.of("fault"))
+        findings.topics.update(topic for hit in hits if hit.api == "Produce" for topic in hit.topic.split())
+        if result.verdicts:
+            return self._report(fault, outcome, result.verdicts)
+        if result.clearance is None:
+            findings.repeats.append(fault)
+            return "left out: its cause is established"
+        if result.clearance.is_safe:
+            findings.safe.append(fault)
+            findings.held.update(name for name in PROPERTIES if name in result.clearance.reason)
+        else:
+            findings.unjudged[fault] = result.clearance.reason
+            findings.unconfirmed += [fault] if result.is_unconfirmed else []
+            findings.unreached += [] if outcome.is_hit or result.is_unconfirmed else [fault]
+        return f"{result.clearance}{outcome.ending}"
+
+    def _report(self, fault: Fault, outcome: Outcome, verdicts: Sequence[Verdict]) -> str:
+        findings, new = self.findings, []
+        for verdict in verdicts:
+            findings.used |= (texts := covering(self.accepted, fault, verdict))
+            new += [] if texts else [verdict]
+        if not new:
+            findings.known.append(fault)
+            return f"broke it, which is accepted: {headline(verdicts[0], outcome)}"
+        reported = {(one.cause, one.subject) for one in findings.verdicts.values()}
+        unreported = [one for one in new if (one.cause, one.subject) not in reported]
+        findings.broken[fault], findings.verdicts[fault] = outcome, (unreported or new)[0]
+        if not unreported:
+            return f"BROKE IT for the same cause: {findings.headline(fault)}"
+        replay = self.replay(for_replay(fault, outcome))
+        return f"BROKE IT\n{explain(unreported[0], outcome)}\n  Replay: {replay}"
+
+
+def _has_waited(history: History) -> bool:
+    """Whether a run went on for a while after its groups had left, long enough for a restart."""
+    moves = history.of("fault", "joined", "delivered")
+    return not moves or history.events[-1].time_ms - moves[-1].time_ms > _STAYED_AWAY_MS
+
+
+def _results(state: _Search, runs: list[list[Fault]], jobs: int) -> Generator[list[_Result], None, None]:
+    if jobs == 1:  # a test in this process needs the main thread
+        yield from map(state.examine, runs)
+        return
+    pool = ThreadPoolExecutor(jobs)
+    try:
+        yield from pool.map(state.examine, runs)
+    finally:
+        pool.shutdown(wait=False, cancel_futures=True)
+
+
+def search(
+    faults: Sequence[Fault],
+    budget: int,
+    *,
+    run: Callable[[Fault | None], Outcome],
+    name: Callable[[Fault], str],
+    replay: Callable[[Fault], str],
+    show: Callable[[str], None],
+    accepted: Sequence[str] = (),
+    baselines: Sequence[History] = (),
+    scope: Scope | None = None,
+    is_one_test: bool = False,
+    run_until: Callable[[Fault | None, IsCertain], Outcome] | None = None,
+    jobs: int = 1,
+) -> Findings:
+    """Run a test with each of the first `budget` faults, and return which of them break it.
+
+    A fault breaks the test if it gives the same verdict twice, and the test then passes without it.
+
+    Args:
+        name, replay: return a fault's display name, and the command that replays it.
+        show: prints each result.
+        accepted: known findings, as `check_acceptance` returns them.
+        baselines: the histories of the first run.
+        is_one_test: no other test writes to the brokers.
+        run_until: like `run`, but may end the test as a failure once its second argument returns True.
+        jobs: how many runs may be under way at once, on other threads. After an error, the caller ends them.
+    """
+    chosen = faults[:budget]
+    state = _Search(
+        run_test=lambda fault, until: run_until(fault, until) if run_until and until else run(fault),
+        replay=replay,
+        accepted=accepted,
+        baselines=baselines,
+        scope=scope or Scope(),
+        is_one_test=is_one_test,
+        findings=Findings(left=len(faults) - len(chosen)),
+    )
+    # Only a history shows which of several faults hit.
+    runs = _runs(chosen) if baselines else [[one] for one in chosen]
+    try:
+        with closing(_results(state, runs, jobs)) as results:
+            for number, result in enumerate((one for each in results for one in each), 1):
+                show(f"[{number}/{len(chosen)}] {name(result.fault)}: {state.record(result)}")
+    except _NotRepeatableError as error:
+        show(f"fails without a fault too, so the exploration stops\n{excerpt(str(error))}")
+        state.findings.is_repeatable = False
+    return state.findings

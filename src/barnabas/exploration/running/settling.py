@@ -1,0 +1,189 @@
+"""Ends a run: runs the script of its fault, waits for the service, and records what it left behind.
+
+It only waits and records. The properties judge.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, ExitStack, suppress
+from dataclasses import replace
+from datetime import datetime
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from barnabas.client.errors import ClientError
+from barnabas.exploration.judging.norms import compare
+from barnabas.exploration.observing.letters import Letter, Original
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.stage import Stage
+from barnabas.exploration.running.staging import SCRIPTS, Script
+from barnabas.exploration.running.waiting import LATE_EFFECT_MS, SHORT_WAIT_MS, Waiting
+from barnabas.net.local_client import NoBrokerError
+from barnabas.testing.events import Event
+from barnabas.testing.recording import fingerprint
+
+if TYPE_CHECKING:
+    from barnabas.testing.faults import Rule
+    from barnabas.testing.kafka import _Kafka
+
+_BROKER_IS_DOWN: Final = (ClientError, NoBrokerError, RuntimeError, TimeoutError)
+_LETTERS_MAX: Final = 500
+"""With more letters or more input than this, nobody looks for the one in the other."""
+
+
+class Settling:
+    """The end of one run on one broker or cluster.
+
+    Args:
+        waits_for_lag: False if the service is not waited for.
+
+    Attributes:
+        has_backlog: the script of its fault has added input.
+    """
+
+    def __init__(
+        self,
+        kafka: _Kafka,
+        history: Path,
+        fault: Fault | None,
+        rule: Rule | None,
+        *,
+        waits_for_lag: bool,
+        expectation: Expectation | None = None,
+    ) -> None:
+        self._stage, self._fault, self._rule = Stage(kafka, history), fault, rule
+        self._script = SCRIPTS.get(fault.method if fault else "", Script())
+        self._expected = expectation or Expectation()
+        # A lasting error in requests withholds the input on purpose.
+        self._waits = waits_for_lag and not (fault and fault.is_lasting and fault.spec.is_retried)
+        self._has_run = self.has_backlog = False
+        self._threads: list[threading.Thread] = []
+
+    def begin(self) -> None:
+        """Start the part of the fault's script that runs during the test."""
+        rules, during = ExitStack(), self._script.during
+        if not (during and self._fault and self._rule):
+            return
+        if steps := during(self._stage, self._fault, self._rule, rules):
+            self._play(steps, rules)
+
+    def read_at_first_write(self, withholding: Rule) -> None:
+        """Read the outcome when the test has written its first record, and then let that be delivered."""
+
+        def steps() -> None:
+            if self._stage.wait_for(lambda: self._stage.of("seeded", "stored")):
+                self._stage.observers.read("before")
+
+        self._play(steps, withholding)
+
+    def _play(self, steps: Callable[[], None], rules: AbstractContextManager[object]) -> None:
+        def run() -> None:
+            with suppress(*_BROKER_IS_DOWN), rules:
+                steps()
+
+        self._threads.append(threading.Thread(target=run, daemon=True))
+        self._threads[-1].start()
+
+    def end(self) -> bool:
+        """End the fault's script, and return whether that has noted a hit."""
+        self._stage.is_over.set()
+        for thread in self._threads:
+            thread.join()
+        return self._script != Script() and bool(self._stage.of("fault"))
+
+    def run(self) -> None:
+        stage, fault = self._stage, self._fault
+        if self._has_run:
+            return
+        self._has_run = True
+        has_process = any(not service._is_stopped.is_set() for service in stage.kafka._services)
+        is_declared = has_process or bool(stage.of("declared"))
+        if is_declared:
+            stage.note(Event(kind="test ended"))
+        lasting = self._rule if is_declared and fault and fault.is_lasting else None
+        waiting = Waiting(stage, self._expected.lagging, lasting, follows_lag=is_declared)
+        with suppress(*_BROKER_IS_DOWN):
+            if is_declared and fault and self._script.after:
+                self._script.after(stage, fault, waiting)
+                self.has_backlog = bool(stage.of("backlog"))
+            elif self._waits and (is_declared or stage.observers.all):
+                waiting.wait(self._patience_ms)
+            else:
+                stage.observers.read("after")
+            if is_declared:
+                for event in waiting.ending:
+                    stage.note(event)
+            if stage.observers.is_recording and not self.has_backlog:
+                self._note_letters()
+        if is_declared:
+            stage.kafka._calls.is_recording = False
+
+    def _patience_ms(self) -> int:
+        readings = self._stage.readings
+        if not (readings.sources and readings.final) or readings.final.errors:
+            return 0
+        waits = []
+        for norms in self._expected.outcomes:
+            differences = compare(norms, readings)
+            excess = sum(change.is_excess for found in differences for change in found.changed)
+            if sum(len(found.lacking) for found in differences) == excess:
+                waits.append(SHORT_WAIT_MS if differences else 0)
+            elif self._late_topics() or not all(found.norm.is_written for found in differences):
+                waits.append(SHORT_WAIT_MS)  # what is missing may have been set aside
+            else:
+                waits.append(LATE_EFFECT_MS)
+        return min(waits, default=SHORT_WAIT_MS)
+
+    def _late_topics(self) -> list[str]:
+        """Return the topics that were first written after a failed attempt, as a dead letter topic is."""
+        is_late, has_failed = dict[str, bool](), False
+        for event in self._stage.events:
+            if event.kind in ("seeded", "stored", "refused"):
+                is_late.setdefault(event.topic, has_failed)
+            has_failed |= event.kind in ("refused", "call failed", "call unanswered")
+        return [topic for topic in is_late if is_late[topic]]
+
+    def _note_letters(self) -> None:
+        """Record which input each topic and table holds that may be for dead letters."""
+        stage, late = self._stage, self._late_topics()
+        if not stage.of("refused", "call failed", "call unanswered"):
+            return
+        places: dict[Event, Sequence[object]] = {}
+        for topic in late:
+            letters = [[record.key, record.value, dict(record.headers)] for record in stage.records(topic)]
+            places[Event(kind="quoted", topic=topic)] = letters
+        for observer, table in stage.readings.after:
+            rows = islice(stage.readings.written((observer, table)).elements(), _LETTERS_MAX + 1)
+            places[Event(kind="quoted", target=observer, table=table)] = list(rows)
+        if not any(places.values()):
+            return
+        now, originals = datetime.now(), {}
+        for topic in {sent.topic for sent in stage.of("delivered")}.difference(late):
+            for record in stage.records(topic)[: _LETTERS_MAX + 1]:
+                position = f"{topic} {record.offset}"
+                originals[fingerprint(record)] = Original(
+                    record.key or b"", record.value or b"", position, now
+                )
+        for refusal in stage.of("refused"):
+            for key, value in refusal.records:
+                if key:
+                    originals.setdefault((key, value), Original(key.encode(), b"", key, now))
+        for place, contents in places.items():
+            if 0 < len(contents) <= _LETTERS_MAX and 0 < len(originals) <= _LETTERS_MAX:
+                stage.note(_quoted(place, [Letter(content, now) for content in contents], originals))
+
+
+def _quoted(place: Event, letters: Sequence[Letter], originals: dict[tuple[str, str], Original]) -> Event:
+    """Return an event with the record that each letter holds, and how many letters may refer to one."""
+    records, count = list[tuple[str, str]](), 0
+    for letter in letters:
+        held = [name for name, original in originals.items() if letter.has_value_of(original)]
+        held = held or [name for name, original in originals.items() if letter.has_key_of(original)]
+        records += [name for name in held if name not in records][:1]
+        if held or any(map(letter.may_refer_to, originals.values())):
+            count += 1
+    return replace(place, records=tuple(records), count=count)

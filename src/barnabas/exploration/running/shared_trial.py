@@ -1,0 +1,210 @@
+"""Extends `barnabas run` to the brokers that its command starts itself, called guests here.
+
+`barnabas run` names a directory in an environment variable. Each `barnabas test-server` or Python test below
+it reads the fault there, appends its request counts and reports, and holds a shared lock until it is done:
+a test server outlives its caller. The two sides may be of different releases, so each file keeps its format.
+"""
+
+from __future__ import annotations
+
+import atexit
+import json
+import os
+import secrets
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.trial import Seen, Trial
+from barnabas.system.file_calls import open_for_append
+from barnabas.system.locks import lock_shared, try_exclusive_lock
+from barnabas.system.processes import leave_group
+from barnabas.testing.processes import wait_while
+
+if TYPE_CHECKING:
+    from barnabas.testing.kafka import _Kafka
+
+VARIABLE: Final = "BARNABAS_TRIAL_DIR"
+
+_EXIT_WAIT_S: Final = 5
+
+
+class SharedTrial:
+    """One process's part in one run of the command of `barnabas run`, shared through a directory.
+
+    Attributes:
+        guests: after `collect`, how many brokers and clusters the command started.
+        lost: after `collect`, how many of them never gave their request counts.
+        reports: after `collect`, those of their reports that bear on a failure.
+        is_used: after `finish`, whether that broker got a request.
+        has_old_guest: after `collect`, whether a history may be from 0.7.0 or earlier.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        self._directory, self._pid = directory, os.getpid()
+        self._results = open_for_append(str(directory / "results"))
+        self._trials: dict[_Kafka, Trial] = {}
+        self._is_guest = False
+        self.guests = self.lost = 0
+        self.reports: list[str] = []
+        self.is_used = self.has_old_guest = False
+
+    @classmethod
+    def create(
+        cls,
+        directory: Path,
+        fault: Fault | None,
+        *,
+        wants_reports: bool = False,
+        wants_histories: bool = False,
+        waits_for_lag: bool = True,
+        expectation: Expectation | None = None,
+        has_old_guest: bool = False,
+    ) -> SharedTrial:
+        """Start a trial by writing `fault` to `directory`. The caller passes that path in VARIABLE."""
+        (directory / "fault").touch()
+        if fault:
+            (directory / "injected").write_text(fault.option)
+            # 0.7.0 reads every file whose name begins with "fault", and fails at the faults of 0.8.0.
+            if fault.file and not (has_old_guest and fault.file == "fault-4"):
+                (directory / fault.file).write_text(fault.option)
+        if wants_histories:
+            (directory / "histories").mkdir()
+            (directory / "wants-records").touch()
+            (directory / "expectation").write_text((expectation or Expectation()).text())
+        if not waits_for_lag or (expectation and expectation.lagging):
+            (directory / "keeps-lag").touch()
+        (directory / "events").touch()
+        if wants_reports:
+            (directory / "wants-reports").touch()
+        return cls(directory)
+
+    @classmethod
+    def join(cls, *, leaves_group: bool = True) -> SharedTrial | None:
+        """Join the enclosing `barnabas run`; return None without one.
+
+        Args:
+            leaves_group: leave the process group that the time limit kills, so that this process can still
+                report a fault that made the command hang.
+        """
+        if not (directory := os.environ.get(VARIABLE)) or not os.access(directory, os.W_OK):
+            return None
+        if leaves_group:
+            leave_group()
+        shared = cls(Path(directory))
+        shared._is_guest = True
+        lock_shared(shared._results)
+        return shared
+
+    def add(self, kafka: _Kafka) -> None:
+        """Start counting the requests to a started broker or cluster, and inject the shared fault."""
+        try:
+            named = [*self._directory.glob("fault*"), *self._directory.glob("injected")]
+            text = max(named, default=self._directory / "fault").read_text()
+        except FileNotFoundError:  # this process has outlived `barnabas run`
+            return
+        fault = expectation = None
+        with suppress(ValueError):  # it is one of a later release
+            fault = Fault.parse(text) if text else None
+        with suppress(FileNotFoundError):
+            expectation = Expectation.parse((self._directory / "expectation").read_text())
+        names_groups = bool(expectation and expectation.lagging)
+        folder = self._directory / "histories"
+        history = folder / secrets.token_hex(8) if folder.exists() else None
+        has_records = (self._directory / "wants-records").exists()
+        self._trials[kafka] = Trial(
+            "",
+            kafka,
+            fault,
+            history,
+            has_records=has_records,
+            waits_for_lag=names_groups or not (self._directory / "keeps-lag").exists(),
+            reads_outcome=expectation is not None,
+            expectation=expectation,
+        )
+        self._note("started")
+        if self._is_guest and (self._directory / "wants-reports").exists():
+            kafka._on_report = partial(self._note, "asked")
+
+    @contextmanager
+    def including(self, kafka: _Kafka) -> Iterator[None]:
+        """Call `add`, and `finish` at the end of the block unless that has been done."""
+        self.add(kafka)
+        try:
+            yield
+        finally:
+            self.finish(kafka)
+
+    def _note(self, event: str, report: str = "") -> None:
+        if self._is_guest:
+            with (
+                suppress(FileNotFoundError),
+                open(open_for_append(f"{self._directory}/events"), "wb", 0) as events,
+            ):
+                events.write(json.dumps([event, report]).encode() + b"\n")
+
+    def finish(self, kafka: _Kafka, *, is_left_open: bool = False) -> None:
+        """Record a broker's or cluster's request counts and whether the fault hit. Call before closing it."""
+        if os.getpid() != self._pid or not (trial := self._trials.pop(kafka, None)):
+            return
+        is_hit = trial.finish()
+        self.is_used = any(trial.seen.values())
+        seen = [(broker, counts) for (_, broker), counts in trial.seen.items()]
+        os.write(self._results, json.dumps([is_hit, seen]).encode() + b"\n")
+        self._note("finished")
+        if kafka._on_report:
+            kafka._on_report = None
+            with suppress(OSError):  # `shutdown` has removed its files
+                self._note("left open" if is_left_open else "closed", kafka.report())
+
+    def collect(self) -> tuple[bool, Seen]:
+        """End the trial; return whether the fault hit, and the highest request count per broker and API."""
+        with suppress(TimeoutError):  # a build daemon keeps its test server
+            wait_while(lambda: not try_exclusive_lock(self._results), _EXIT_WAIT_S)
+        os.close(self._results)
+        results, events = self._read("results"), self._read("events")
+        kinds = Counter(event for event, _ in events)
+        self.guests, self.lost = kinds["started"], kinds["started"] - kinds["finished"]
+        # A library asks for the report when a test fails, and a test that is cut off leaves its broker open.
+        chosen = [report for event, report in events if event in ("asked", "left open")]
+        self.reports = list(dict.fromkeys(chosen or [text for event, text in events if event == "closed"]))
+        # From 0.8.0 on, the test's process ends a history too, besides each broker.
+        ends = sum(path.read_bytes().count(b'{"kind": "ended"') for path in self.history_files)
+        self.has_old_guest = 0 < ends < sum(len(brokers) + 1 for _, brokers in results)
+        seen: Seen = {}
+        for broker, counts in (one for _, brokers in results for one in brokers):
+            seen["", broker] = Counter(seen.get(("", broker))) | Counter(counts)
+        return any(is_hit for is_hit, _ in results), seen
+
+    @property
+    def history_files(self) -> list[Path]:
+        return sorted(self._directory.glob("histories/*"))
+
+    def histories(self) -> list[History]:
+        """After `collect`, return the history of each broker or cluster, if they were asked for."""
+        return [History.parse(path.read_text()) for path in self.history_files]
+
+    def _read(self, name: str) -> list[Any]:
+        complete_lines = (self._directory / name).read_text().split("\n")[:-1]
+        return [json.loads(line) for line in complete_lines]
+
+
+@contextmanager
+def as_guest(kafka: _Kafka) -> Iterator[None]:
+    """Make a started broker of this process part of the enclosing `barnabas run`, if there is one."""
+    if (shared := SharedTrial.join(leaves_group=False)) is None:
+        yield
+        return
+    at_exit = atexit.register(partial(shared.finish, kafka, is_left_open=True))
+    try:
+        with shared.including(kafka):
+            yield
+    finally:
+        atexit.unregister(at_exit)
+        os.close(shared._results)

@@ -1,0 +1,118 @@
+"""One broker's or cluster's part in one run of a test: its fault, request counts and history."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import quote
+
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.settling import Settling
+from barnabas.net.local_client import NoBrokerError
+from barnabas.testing.journal import Journal
+
+if TYPE_CHECKING:
+    from barnabas.testing.faults import Rule
+    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.node import Node
+
+Seen = dict[tuple[str, int | None], dict[str, int]]
+"""(fixture, position in a cluster's brokers) -> API -> the number of requests."""
+
+
+class Trial:
+    """Counts the requests that one broker or cluster gets from now on, and injects a fault, if any.
+
+    Both continue across restarts.
+
+    Args:
+        history: a file to which the brokers append their history until `finish`.
+        has_records: whether that includes the keys and hashes of records.
+        waits_for_lag: False if the service is not waited for.
+        reads_outcome: False for a reader of 0.8.0 or earlier, which refuses those events.
+
+    Attributes:
+        left_out: the ids of the brokers that were not running at the start.
+    """
+
+    def __init__(
+        self,
+        fixture: str,
+        kafka: _Kafka,
+        fault: Fault | None,
+        history: Path | None = None,
+        *,
+        has_records: bool = True,
+        waits_for_lag: bool = True,
+        reads_outcome: bool = True,
+        expectation: Expectation | None = None,
+    ) -> None:
+        nodes = list(kafka._nodes)
+        self._nodes: list[Node] = [node for node in nodes if node.is_running]
+        self.left_out = [node.node_id for node in nodes if node not in self._nodes]
+        self.seen: Seen = {
+            (fixture, nodes.index(node) if len(nodes) > 1 else None): node._count_requests()
+            for node in self._nodes
+        }
+        self._recording = nodes if history else []
+        for position, node in enumerate(self._recording):
+            node._record({"path": str(history), "position": position, "has_records": has_records})
+        self._kafka, self._history, self._fault = kafka, history, fault
+        self._rule: Rule | None = None
+        self._settling: Settling | None = None
+        if fault and fault.fixture in ("", fixture):
+            running = {None, *map(nodes.index, self._nodes)} if self._nodes else set()
+            if running >= {one.broker for one in (fault, *fault.others)}:
+                self._rule = fault.install(kafka)
+                self.keep_fault()
+        if history and history.parent.exists():
+            kafka._recording = self
+            kafka._calls.record(Journal(history))
+            if reads_outcome:
+                for proxy in kafka._proxies:
+                    proxy.requests.clear()
+                kafka._calls.observers.record(kafka._calls.journal)
+            own = fault if self._rule else None
+            self._settling = Settling(
+                kafka, history, own, self._rule, waits_for_lag=waits_for_lag, expectation=expectation
+            )
+            self._settling.begin()
+
+    def settle(self) -> None:
+        """End the test's body, and keep a declared service running until it has no lag. Only once."""
+        if self._settling:
+            self._settling.run()
+
+    def keep_fault(self) -> None:
+        """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""
+        if self._rule:
+            self._rule._mark("is_kept")
+
+    def finish(self) -> bool:
+        """Complete the request counts in `seen`, remove the fault, and return whether it hit a request."""
+        states = [state for _, state in self._rule._installed] if self._rule else []
+        for state in states:
+            state["is_removed"] = True
+        is_staged = self._settling is not None and self._settling.end()
+        self._kafka._calls._sync_rules()
+        if self._kafka._recording is self:
+            self._kafka._recording = None
+            self._kafka._calls.observers.record(None)
+            self._kafka._calls.record(None)
+        for node in self._nodes:
+            with suppress(NoBrokerError):
+                node._sync_rules()
+            node._requests = None
+        for node in self._recording:
+            with suppress(NoBrokerError):
+                node._record(None)
+        if self._history and (folder := os.environ.get("BARNABAS_KEEP_HISTORIES")):
+            name = quote(self._fault.option, safe=",=")[:150] if self._fault else "run"
+            os.makedirs(folder, exist_ok=True)
+            shutil.copy(self._history, Path(folder, f"{time.time_ns()}-{name}.jsonl"))
+        return any(state["hits"] for state in states) or is_staged

@@ -1,0 +1,179 @@
+"""Waits until a service has no lag and its outcome is as expected, or until it shows no more progress."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Final
+
+from barnabas.exploration.running.stage import Stage
+from barnabas.testing import inspection
+from barnabas.testing.events import Event
+from barnabas.testing.name_patterns import pattern_of
+from barnabas.testing.processes import now_s, sleep
+
+if TYPE_CHECKING:
+    from barnabas.testing.faults import Rule
+
+_FAULT_MS: Final = 6_000
+"""No planned fault lasts longer after its first hit."""
+
+_PATIENCE_MS: Final = 16_000
+"""How long a service with lag may show no progress once the fault is over."""
+
+_NO_FAULT_PATIENCE_MS: Final = 7_000
+"""It outlasts the default auto.commit.interval.ms."""
+
+LATE_EFFECT_MS: Final = 6_000
+"""How long a missing effect may still come without lag, as from a worker that reads an inbox table."""
+
+SHORT_WAIT_MS: Final = 600
+"""The same where nothing says that an effect is missing."""
+
+_WAIT_S_MAX: Final = 25
+_POLL_S: Final = 0.05
+_QUIET_MS: Final = 150
+"""A service that commits first has no lag before its last effect."""
+
+_READING_MS: Final = 500
+
+
+class Waiting:
+    """Follows the progress of a run: new deliveries, commits and output, and changes of its outcome.
+
+    Args:
+        lagging: the patterns of the groups whose commits are not waited for.
+        lasting: a rule that would never end, and is lifted after a while.
+        follows_lag: False if no service outlives the test's body, so only the outcome is waited for.
+
+    Attributes:
+        ending: the events that say how the latest wait ended.
+    """
+
+    def __init__(
+        self, stage: Stage, lagging: Collection[str], lasting: Rule | None, *, follows_lag: bool
+    ) -> None:
+        self._stage, self._may_lag, self._lasting = stage, lagging, lasting
+        self._follows_lag = follows_lag
+        self.ending: list[Event] = []
+        self._followed = 0
+        self._signs: set[tuple[object, ...]] = set()
+        self._groups: set[str] = set()
+        self._topics: dict[str, set[str]] = {}
+        self._written, self._delivered = Counter[tuple[str, int]](), Counter[tuple[str, int]]()
+        self._hit_ms = self._progress_ms = self._call_ms = self._trouble_ms = 0
+        self._has_backlog = False
+        # The time of events is the brokers', which a test that freezes this process's clock does not stop.
+        self._epoch_ms = max((event.time_ms for event in stage.events), default=0) - 1000 * now_s()
+
+    @property
+    def _now_ms(self) -> int:
+        return round(self._epoch_ms + 1000 * now_s())
+
+    def _is_new(self, *sign: object) -> bool:
+        is_new = sign not in self._signs
+        self._signs.add(sign)
+        return is_new
+
+    def _follow(self) -> None:
+        events = self._stage.events[self._followed :]
+        self._followed += len(events)
+        for event in events:
+            self._epoch_ms += max(0, event.time_ms - self._now_ms)
+            if event.kind == "declared" or event.is_service:
+                self._groups.add(event.group)
+            # A health check or a failing retry repeats one request, but so does the work on a backlog.
+            attempt = event.time_ms if self._has_backlog else 0
+            if event.kind == "assigned":
+                self._topics.setdefault(event.group, set()).add(event.topic)
+            elif event.kind == "fault":
+                self._hit_ms = self._hit_ms or event.time_ms
+            elif event.kind == "backlog":
+                self._has_backlog = True
+            elif event.kind in ("call failed", "started"):
+                self._trouble_ms = event.time_ms
+            elif event.kind in ("committed", "delivered"):
+                self._delivered[event.place] = max(self._delivered[event.place], event.end)
+                if self._is_new(event.group, event.place, event.end or event.offset):
+                    self._progress_ms = event.time_ms
+            elif event.kind in ("stored", "seeded"):
+                self._written[event.place] = event.offset + event.count
+                if self._is_new(event.records, attempt):
+                    self._progress_ms = event.time_ms
+            elif event.kind == "called" and event.sequence and self._is_new(event.digest, attempt):
+                self._call_ms = event.time_ms
+
+    def _lagging(self) -> list[str]:
+        """Return the groups with lag. For one that does not commit, that is what it has yet to be sent."""
+        groups = sorted(self._groups & self._topics.keys())
+        if not (groups and self._follows_lag):
+            return []
+        unread = {place[0] for place, end in self._delivered.items() if 0 < end < self._written[place]}
+        lagging = []
+        with self._stage.kafka._client(outlasts_outage=False) as client:
+            existing = {topic.name for topic in client.topics()}
+            for group in groups:
+                topics = self._topics[group] & existing
+                if pattern_of(group) in self._may_lag:
+                    has_lag = not unread.isdisjoint(topics)
+                else:
+                    has_lag = bool(topics and inspection.unconsumed(client, group, topics))
+                if has_lag:
+                    lagging.append(group)
+        return lagging
+
+    def _read(self) -> None:
+        """Read the outcome. Where that cannot show progress, any new call counts instead."""
+        previous = self._stage.readings.final
+        self._stage.observers.read("after")
+        readings = self._stage.readings
+        if previous and previous.tables != readings.after:
+            self._progress_ms = self._now_ms
+        elif not (previous and readings.sources) or previous.errors or self._has_backlog:
+            self._progress_ms = max(self._progress_ms, self._call_ms)
+
+    def wait(self, patience_ms: Callable[[], int]) -> bool:
+        """Return whether the service settled.
+
+        Args:
+            patience_ms: after a reading, how long a service without lag must have made no progress.
+        """
+        began_s, lagging, checked, read_ms = now_s(), list[str](), (-1, -1), 0
+        while True:
+            self._follow()
+            waited_s, now_ms = now_s() - began_s, self._now_ms
+            is_fault_over = now_ms > self._hit_ms + _FAULT_MS
+            if is_fault_over and self._lasting:
+                self._lasting.remove()
+                self._stage.note(Event(kind="lifted"))
+                self._lasting, self._progress_ms = None, now_ms
+            is_quiet = now_ms > max(self._progress_ms, self._call_ms) + _QUIET_MS
+            if checked[1] != int(waited_s) or (is_quiet and checked[0] != len(self._signs)):
+                lagging, checked = self._lagging(), (len(self._signs), int(waited_s))
+            is_idle = not (lagging or self._stage.kafka._calls.is_holding)
+            is_idle = is_idle and (is_quiet or (is_fault_over and waited_s > 1))
+            idle_ms = now_ms - max(self._progress_ms, self._hit_ms + _FAULT_MS)
+            is_stalled = idle_ms > (_PATIENCE_MS if self._hit_ms else _NO_FAULT_PATIENCE_MS)
+            is_late = waited_s > _WAIT_S_MAX
+            if is_idle and not is_late and now_ms > read_ms + _READING_MS:
+                self._read()
+                read_ms, needed_ms = now_ms, max(patience_ms(), SHORT_WAIT_MS if self._may_lag else 0)
+                # Something else may keep changing the outcome, as a heartbeat does.
+                is_endless = needed_ms <= SHORT_WAIT_MS and waited_s > 3
+                if self._now_ms - max(self._progress_ms, self._trouble_ms) >= needed_ms or is_endless:
+                    self.ending = [Event(kind="settled")]
+                    return True
+            elif is_late or (lagging and is_stalled):
+                progress_ms = self._progress_ms
+                self._read()
+                is_stalled = is_stalled and progress_ms == self._progress_ms
+                if is_stalled or is_late:
+                    self.ending = [
+                        Event(kind="stalled" if is_stalled else "still working", group=group)
+                        for group in lagging or [""]
+                    ]
+                    return False
+            elif waited_s > 2 and now_ms > read_ms + 4 * _READING_MS:
+                self._read()
+                read_ms = now_ms - _READING_MS
+            sleep(_POLL_S)

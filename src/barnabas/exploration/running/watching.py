@@ -1,0 +1,43 @@
+"""Follows the history files of a rerun that is under way, so that it can end once its verdict is certain."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.running.search import IsCertain
+from barnabas.testing.events import Event
+from barnabas.testing.processes import now_s
+
+_QUIET_S: Final = 1.0
+
+
+def _ended(history: History) -> History:
+    end = Event(kind="ended", time_ms=time.time_ns() // 10**6)
+    return history if history.of("ended") else History([*history.recorded, end], history.fixture)
+
+
+def watcher(files: Callable[[], Iterable[tuple[Path, str]]], is_certain: IsCertain) -> Callable[[], bool]:
+    """Return a function to poll, which returns True at most once.
+
+    Each second in which the histories have not grown, it judges them as if they ended now.
+
+    Args:
+        files: returns each history file with its fixture.
+    """
+    size, due_s, has_fired = 0, float("inf"), False
+
+    def is_over() -> bool:
+        nonlocal size, due_s, has_fired
+        if size != (size := sum(path.stat().st_size for path, _ in files())):
+            due_s = now_s() + _QUIET_S
+        if has_fired or now_s() < due_s:
+            return False
+        due_s = now_s() + _QUIET_S
+        has_fired = is_certain([_ended(History.parse(path.read_text(), name)) for path, name in files()])
+        return has_fired
+
+    return is_over

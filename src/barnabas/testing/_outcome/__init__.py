@@ -1,1 +1,0 @@
-"""Reads what a service left behind outside Kafka, as tables of rows."""

@@ -1,0 +1,381 @@
+"""Verdicts by record, safety, advice and the shortcuts of the search, on constructed histories."""
+
+import subprocess
+import sys
+import threading
+from itertools import count
+
+import pytest
+
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.plan import KINDS, Scope, choose
+from barnabas.exploration.reporting.findings import Outcome, covering, explain
+from barnabas.exploration.reporting.summary import Summary
+from barnabas.exploration.running import watching
+from barnabas.exploration.running.search import search
+from barnabas.system.interruption import interrupted_when
+from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
+from tests.support.histories import ending, history, judge, verdicts
+
+REBALANCE = "rebalance_mid_batch:1,topic=orders,group=billing"
+
+
+START = "seed a1 b2 a3, joined, read 0 3"
+SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, left"
+FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
+DEAD_LETTER = "safe: nothing is lost (what is missing went to"
+NOT_COMMITTED = "not judged: the input of the missing"
+TICKING = f"{SERIAL}, store -x >ticks"
+
+
+@pytest.mark.parametrize(
+    ("fault", "base", "run", "expected"),
+    [
+        (NONE, SERIAL, "store a1, store b2, store a3, commit 3", "safe"),
+        (NONE, SERIAL, "store b2, commit 2, store a1, store a3, commit 3", "commit_ahead"),
+        (NONE, SERIAL, "commit 1, store a1, store b2, store a3, commit 3", "early_commit"),
+        (HOLD, SERIAL, "fault, store a3, store b2, commit 3", "not judged: invoices has 2 of 3"),
+        (REFUSE, SERIAL, "fault, refuse a1, store b2, commit 2, left", "lost"),
+        (REFUSE, SERIAL, "fault, refuse a1, read 0 3, commit 1, left", "dropped_on_retry"),
+        (REFUSE, SERIAL, "fault, refuse a1, store a1 >dead, store b2 a3, commit 3", DEAD_LETTER),
+        (REFUSE, SERIAL, "store a1, commit 1, fault, refuse b2, left", NOT_COMMITTED),
+        (REFUSE, FILTER, "commit 1, fault, refuse b2, left", NOT_COMMITTED),
+        (REFUSE, FILTER, "commit 1, fault, refuse b2, commit 2, left", "lost"),
+        (ALONE, SERIAL, "fault, refuse a1, store b2 a3, store a1, commit 3", "reordered"),
+        (ALONE, SERIAL, "fault, refuse ax, store by az, store ax, commit 3", "reordered"),
+        (ALONE, SERIAL, "fault, refuse ax, store by az, store aw, commit 3", "not judged: the values differ"),
+        (ALONE, SERIAL, "fault, refuse a1, store b2, store a1 a3, commit 3", "safe"),
+        (ALONE, SERIAL, "fault, refuse a1, store a3, read 0 3, store a1 b2 a3, commit 3", "safe"),
+        (ALONE, SERIAL, "fault, refuse a1, store a1 >retry, store b2 a3 a1, commit 3", "safe"),
+        (TAKE, SERIAL, "fault, store a1 b2 a3, commit 3", "not judged: no record was delivered again"),
+        (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 b2 a3, commit 3", "safe"),
+        (REBALANCE, SERIAL, "store a1, fault, joined, store a3, commit 3", "lost"),
+        (LATE, SERIAL, "fault, store a1, store a1, store b2 a3, commit 3", "safe"),
+        (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 a3, commit 3", "lost"),
+        (TAKE, SERIAL, "store a1 a3, fault, read 0 3, store a1 a3, commit 3", "lost"),
+        (HOLD, SERIAL, "fault, store a1 a1 b2, read 0 3, commit 3", "not judged: the count is complete"),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, commit 3, store -x -y >ticks", "not judged"),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, store -x -1 >ticks, commit 3", DEAD_LETTER),
+    ],
+)  # fmt: skip
+def test_a_run_ends_in_a_finding_or_safe_or_not_judged(fault, base, run, expected):
+    assert ending(fault, f"{START}, {run}", base).startswith(expected)
+
+
+def test_a_finding_names_its_record_its_real_topics_and_the_decisive_events():
+    noise = ", ".join(["store b2", *["commit 3"] * 20])
+    run = history(f"{START}, fault, refuse a1, store a3, {noise}", "-7d1c09aa")
+    (found,) = judge(Fault.parse(f"{REFUSE}-*"), [run], [history(SERIAL, "-0b0e3a52")], has_failed=False)
+    assert found.harm.endswith("invoices-7d1c09aa for key a-7d1c09aa (orders-7d1c09aa-0 at 0) is lost.")
+    assert [one.kind for one in found.events] == ["delivered", "fault", "refused", "committed"]
+    assert "*" not in explain(found, Outcome(True))
+
+
+def test_a_commit_of_another_group_on_the_same_input_is_not_early():
+    both = f"{START}, read 0 3 @audit, commit 3 @audit, store a1 b2 a3, commit 3"
+    assert ending(NONE, both, both).startswith("safe")
+
+
+CUT = "seed a1 b2 a3, joined, read 0 1, store a1"
+
+
+@pytest.mark.parametrize(
+    ("run", "has_failed", "expected"),
+    [
+        ("fault, joined, sought 2, read 2 3, store a3, commit 3", False, "skipped"),
+        ("fault, joined, sought 3, left +9", True, "skipped"),
+        ("commit 1, fault, left, ended", False, "never_returns"),
+        ("commit 1, fault, ended +15", True, "never_returns"),
+        ("commit 1, fault, joined, left +1, ended +9", True, "never_returns"),
+        ("commit 1, fault, joined, left +1, ended", True, NOT_COMMITTED),
+        ("commit 1, fault, joined, left +5, ended +9", True, NOT_COMMITTED),
+        ("fault, refuse b2, left, ended +9", True, NOT_COMMITTED),
+    ],
+    ids=[
+        "commits",
+        "seeks",
+        "leaves",
+        "silent",
+        "lives on",
+        "the test ends",
+        "leaves later",
+        "stops at an error",
+    ],
+)
+def test_a_consumer_after_a_rebalance(run, has_failed, expected):
+    assert ending(REBALANCE, f"{CUT}, {run}", SERIAL, has_failed=has_failed).startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "has_failed", "expected"),
+    [
+        (LATE, "fault, store a1, store a1, store b2", False, "resent"),
+        (LATE, "fault, store ax, store ay, store bz", False, "resent"),
+        (LATE, "fault, store a1", True, "not judged"),
+        (REFUSE, "fault, refuse a1, store b2", False, "lost"),
+        (REFUSE, "fault, refuse a1", True, "not judged"),
+        (REFUSE, "fault, refuse a1, store a1 b2", False, "safe"),
+    ],
+)
+def test_a_producer_without_input_in_kafka(fault, run, has_failed, expected):
+    base = "store a1, store b2"
+    assert Fault.parse(fault) in choose({}, [history(base)], Scope()).faults
+    assert ending(fault, run, base, has_failed=has_failed).startswith(expected)
+
+
+@pytest.mark.parametrize("values", ["111", "123"])
+def test_a_producer_on_a_timer_has_not_sent_again(values):
+    base, run = (", ".join(f"store a{one}" for one in each) for each in (values[:2], values))
+    assert ending(LATE, f"fault, {run}", base).startswith("safe")
+
+
+DROP = "drop_request:Produce"
+KEYLESS = f"{START}, store -1 -2 -3, commit 3"
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "words"),
+    [
+        (DROP, "fault, refuse -1", "stopped or got stuck"),
+        (DROP, "fault, store -1 -1 -2 -3, commit 3", "Turn on enable.idempotence"),
+        (DROP, "fault, store -1 -1 -2 -3 producer=idempotent, commit 3", "the application sent them again"),
+        (TAKE, "store -1, fault, read 0 3, store -1 -2 -3, commit 3", "Its input came again"),
+        (REFUSE, "fault, refuse -1, read 0 3, store -2 -3, commit 3", "only after its work succeeded"),
+        (ABORTED, "fault, store -1 -1 -2 -3, commit 3", "Set isolation.level"),
+    ],
+)
+def test_advice_follows_from_the_history(fault, run, words):
+    (found,) = verdicts(fault, f"{START}, {run}", KEYLESS, has_failed=True)
+    assert words in explain(found, Outcome(True, "failed"))
+
+
+JOIN, SYNC = "request detail=JoinGroup, joined", "request detail=SyncGroup"
+WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, {JOIN}"
+
+
+@pytest.mark.parametrize(
+    ("run", "expected"),
+    [
+        (f"{WAITS}, ended +15", "not judged: group billing waited for a lost member's session timeout"),
+        (f"{WAITS}, left +15, ended", "not judged"),
+        (f"{WAITS}, left, ended +15", "never_returns"),
+        (f"{WAITS}, {SYNC}, ended +15", "missing"),
+        (f"{WAITS}, read 0 3, store a1 a1 b2 a3, commit 3, ended +15", "duplicates"),
+        (f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, ended +1", "missing"),
+        (f"seed a1 b2 a3, fault, {JOIN}, fault detail=JoinGroup, ended +15", "missing"),
+    ],
+)
+def test_a_consumer_is_not_blamed_while_the_broker_holds_its_join(run, expected):
+    assert ending("drop_request:SyncGroup", run, SERIAL, has_failed=True).startswith(expected)
+
+
+def test_a_consumer_that_dies_of_its_input_is_blamed_although_its_restart_waits_to_join():
+    assert ending(POISON, f"{START}, fault, {JOIN}, ended +15", SERIAL, has_failed=True) == "poison"
+
+
+def test_a_watcher_judges_a_quiet_run_each_second_and_ends_it_only_once(tmp_path, monkeypatch):
+    (path := tmp_path / "history").write_text('{"kind": "joined"}\n')
+    monkeypatch.setattr(watching, "now_s", count().__next__)
+    judged = []
+    is_over = watching.watcher(lambda: [(path, "")], lambda each: judged.extend(each) or len(judged) > 1)
+    assert [is_over() for _ in range(5)] == [False, True, False, False, False]
+    assert [[one.kind for one in each.events] for each in judged] == [["joined", "ended"]] * 2
+
+
+def test_the_commits_of_the_checking_consumer_do_not_hide_that_only_the_test_failed():
+    base = f"{SERIAL}, read 0 3 >invoices @test, commit 3 >invoices @test"
+    found = ending("drop_request:FindCoordinator", f"fault, {SERIAL}", base, has_failed=True)
+    own = ending("drop_request:FindCoordinator", f"fault @test, {SERIAL}", base, has_failed=True)
+    assert own == "not judged: the fault hit the test's own consumer"
+    assert found == "not judged: the test failed, but its outcome shows nothing wrong"
+
+
+def test_a_client_that_asks_for_read_committed_and_gets_aborted_records_is_not_told_to_ask():
+    run = "seed a1 b2 a3, fault, read 0 3 detail=read_committed, store -1 -1 -2 -3, commit 3"
+    (found,) = verdicts(ABORTED, run, KEYLESS)
+    assert (found.cause, "Use one that does" in found.advice) == ("read_uncommitted", True)
+
+
+def test_a_redelivery_that_the_test_stages_itself_is_no_finding():
+    steps = "read 0 3, store -1 -2 -3, commit 3"
+    assert ending(TAKE, f"{START}, fault, {steps}", f"{START}, {steps}", has_failed=True).startswith(
+        "not judged"
+    )
+
+
+def test_the_checking_consumer_is_not_blamed_for_unusual_input():
+    passed_on = f"{START}, fault, store -x -1 -2 -3, commit 3, read 0 4 >invoices @test"
+    assert ending(POISON, passed_on, KEYLESS, has_failed=True).startswith("not judged")
+    plan = choose({}, [history("store a1, read 0 1 >invoices @test")], Scope(kinds=["poison"]))
+    assert (plan.faults, plan.notes) == (
+        [],
+        ["unusual input for invoices, which only the test seems to read"],
+    )
+
+
+def test_the_roles_of_output_that_the_test_reads_with_the_group_of_the_service():
+    base = history(f"{SERIAL}, read 0 3 >invoices, commit 3 >invoices")
+    assert choose({}, [base], Scope(kinds=KINDS)).roles == [
+        "input: orders, read by group billing",
+        "output: invoices, from group billing",
+        "the test's own reading: invoices, by group billing",
+    ]
+
+
+def test_input_gets_more_partitions_before_output():
+    plan = choose({}, [history(SERIAL)], Scope(kinds=["partitions"]))
+    assert [one.topic for one in plan.faults] == ["orders", "invoices"]
+
+
+@pytest.mark.parametrize(
+    ("accepted", "fault", "run", "is_covered"),
+    [
+        ("early_commit", NONE, "store b2, commit 2, store a1 a3", True),
+        ("hold_output*", NONE, "commit 1, store a1 b2 a3", True),
+        ("hold_output:2,topic=audit", NONE, "commit 1, store a1 b2 a3", False),
+        ("hold_output:6,topic=invoices", HOLD, "commit 1, fault, store a1 b2 a3", True),
+        ("hold_output*", LATE, "commit 1, fault, store a1 b2 a3", True),
+        ("hold_output:2,topic=audit", LATE, "commit 1, fault, store a1 b2 a3", False),
+        (REFUSE, ALONE, "fault, refuse a1, commit 1", True),
+        ("redelivery", REFUSE, "fault, refuse a1, read 0 3, commit 1", True),
+        ("redelivery", REFUSE, "fault, refuse a1, commit 1", False),
+    ],
+)
+def test_an_acceptance_covers_the_finding_that_replaced_its_own(accepted, fault, run, is_covered):
+    (found,) = verdicts(fault, f"{START}, {run}", SERIAL)
+    assert bool(covering([accepted], Fault.parse(fault), found)) == is_covered
+
+
+def searched(faults, outcome_of, accepted=(), brokers=1):
+    """Return the findings, and the text of each fault that ran, with whether it could have been ended."""
+    ran = []
+
+    def run(fault, is_certain=None):
+        text, failure = outcome_of(fault) if fault else (SERIAL, None)
+        ran.append(fault and fault.option + " ended" * bool(is_certain and is_certain([history(text)])))
+        return Outcome(bool(fault), failure, histories=[history(text)])
+
+    options = {"name": str, "replay": str, "show": lambda _: None, "is_one_test": True}
+    options |= {"baselines": [history(SERIAL)] * brokers, "accepted": accepted}
+    found = search([*map(Fault.parse, faults)], 9, run=run, run_until=run, **options)
+    return found, ran
+
+
+def test_an_established_cause_is_neither_confirmed_nor_sought_again():
+    lost = f"{START}, fault, refuse a1, commit 1"
+    found, ran = searched([REFUSE, f"{REFUSE},times=all", ALONE], lambda _: (lost, "failed"))
+    assert (ran, len(found.broken), len(found.repeats)) == (
+        [REFUSE, f"{REFUSE} ended", None, f"{ALONE} ended"],
+        2,
+        1,
+    )
+
+
+@pytest.mark.parametrize(("wait", "suffix"), [(15, " ended"), (1, "")])
+def test_a_rerun_ends_at_a_stop_only_after_a_run_in_which_nothing_restarted(wait, suffix):
+    _, ran = searched(
+        [REFUSE, ALONE], lambda _: (f"{START}, fault, refuse a1, left, ended +{wait}", "failed")
+    )
+    assert ran == [REFUSE, ALONE + suffix]
+
+
+@pytest.mark.parametrize("options", [{"accepted": ["lost"]}, {"brokers": 2}])
+def test_a_rerun_goes_on_after_an_accepted_finding_and_while_tests_are_to_come(options):
+    _, ran = searched(
+        [REFUSE, ALONE], lambda _: (f"{START}, fault, refuse a1, commit 1", "failed"), **options
+    )
+    assert (ALONE in ran, any("ended" in one for one in ran if one)) == (True, False)
+
+
+def test_a_stop_at_one_error_does_not_end_the_rerun_with_another():
+    _, ran = searched([REFUSE, TAKE], lambda _: (f"{START}, fault, refuse a1, left, ended +15", "failed"))
+    assert ran == [REFUSE, TAKE]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="it has no SIGUSR2")
+@pytest.mark.parametrize("service", ["none", "thread", "process"])
+def test_a_test_is_not_interrupted_before_it_has_stopped_its_own_service(service):
+    is_over, interrupted, stopping = threading.Event(), threading.Event(), threading.Event()
+    thread = threading.Thread(target=stopping.wait)
+    with interrupted_when(is_over.is_set, interrupted.set):
+        if service == "thread":
+            thread.start()
+        elif service == "process":
+            subprocess.run([sys.executable, "-c", ""], check=True)
+        is_over.set()
+        is_early = interrupted.wait(30 if service == "none" else 0.5)
+        stopping.set()
+    assert is_early == (service == "none")
+
+
+COMMIT = "drop_request:OffsetCommit"
+BOTH = f"{DROP} + {COMMIT}"
+
+
+@pytest.mark.parametrize(
+    ("steps", "failure", "expected"),
+    [
+        ("fault >invoices detail=Produce, fault detail=OffsetCommit", None, [BOTH]),
+        ("fault >invoices detail=Produce", None, [BOTH, COMMIT]),
+        ("fault >invoices detail=Produce, fault detail=OffsetCommit, read 0 3", None, [BOTH, DROP, COMMIT]),
+        ("fault >invoices detail=Produce, fault detail=OffsetCommit", "failed", [BOTH, DROP, COMMIT]),
+    ],
+    ids=["clean", "one is not hit", "a redelivery could hide a loss", "the test fails"],
+)
+def test_faults_of_different_apis_share_a_run_only_if_it_is_clean(steps, failure, expected):
+    def outcome_of(fault):
+        return f"{START}, {steps}, store a1 b2 a3, commit 3", failure if fault.others else None
+
+    found, ran = searched([DROP, COMMIT], outcome_of)
+    assert (ran, len(found.safe)) == (expected, 2)
+
+
+def test_only_the_api_that_failed_a_shared_run_is_left_out_of_the_next():
+    sync = "drop_request:SyncGroup"
+    later = [f"{one},after=1" for one in (DROP, COMMIT, sync)]
+
+    def outcome_of(fault):
+        hits = "fault >invoices detail=Produce, fault detail=OffsetCommit"
+        return (f"{WAITS}, ended +15", "failed") if "Sync" in fault.option else (f"{hits}, {SERIAL}", None)
+
+    found, ran = searched([DROP, COMMIT, sync, *later], outcome_of)
+    assert ran == [f"{BOTH} + {sync}", DROP, COMMIT, sync, " + ".join(later[:2]), f"{later[2]} ended"]
+    assert (len(found.safe), len(found.unjudged)) == (4, 2)
+
+
+def test_a_known_stall_is_ended_after_a_heartbeat_interval_and_judged_without_the_shutdown():
+    def run(_, is_certain=None):
+        if not is_certain:
+            return Outcome(True, "failed", histories=[history(f"{WAITS}, ended +15")])
+        assert [is_certain([history(f"{WAITS}, ended +{one}")]) for one in (3, 6)] == [False, True]
+        return Outcome(True, "its cleanup failed", histories=[history(f"{WAITS}, {SYNC}, left, ended")])
+
+    faults = [Fault.parse(f"{one}:SyncGroup") for one in ("drop_request", "drop_response")]
+    options = {"name": str, "replay": str, "show": lambda _: None, "baselines": [history(SERIAL)]}
+    found = search(faults, 9, run=run, run_until=run, **options)
+    assert (found.runs, ["session timeout" in one for one in found.unjudged.values()]) == (2, [True, True])
+
+
+@pytest.mark.parametrize(("keys", "runs", "safe"), [("aba", 1, 1), ("---", 3, 0)])
+def test_output_without_keys_that_lands_in_one_partition_is_tried_again_and_is_not_safe(keys, runs, safe):
+    records = " ".join(key + value for key, value in zip(keys, "123", strict=True))
+    found, ran = searched(
+        ["add_partitions,topic=invoices"], lambda _: (f"fault, {START}, store {records}, commit 3", None)
+    )
+    assert (len(ran), len(found.safe), len(found.unjudged)) == (runs, safe, 1 - safe)
+
+
+def test_faults_run_alone_if_output_is_missing_from_their_shared_run():
+    steps = f"{START}, fault >invoices detail=Produce, fault detail=OffsetCommit, store a1, commit 1"
+    _, ran = searched([DROP, COMMIT], lambda _: (steps, None))
+    assert ran == [BOTH, DROP, COMMIT]
+
+
+def test_the_summary_names_a_written_topic_without_a_fault():
+    plan = choose({}, [history(f"{START}, store a1, store a1 >audit, commit 3")], Scope())
+    found, _ = searched(
+        [REFUSE], lambda _: (f"{START}, fault >invoices detail=Produce, refuse a1, left", "failed")
+    )
+    assert "not explored: written topics that got no fault: audit" in Summary(
+        found, plan, {}, Scope(), "", ""
+    ).notes(())
