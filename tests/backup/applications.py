@@ -10,6 +10,7 @@ import time
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
+from tests.backup.copier import Copier
 from tests.backup.driven import LIBRARIES, Host
 from tests.backup.payments import PAYMENTS
 
@@ -121,10 +122,11 @@ class Applications:
         self._next_step_at = 0.0
         self._log = (folder / "events.log").open("w", buffering=1)
         self.hosts = {library: Host(library, folder, self._events) for library in LIBRARIES}
+        self.copiers = [Copier(library, bootstrap, ORDERS, folder) for library in LIBRARIES]
 
     def close(self):
-        for host in self.hosts.values():
-            host.kill()
+        for program in (*self.hosts.values(), *self.copiers):
+            program.kill()
         self._log.close()
 
     def note(self, *words):
@@ -159,7 +161,10 @@ class Applications:
         self.hosts[application.library].command(application.client, *words)
 
     def restart(self, application):
-        if application.state != "stopping":
+        if isinstance(application, Copier):
+            self.note("killing", application.name)
+            application.restart()
+        elif application.state != "stopping":
             application.state = "stopping"
             self._command(application, "stop")
 
@@ -199,11 +204,12 @@ class Applications:
             producer.transaction.requested = request
             self._command(producer, request)
 
-    def run_until(self, holds, timeout_s):
+    def run_until(self, holds, timeout_s, pause_s=0.02):
         """Keep the applications running until `holds()`. Return whether it did in time."""
         deadline = time.monotonic() + timeout_s
         while True:
             self._take_events()
+            self._supervise_copiers()
             if holds():
                 return True
             if time.monotonic() >= deadline:
@@ -211,7 +217,7 @@ class Applications:
             if self.is_producing and time.monotonic() >= self._next_step_at:
                 self._next_step_at = time.monotonic() + STEP_S
                 self._step()
-            time.sleep(0.02)
+            time.sleep(pause_s)
 
     def run_for(self, duration_s):
         self.run_until(lambda: False, duration_s)
@@ -227,6 +233,12 @@ class Applications:
                 self.end_transaction(producer, "commit" if self._rng.random() < 0.8 else "abort")
             else:
                 self.send(producer, self._rng.randrange(PARTITIONS[producer.topic]))
+
+    def _supervise_copiers(self):
+        for copier in self.copiers:
+            if error := copier.restart_if_failed():
+                self.note("<", copier.name, "failed", error)
+                self.ledger.errors.append((time.monotonic(), copier, "failed", error))
 
     def _take_events(self):
         while not self._events.empty():

@@ -5,10 +5,13 @@ java/DrivenClients.java and go/driven.go in tests/interop. Each line that they r
 client's name. They exit at the end of their input.
 
 Commands
-    start ROLE TOPIC [SETTING=VALUE ...]    the role is producer, consumer or share
+    start ROLE TOPIC [SETTING=VALUE ...]    the role is producer, consumer, share or assigned
     send PARTITION KEY                      does not wait; without a serializer, the value is the key
     begin, commit, abort
     stop                                    flushes or commits as the library does, and closes the client
+
+An assigned consumer reads all partitions without joining its group, and commits to it. franz-go cannot commit
+then, and starts at the beginning.
 
 Events
     ready                                   a producer takes commands

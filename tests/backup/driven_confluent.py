@@ -12,7 +12,7 @@ import threading
 import traceback
 from contextlib import closing
 
-from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 
@@ -45,7 +45,12 @@ class DrivenClient:
 
     def run(self, role):
         try:
-            {"producer": self.produce, "consumer": self.consume, "share": self.share}[role]()
+            if role == "producer":
+                self.produce()
+            elif role == "share":
+                self.share()
+            else:
+                self.consume(subscribes=role == "consumer")
         except Exception as error:
             traceback.print_exc()
             self.report("failed", describe(error))
@@ -110,13 +115,20 @@ class DrivenClient:
         producer.abort_transaction(TIMEOUT_S)
         self.report("aborted")
 
-    def consume(self):
+    def consume(self, *, subscribes):
         deserializer = self.registry and AvroDeserializer(self.registry)
         with closing(Consumer(self.config)) as consumer:
-            consumer.subscribe([self.topic])
+            if subscribes:
+                consumer.subscribe([self.topic])
+            else:
+                partitions = consumer.list_topics(self.topic, TIMEOUT_S).topics[self.topic].partitions
+                consumer.assign([TopicPartition(self.topic, partition) for partition in partitions])
             while self.commands.empty():
                 if (message := consumer.poll(POLL_S)) is not None:
                     self.take(message, deserializer)
+            # Or closing discards the prefetched records, but commits the offsets of the transaction markers
+            # among them. That needs no restore, and happens with Apache Kafka too.
+            consumer.pause(consumer.assignment())
 
     def share(self):
         with ShareConsumer(self.config) as consumer:
@@ -127,7 +139,7 @@ class DrivenClient:
 
     def take(self, message, deserializer):
         if error := message.error():
-            if error.fatal():
+            if error.fatal() or error.name() == "_FATAL":
                 raise KafkaException(error)
             self.report("error", describe(error))
             return

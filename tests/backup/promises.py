@@ -1,9 +1,9 @@
 """Judges a restored broker's history by its logs and by the clients' own reports.
 
 A record is promised if its producer got an acknowledgement after the restore or, in a transaction, a
-successful commit. It must be stored once, reach each group, and decode as it was written. An error that a
-client reported excuses nothing, with one exception: a record may fail to decode if its serializer cached the
-schema's id in a history that was lost.
+successful commit. It must be stored once, reach each group, be copied once by each copier, and decode as it
+was written. An error that a client reported excuses nothing, with one exception: a record may fail to decode
+if its serializer cached the id of a schema that the backup lacks.
 """
 
 import re
@@ -16,7 +16,7 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.schema_registry.error import SchemaRegistryError
 
 from barnabas.protocol.record_batch import iter_batches, parse_records
-from tests.backup.applications import PARTITIONS
+from tests.backup.applications import ORDERS, PARTITIONS
 from tests.backup.payments import CONTEXT, PAYMENTS, payment_of, text_of
 
 COMMIT_MARKER_KEY = b"\0\0\0\1"
@@ -46,6 +46,15 @@ def committed_records(wire):
                     Stored(partition, record.offset, bytes(record.value))
                 )
     return dict(copies)
+
+
+def copies_in(wire, target):
+    """Count the committed records of a copier's target topic by value, which is the original's key."""
+    return Counter(
+        bytes(record.value).decode()
+        for partition in range(PARTITIONS[ORDERS])
+        for record in _committed_in(wire, target, partition)
+    )
 
 
 def _committed_in(wire, topic, partition):
@@ -109,6 +118,13 @@ class Promises:
                 yield Violation("skipped", group, f"{key} at {copy.partition}@{copy.offset}")
         yield from self._values_read()
         yield from self._values_stored(stored, registry_url)
+
+    def miscopied(self, copier, copies, stored):
+        """Yield the violations of a copier whose target topic has `copies`."""
+        for key, sent in self.promised().items():
+            if sent.topic == ORDERS and key in stored and copies[key] != 1:
+                detail = f"{key} at {sent.partition}@{sent.offset} has {copies[key]} copies"
+                yield Violation("duplicated" if copies[key] else "skipped", copier, detail)
 
     def _storage(self, stored):
         for key, sent in self.promised().items():

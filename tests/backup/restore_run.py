@@ -22,7 +22,7 @@ from harness.wire import Wire
 from tests.backup.applications import ORDERS, PARTITIONS, Applications, Sent
 from tests.backup.driven import LIBRARIES
 from tests.backup.payments import FIELDS, PAYMENTS
-from tests.backup.promises import Promises, Violation, committed_records, error_table
+from tests.backup.promises import Promises, Violation, committed_records, copies_in, error_table
 from tests.backup.support import COMMAND
 
 BROKER = {
@@ -172,11 +172,19 @@ class Run:
         with Wire(self.broker.port) as wire:
             for topic, partitions in PARTITIONS.items():
                 wire.make_topic(topic, partitions)
+            for copier in self.applications.copiers:
+                wire.make_topic(copier.name, PARTITIONS[ORDERS])
+                copier.start()
         for library in LIBRARIES:
             reset = OTHER_RESET[library]
             for protocol in ("classic", "consumer"):
                 self.add_consumer(library, "default", protocol, {})
                 self.add_consumer(library, reset, protocol, {"auto.offset.reset": reset})
+            settings = {
+                "group.id": f"{library}.assigned",
+                "auto.commit.interval.ms": self.plan.commit_interval_ms,
+            }
+            self.applications.add(library, "assigned", "assigned", settings)
             self.applications.add(library, "share", "share", {"group.id": f"{library}.share"})
         self.add_consumer(
             "librdkafka", "avro", "classic", {"schema.registry.url": self.registry_url}, PAYMENTS
@@ -207,7 +215,7 @@ class Run:
             choice = self.rng.random()
             if choice < 0.2 and "lost" not in application.name:
                 self.applications.restart(application)
-            elif choice < 0.4 and application.group:
+            elif choice < 0.4 and application.role in ("consumer", "share"):
                 name = application.name.partition(".")[2] + "-second"
                 arguments = application.library, name, application.role, application.settings
                 self.applications.add(*arguments, topic=application.topic)
@@ -224,7 +232,8 @@ class Run:
         self.send_rounds(self.occasional_producers(), 1)
         self.applications.run_for(self.rng.uniform(0.2, 1))
         lost_ends = self.end_offsets()
-        restarted = [one for one in self.applications.all if self.rng.random() < restore.restarted_share]
+        everything = self.applications.all + self.applications.copiers
+        restarted = [one for one in everything if self.rng.random() < restore.restarted_share]
         self.rng.shuffle(restarted)
         self.applications.note("ending the history before restore", number)
         ended_at = time.monotonic()
@@ -239,10 +248,10 @@ class Run:
         self.applications.note("starting the restored broker")
         promises = Promises(ledger=self.ledger, backed_up_at=self.backed_up_at, restored_at=time.monotonic())
         if restore.overtaking == "at once":
-            self.signal_hosts(signal.SIGSTOP)
+            self.signal_clients(signal.SIGSTOP)
             self.broker.start()
             self.overtake(lost_ends)
-            self.signal_hosts(signal.SIGCONT)
+            self.signal_clients(signal.SIGCONT)
         else:
             self.meanwhile(self.broker.start)
         try:
@@ -303,10 +312,22 @@ class Run:
         with Wire(self.broker.port) as wire:
             stored = committed_records(wire)
         groups = self.groups()
-        self.applications.run_until(lambda: not promises.undelivered(groups, stored), self.patience_s)
+
+        def miscopied():
+            with Wire(self.broker.port) as wire:
+                for copier in self.applications.copiers:
+                    yield from promises.miscopied(copier.name, copies_in(wire, copier.name), stored)
+
+        def has_caught_up():
+            return not promises.undelivered(groups, stored) and all(
+                one.kind != "skipped" for one in miscopied()
+            )
+
+        self.applications.run_until(has_caught_up, self.patience_s, pause_s=0.3)
         with Wire(self.broker.port) as wire:
             stored = committed_records(wire)
         self.violations += promises.violations(groups, stored, self.registry_url)
+        self.violations += miscopied()
 
     def restart_some(self, waiting, share):
         """Restart the first applications of `waiting`, and remove them from it."""
@@ -344,16 +365,19 @@ class Run:
         ends = {topic: self.end_offsets(topic) for topic in PARTITIONS}
         older = set(self.ledger.sent)
 
+        def has_committed(group, topic):
+            committed = self.committed_offsets(group, topic)
+            return all(offset > end for offset, end in zip(committed, ends[topic], strict=True))
+
         def has_advanced(consumer):
             new_keys = self.ledger.read[consumer.group].keys() - older
             if len({self.ledger.sent[key].partition for key in new_keys}) < PARTITIONS[consumer.topic]:
                 return False
-            if consumer.role == "share":
-                return True
-            committed = self.committed_offsets(consumer.group, consumer.topic)
-            return all(offset > end for offset, end in zip(committed, ends[consumer.topic], strict=True))
+            has_no_offsets = consumer.role == "share" or consumer.name == "franz-go.assigned"
+            return has_no_offsets or has_committed(consumer.group, consumer.topic)
 
         self.wait_for("a commit", [one for one in self.applications.all if one.group], has_advanced)
+        self.wait_for("a copy", self.applications.copiers, lambda one: has_committed(one.name, ORDERS))
 
     def wait_for(self, what, applications, is_done):
         """Wait until `is_done` has held once for each application. Raises StalledError."""
@@ -377,9 +401,9 @@ class Run:
         done = self.meanwhile(lambda: subprocess.run(command, capture_output=True, text=True, check=False))
         assert done.returncode == 0, done
 
-    def signal_hosts(self, number):
-        for host in self.applications.hosts.values():
-            host.process.send_signal(number)
+    def signal_clients(self, number):
+        for program in (*self.applications.hosts.values(), *self.applications.copiers):
+            program.process.send_signal(number)
 
     def overtake(self, lost_ends):
         ends = self.end_offsets()

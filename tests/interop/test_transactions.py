@@ -6,7 +6,6 @@ BARNABAS_TEST_BROKER=kafka runs the test on Apache Kafka, which validates the co
 import os
 import random
 import subprocess
-import sys
 import threading
 import time
 from collections import Counter
@@ -17,11 +16,10 @@ import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.jvm import java
 from harness.kafka import ApacheKafka
 from harness.waiting import poll
+from tests.interop.transactions.copiers import COPIERS
 from tests.interop.transactions.topic import PARTITIONS, Topic
 from tests.support.under_test import make_broker
 
@@ -36,18 +34,6 @@ ROUNDS = 1, 4, 40
 """How often each of KINDS interrupts the copy."""
 
 Broker = BarnabasBroker | ApacheKafka
-
-
-def _java() -> list[str]:
-    command = java("Copier", classes=toolchain.compiled_java(INTEROP / "java"))
-    return ["-Xmx128m" if word == "-Xmx512m" else word for word in command]
-
-
-COPIERS: dict[str, Callable[[], list[str]]] = {
-    "librdkafka": lambda: [sys.executable, "-m", "tests.interop.transactions.copier_confluent"],
-    "java": _java,
-    "franz-go": lambda: [str(toolchain.built_go(INTEROP / "go")), "franz-go", "copier"],
-}
 
 
 class Copier:

@@ -48,12 +48,23 @@ func (d driven) run(role, topic string, settings []string) {
 	options := []kgo.Opt{kgo.ClientID(d.name), kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, prefix))}
 	for _, setting := range settings {
 		name, value, _ := strings.Cut(setting, "=")
-		options = append(options, drivenOption(role, name, value))
+		if role != "assigned" || name == "bootstrap.servers" { // the others need a group
+			options = append(options, drivenOption(role, name, value))
+		}
 	}
 	if role == "producer" {
 		options = append(options, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	} else {
 		options = append(options, kgo.ConsumeTopics(topic))
+	}
+	if role == "share" {
+		options = append(options, kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+			for _, result := range results {
+				if result.Err != nil {
+					log.Println(d.name, "acknowledging in partition", result.Partition, "failed:", result.Err)
+				}
+			}
+		}))
 	}
 	client := must(kgo.NewClient(options...))
 	if role != "producer" {

@@ -12,6 +12,7 @@ import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -54,7 +55,7 @@ public final class DrivenClients {
         try {
             switch (role) {
                 case "producer" -> produce(topic);
-                case "consumer" -> consume(topic);
+                case "consumer", "assigned" -> consume(topic, role.equals("consumer"));
                 case "share" -> share(topic);
                 default -> throw new IllegalArgumentException(role);
             }
@@ -112,9 +113,14 @@ public final class DrivenClients {
         report("aborted");
     }
 
-    private void consume(String topic) {
+    private void consume(String topic, boolean subscribes) {
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of(topic));
+            if (subscribes) {
+                consumer.subscribe(List.of(topic));
+            } else {
+                consumer.assign(
+                    consumer.partitionsFor(topic).stream().map(one -> new TopicPartition(topic, one.partition())).toList());
+            }
             while (commands.isEmpty()) {
                 reportRead(consumer.poll(POLL));
             }
