@@ -186,6 +186,25 @@ def test_a_refused_member_cannot_commit_its_position_without_a_member_id(node, g
     assert commit() == 0
 
 
+def test_a_position_in_the_discarded_history_is_lowered_to_the_end_of_the_backup(node):
+    def stored(offset, leader_epoch):
+        partition = m.OffsetCommitRequestOffsetCommitRequestPartition(
+            committed_offset=offset, committed_leader_epoch=leader_epoch
+        )
+        topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name=T, partitions=[partition])
+        node.send(m.OffsetCommitRequest(group_id="g", topics=[topic]), 7)
+        fetched = node.send(m.OffsetFetchRequest(group_id="g", topics=None), 7)
+        return fetched.topics[0].partitions[0].committed_offset
+
+    node.restore(BACKUP_S + DAY_S)
+    node.start()
+    (history,) = set(node.leader_epochs())
+    commits = (2, 0), (900, 0), (900, 50), (900, history), (900, -1)
+    assert [stored(*commit) for commit in commits] == [2, 3, 3, 900, 900]
+    node.machine.clock.advance_ms(3_600_000)
+    assert stored(900, 0) == 900
+
+
 def test_the_groups_that_expect_a_member_are_bounded():
     returning = ReturningMembers()
     for number in range(10_001):

@@ -38,6 +38,15 @@ def history_of(image: MetadataImage) -> int:
     return number if _FIRST <= number <= _LAST else 0
 
 
+def is_recent(image: MetadataImage, now_ms: int) -> bool:
+    """Whether the broker was restored within the last hour, so that clients may still be reconnecting.
+
+    What guards against their old positions then ends, because some clients commit made-up leader epochs.
+    """
+    history = history_of(image)
+    return history > 0 and now_ms // 1000 < ORIGIN_S + history + _HOUR_S
+
+
 def highest_epoch(image: MetadataImage) -> int:
     """Return the highest leader epoch that a partition has, or that a new one would get."""
     epochs = (one.leader_epoch for topic in image.topics.values() for one in topic.partitions.values())

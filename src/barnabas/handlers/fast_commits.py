@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError
+from barnabas.controller.history import is_recent
 from barnabas.handlers.request import UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.grants import Decline
@@ -55,7 +56,8 @@ class FastCommits:
             return Decline.GROUP
         offsets = hosted.shard.offsets
         group, topics = offsets.groups.get(group_id), offsets.committed.by_group.get(group_id)
-        if group is None or topics is None or (epoch < 0 and offsets.context.expects_member(group_id)):
+        may_be_lost = epoch < 0 and is_recent(services.image, services.clock.wall_ms())
+        if group is None or topics is None or may_be_lost:
             return Decline.OFFSET
         try:
             check_per_partition = group.check_offset_commit(

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
-from barnabas.controller.history import history_of
+from barnabas.controller.history import is_recent
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
 from barnabas.coordinator.model.returning_members import ReturningMembers
@@ -92,7 +92,7 @@ class GroupContext:
 
     def note_request(self, group_id: str, group: Group | None) -> None:
         """Note a request that claims membership in `group`, for `expects_member`."""
-        if (group is None or group.is_empty) and history_of(self.image):
+        if (group is None or group.is_empty) and is_recent(self.image, self.clock.wall_ms()):
             self.returning.expect(group_id, self.clock.monotonic_ms())
 
     def expects_member(self, group_id: str) -> bool:

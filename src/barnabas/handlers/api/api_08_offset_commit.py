@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_offsets
+from barnabas.handlers.api.lost_positions import lower_lost_positions
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
@@ -31,6 +32,7 @@ def handle(
     failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)
+    lower_lost_positions(context.services, request)
     version = context.api_version
 
     def with_failures(response: messages.OffsetCommitResponse) -> messages.OffsetCommitResponse:

@@ -21,6 +21,7 @@ from collections.abc import Callable
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_transactional_offsets
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
+from barnabas.handlers.api.lost_positions import lower_lost_positions
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.produce import OFFSETS_TOPIC
@@ -49,6 +50,7 @@ def handle(
     failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.TxnOffsetCommitResponse(topics=failed)
+    lower_lost_positions(context.services, request)
     version = context.api_version
 
     def respond(response: messages.TxnOffsetCommitResponse) -> None:
