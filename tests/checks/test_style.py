@@ -1,5 +1,7 @@
 """What no linter checks: every file says what it is for, and functions stay short."""
 
+import re
+
 import pytest
 
 from tests.checks.outlines import ROOT, Outline, outline, relative
@@ -54,3 +56,18 @@ def test_no_file_has_a_marker_for_unfinished_work() -> None:
         if any(word in line for word in words)
     ]
     assert put_off == []
+
+
+def test_only_the_extension_has_a_file_name_with_a_leading_underscore() -> None:
+    private = [relative(path) for path in FILES if re.search("/_(?!_)", relative(path))]
+    assert private == []
+
+
+def test_no_module_of_the_package_imports_a_name_with_a_leading_underscore() -> None:
+    imported = [
+        f"{relative(path)}: {name}"
+        for path in (ROOT / "src").rglob("*.py")
+        for name in outline(path).imports
+        if re.match(r"barnabas\..*\._(?!_|speedups)", name)
+    ]
+    assert imported == []

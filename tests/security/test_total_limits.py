@@ -418,7 +418,7 @@ def test_evicting_a_connection_while_its_fetch_response_is_encoded_releases_the_
 
     monkeypatch.setattr("barnabas.handlers.fast_path.FastPath.serve", lambda *_: False)  # it uses no thread
     monkeypatch.setattr("barnabas.fetch.response.INLINE_FETCH_PARTITIONS_MAX", 0)
-    monkeypatch.setattr("barnabas.fetch.response._topics", blocked)
+    monkeypatch.setattr("barnabas.fetch.response.response_topics", blocked)
     small = {"connections.max.memory.bytes": "2000000", "socket.request.max.bytes": "1000000"}
     with Secured(tmp_path, small) as secured:
         secured.callback(go_on.set)

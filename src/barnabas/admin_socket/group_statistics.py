@@ -32,11 +32,11 @@ def group_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
         yield b"null"
         return
     shards = list(groups.active_shards())
-    yield _json(_overall(groups, shards))[:-1]
-    yield b',"columns":' + _json(GROUP_COLUMNS) + b',"rows":['
+    yield encode_json(_overall(groups, shards))[:-1]
+    yield b',"columns":' + encode_json(GROUP_COLUMNS) + b',"rows":['
     if with_rows:
         yield from json_rows(_group_rows(shards))
-    yield b'],"offset_columns":' + _json(GROUP_OFFSET_COLUMNS) + b',"offset_rows":['
+    yield b'],"offset_columns":' + encode_json(GROUP_OFFSET_COLUMNS) + b',"offset_rows":['
     if with_rows:
         yield from json_rows(_offset_rows(services, shards))
     yield b"]}"
@@ -50,7 +50,7 @@ def share_statistics(services: Services, *, with_rows: bool) -> Iterator[bytes]:
     service = services.made_shares.service
     queues = services.shares.dead_letters and services.shares.dead_letters.statistics()
     totals = {"sessions": service.session_count, "records": service.context.records, "dead_letters": queues}
-    yield _json(totals)[:-1]
+    yield encode_json(totals)[:-1]
     yield b',"columns":["group","topic","partition","progress","high_watermark"],"rows":['
     if with_rows:
         yield from json_rows(_share_rows(services))
@@ -109,9 +109,9 @@ def json_rows(rows: Iterator[object]) -> Iterator[bytes]:
     """Yield the entries of a JSON array in chunks."""
     separator = b""
     while piece := list(islice(rows, ROWS_PER_PIECE)):
-        yield separator + _json(piece)[1:-1]
+        yield separator + encode_json(piece)[1:-1]
         separator = b","
 
 
-def _json(value: object) -> bytes:
+def encode_json(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":")).encode()

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _READING_MS_MAX: Final = 1000
 """Per scrape. Results are kept, so later scrapes get to the offsets that this one leaves out."""
 
-_READERS_MAX: Final = 4
+READERS_MAX: Final = 4
 """Further scrapes report only what needs no read, so that reads do not pile up at a disk that hangs."""
 
 _BATCHES_MAX: Final = 1000
@@ -44,7 +44,7 @@ def lag_time_rows(local: LocalServices) -> Iterator[bytes]:
 
     def measure() -> Steps[None]:
         nonlocal is_done
-        may_read = local.lag_measurements < _READERS_MAX
+        may_read = local.lag_measurements < READERS_MAX
         local.lag_measurements += 1
         try:
             yield from _measure(local, rows, deadline_ms if may_read else clock.monotonic_ms())
@@ -77,7 +77,7 @@ def _measure(local: LocalServices, rows: list[Row], deadline_ms: int) -> Steps[N
             timestamps[key] = timestamp_ms
         elif services.clock.monotonic_ms() < deadline_ms:
             try:
-                batch = yield from _first_waiting(services, partition, offset)
+                batch = yield from first_waiting(services, partition, offset)
             except (ApiError, DecodeError, OSError, LookupError):
                 continue
             if batch is None and max(committed, partition.log.log_start_offset) < offset:
@@ -98,7 +98,7 @@ def _committed(services: Services) -> Iterator[Row]:
                     yield group_id, topic, number, offset.committed_offset
 
 
-def _first_waiting(services: Services, partition: Partition, offset: int) -> Steps[BatchHeader | None]:
+def first_waiting(services: Services, partition: Partition, offset: int) -> Steps[BatchHeader | None]:
     """Return the first batch from `offset` on that consumers process. Raise LookupError if unknown."""
     cold_lookups = services.replicas.cold_lookups
     for _ in range(_BATCHES_MAX):

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, cast
 
-from barnabas.admin_socket.local_statistics import _plain
+from barnabas.admin_socket.local_statistics import plain_value
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.protocol.api_keys import ApiKey
 
@@ -35,5 +35,5 @@ def activity(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
             )
     if services.tiered_statistics:
         counters["remote"] = cast(int, services.tiered_statistics()["served_bytes"])
-    requests = _plain(local.dispatcher.statistics(ApiKey.FETCH))
+    requests = plain_value(local.dispatcher.statistics(ApiKey.FETCH))
     yield json.dumps({"counters": counters, "requests": requests}).encode()

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.admin_socket.group_statistics import _json
+from barnabas.admin_socket.group_statistics import encode_json
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT, META_PROPERTIES
 from barnabas.metadata.quorum_state import FILE_NAME as QUORUM_STATE_FILE
 from barnabas.metadata.snapshots import list_snapshots
@@ -41,7 +41,7 @@ def backup_begin(local: LocalServices, _arguments: Mapping[str, Any]) -> Iterato
         raise ValueError("another backup of this broker is running")
     if reason := _obstacle(local.services):
         raise ValueError(reason)
-    local.backup = _Hold(local)
+    local.backup = Hold(local)
     return local.backup.take()
 
 
@@ -80,7 +80,7 @@ def _disk_obstacle(services: Services) -> str | None:
     return None
 
 
-class _Hold:
+class Hold:
     """The moment of one backup, from its request until its links are queued for deletion."""
 
     def __init__(self, local: LocalServices) -> None:
@@ -120,7 +120,7 @@ class _Hold:
             "roots": roots,
             "link_folders": list(links.folders.values()),
         }
-        yield _json(head)[:-1] + b',"logs":['
+        yield encode_json(head)[:-1] + b',"logs":['
         for held in self._logs:
             self.require_held()
             log, topic = held.log, topics.get(held.log.topic)
@@ -131,7 +131,7 @@ class _Hold:
                 yield b""
                 self.require_held()
             entry = held.to_json() | {"cleaned": cleaned.get(TopicPartition(log.topic, log.partition))}
-            yield _json(entry) if held is metadata else b"," + _json(entry)
+            yield encode_json(entry) if held is metadata else b"," + encode_json(entry)
         self._logs = []
         yield b"]}"
 

@@ -23,7 +23,7 @@ from barnabas.base.errors import ApiError, ProtocolError
 from barnabas.timing.steps import StepRunner, Steps, wait_for
 
 if TYPE_CHECKING:
-    from barnabas.admin_socket.local_backup import _Hold
+    from barnabas.admin_socket.local_backup import Hold
     from barnabas.admin_socket.progress import ProgressSampler
     from barnabas.handlers.dispatch import Dispatcher
     from barnabas.handlers.services import Services
@@ -81,7 +81,7 @@ class LocalServices:
     """Those under way. One that waits for a disk outlasts its scrape."""
     caller: Connection | None = None
     """The connection of the command that is being called; not valid after the command's first chunk."""
-    backup: _Hold | None = None
+    backup: Hold | None = None
 
 
 Command = Callable[[LocalServices, Mapping[str, Any]], "object | Iterator[bytes]"]

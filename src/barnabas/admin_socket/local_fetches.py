@@ -40,14 +40,14 @@ class _Completions:
         now_us = self._services.clock.monotonic_us()
         if now_us > self.until_us:
             self._services.fetches.observer = None
-        elif pending := _pending(fetch):
+        elif pending := pending_request(fetch):
             latest, client = self.latest, pending.context.client_id
             if not latest.pop(client, None) and len(latest) == _CLIENTS_MAX:
                 del latest[next(iter(latest))]
             latest[client] = (reason, fetch.parked_us, now_us)
 
 
-def _pending(fetch: DelayedFetch) -> PendingFetch | None:
+def pending_request(fetch: DelayedFetch) -> PendingFetch | None:
     """Return a parked fetch's request, or None. It is found through the callback, to keep parking cheap."""
     found = getattr(getattr(fetch.respond, "__wrapped__", fetch.respond), "__self__", None)
     return found if isinstance(found, PendingFetch) else None
@@ -67,7 +67,7 @@ class _Wait(NamedTuple):
 def _wait_of(fetch: DelayedOperation) -> _Wait | None:
     if fetch.is_done:
         return None
-    if isinstance(fetch, DelayedFetch) and (pending := _pending(fetch)):
+    if isinstance(fetch, DelayedFetch) and (pending := pending_request(fetch)):
         params, context = fetch.params, pending.context
         origin = f"follower {params.replica_id}" if params.is_from_follower else context.connection.peer_host
         return _Wait(context.client_id, origin, params, pending.requested, len(pending.readable))

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.admin_socket.group_statistics import _json, json_rows
-from barnabas.admin_socket.local_fetches import _pending
+from barnabas.admin_socket.group_statistics import encode_json, json_rows
+from barnabas.admin_socket.local_fetches import pending_request
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX, kept_key
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
 from barnabas.coordinator.consumer.epoch_group import EpochGroup
@@ -38,10 +38,10 @@ Clients = set[tuple[str, str]]
 def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
     """Yield, as JSON, who asked for the `group`, and on its coordinator the rebalances and commits."""
     services, group_id = local.services, str(arguments.get("group", ""))
-    shard = next((shard for shard in _shards(services) if group_id in shard.groups), None)
+    shard = next((shard for shard in group_shards(services) if group_id in shard.groups), None)
     key, connections = kept_key(group_id), local.reactor.connection_ids()
     lookups = [
-        _streak_row(services, source, streak, connections)
+        streak_row(services, source, streak, connections)
         for source, streak in services.refusals.lookups.items()
         if source.group == key
     ]
@@ -50,17 +50,17 @@ def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
         "advertised": [f"{at.host}:{at.port}" for at in services.advertised.values()],
         "lookups": lookups,
     }
-    yield from _with_coordinator(local, shard, group_id, result)
+    yield from with_coordinator(local, shard, group_id, result)
 
 
-def _with_coordinator(
+def with_coordinator(
     local: LocalServices, shard: GroupShard | None, group_id: str, result: Row
 ) -> Iterator[bytes]:
     if shard is not None:
         history = shard.context.history.of(group_id)
         result |= {"changes": [change._asdict() for change in history.changes], "topics": history.topics}
         result |= _awaited(shard.groups[group_id])
-    yield from _document(result, commits=_commit_rows(local, shard, group_id) if shard else iter(()))
+    yield from json_document(result, commits=_commit_rows(local, shard, group_id) if shard else iter(()))
 
 
 def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
@@ -70,7 +70,7 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     topics = set(map(str, arguments.get("topics", ())))
     history, namesakes = services.fetch_history, Counter[tuple[str, str, str]]()
     for steps in (
-        _note_parked(services, clients),
+        note_parked(services, clients),
         history.sample(services.image, services.fetch_sessions),
         _count_namesakes(services, group_id, clients, topics, namesakes),
     ):
@@ -83,10 +83,10 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     key = kept_key(group_id)
     others = {(source.client_id, source.host) for source in services.refusals.lookups if source.group != key}
     shared = clients.intersection((client_id, _host(host)) for client_id, host in others)
-    yield from _document(
-        {"is_complete": _has_all_fetches(services), "shared_clients": sorted(shared)},
+    yield from json_document(
+        {"is_complete": has_all_fetches(services), "shared_clients": sorted(shared)},
         namesakes=([*key, count] for key, count in namesakes.items()),
-        readers=_reader_rows(services, clients, topics, asked_for_group),
+        readers=reader_rows(services, clients, topics, asked_for_group),
         refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),
         partitions=_partition_rows(local, group_id, topics),
     )
@@ -104,13 +104,13 @@ def sought_groups(local: LocalServices, _: Mapping[str, Any]) -> list[str]:
     return sorted({source.group for source in refusals.lookups if (source.client_id, source.host) in refused})
 
 
-def _has_all_fetches(services: Services) -> bool:
+def has_all_fetches(services: Services) -> bool:
     overflow_ms = services.fetch_history.overflow_ms
     return overflow_ms is None or services.clock.monotonic_ms() - overflow_ms > _OVERFLOW_MS
 
 
-def _document(fields: Row, **arrays: Iterator[object]) -> Iterator[bytes]:
-    yield _json(fields)[:-1]
+def json_document(fields: Row, **arrays: Iterator[object]) -> Iterator[bytes]:
+    yield encode_json(fields)[:-1]
     for name, rows in arrays.items():
         yield f',"{name}":['.encode()
         yield from json_rows(rows)
@@ -118,7 +118,7 @@ def _document(fields: Row, **arrays: Iterator[object]) -> Iterator[bytes]:
     yield b"}"
 
 
-def _shards(services: Services) -> list[GroupShard]:
+def group_shards(services: Services) -> list[GroupShard]:
     return list(services.made_groups.active_shards()) if services.made_groups else []
 
 
@@ -159,13 +159,13 @@ def _commit_rows(local: LocalServices, shard: GroupShard, group_id: str) -> Iter
             }
 
 
-def _note_parked(services: Services, clients: Clients) -> Iterator[None]:
+def note_parked(services: Services, clients: Clients) -> Iterator[None]:
     """Add the fetches that still wait to the history, which otherwise has only responses."""
     for fetch in services.replicas.fetch_purgatory.owned():
         yield None
         if fetch.is_done or not isinstance(fetch, DelayedFetch) or fetch.params.is_from_follower:
             continue
-        if (pending := _pending(fetch)) is None:
+        if (pending := pending_request(fetch)) is None:
             continue
         context = pending.context
         if (context.client_id[:KEPT_NAME_CHARS_MAX], _host(context.connection.peer_host)) in clients:
@@ -182,7 +182,7 @@ def _count_namesakes(
     counts: Counter[tuple[str, str, str]],
 ) -> Iterator[None]:
     """Count, by client id, host and topic, the other groups whose fetches look like those of this group."""
-    for shard in _shards(services):
+    for shard in group_shards(services):
         for group in list(shard.groups.values()):
             if group.group_id != group_id and isinstance(group, ClassicGroup | EpochGroup) and group.members:
                 theirs = {(member.client_id, member.client_host) for member in group.members.values()}
@@ -193,7 +193,7 @@ def _count_namesakes(
         yield None
 
 
-def _reader_rows(
+def reader_rows(
     services: Services, clients: Clients, topics: set[str], asked_for_group: Mapping[str, bool]
 ) -> Iterator[Row]:
     to_wall_ms = _to_wall_ms(services)
@@ -232,7 +232,7 @@ def _reader_rows(
                 }
 
 
-def _streak_row(services: Services, source: Source, streak: Streak, connections: set[str]) -> Row:
+def streak_row(services: Services, source: Source, streak: Streak, connections: set[str]) -> Row:
     to_wall_ms = _to_wall_ms(services)
     return {
         "connection": source.connection,
@@ -254,16 +254,16 @@ def _refusal_rows(
         if source.group == group_key or (
             not source.group and (source.client_id, _host(source.host)) in clients
         ):
-            yield _refusal_row(local.services, key, streak, connections) | {
+            yield refusal_row(local.services, key, streak, connections) | {
                 "is_of_group": True if source.group else asked_for_group.get(source.connection),
             }
 
 
-def _refusal_row(
+def refusal_row(
     services: Services, key: tuple[Source, int, str, str], streak: Streak, connections: set[str]
 ) -> Row:
     source, api_key, error, topic = key
-    return _streak_row(services, source, streak, connections) | {
+    return streak_row(services, source, streak, connections) | {
         "api": messages.BY_KEY[api_key].name,
         "error": error,
         "topic": topic,
@@ -282,11 +282,11 @@ def _partition_rows(local: LocalServices, group_id: str, topics: set[str]) -> It
                     "topic": topic.name,
                     "partition": number,
                     "ends": local.progress.ends.of(key) if local.progress else [],
-                    "share": _share_row(services, group_id, key),
+                    "share": share_row(services, group_id, key),
                 }
 
 
-def _share_row(services: Services, group_id: str, key: tuple[bytes, int]) -> Row | None:
+def share_row(services: Services, group_id: str, key: tuple[bytes, int]) -> Row | None:
     share = services.made_shares.service.loaded(group_id, key) if services.made_shares else None
     if share is None or share.state is None:
         return None

@@ -12,7 +12,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas import __version__
-from barnabas.admin_socket.group_statistics import _json, group_statistics, json_rows, share_statistics
+from barnabas.admin_socket.group_statistics import encode_json, group_statistics, json_rows, share_statistics
 from barnabas.admin_socket.lag_times import lag_time_rows
 from barnabas.admin_socket.transaction_statistics import transaction_statistics
 from barnabas.replica.partition_state import PartitionState
@@ -52,8 +52,8 @@ LATE_TRANSACTION_MS: Final = 300_000
 def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
     """Yield all broker metrics as chunks of JSON. `"partitions": false` omits partition and group rows."""
     services = local.services
-    yield _json(_overall(local))[:-1]
-    yield b',"cluster":' + _json(_count_image(services.image))
+    yield encode_json(_overall(local))[:-1]
+    yield b',"cluster":' + encode_json(_count_image(services.image))
     yield b',"groups":'
     yield from group_statistics(services, with_rows=arguments.get("partitions", True))
     yield b',"lag_times":['
@@ -63,7 +63,7 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
     yield from share_statistics(services, with_rows=arguments.get("partitions", True))
     yield b',"transactions":'
     yield from transaction_statistics(services)
-    yield b',"partition_columns":' + _json(PARTITION_COLUMNS) + b',"partitions":['
+    yield b',"partition_columns":' + encode_json(PARTITION_COLUMNS) + b',"partitions":['
     if arguments.get("partitions", True):
         longest_ms = services.settings.transaction_max_timeout_ms + LATE_TRANSACTION_MS
         late_before_ms = services.clock.wall_ms() - longest_ms
@@ -82,21 +82,21 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "cluster_id": services.cluster_id,
         "node_id": services.node_id,
         "now_us": services.clock.monotonic_us(),
-        "requests": _plain(local.dispatcher.statistics()),
-        "request_log": _plain(services.request_log.statistics()),
-        "reactor": _plain(local.reactor.statistics()),
-        "timers": _plain(local.timers.statistics()),
-        "cold_reads": None if local.cold_reads is None else _plain(local.cold_reads.statistics()),
-        "fetch_verification": _plain(services.fetches.verifier.statistics)
+        "requests": plain_value(local.dispatcher.statistics()),
+        "request_log": plain_value(services.request_log.statistics()),
+        "reactor": plain_value(local.reactor.statistics()),
+        "timers": plain_value(local.timers.statistics()),
+        "cold_reads": None if local.cold_reads is None else plain_value(local.cold_reads.statistics()),
+        "fetch_verification": plain_value(services.fetches.verifier.statistics)
         if services.fetches.verifier
         else None,
         "unopened_partitions": services.replicas.partitions.unopened_count,
-        "retired_traffic": _plain(services.replicas.partitions.retired_traffic),
-        "waiting": _plain(services.replicas.waiting_statistics()),
+        "retired_traffic": plain_value(services.replicas.partitions.retired_traffic),
+        "waiting": plain_value(services.replicas.waiting_statistics()),
         "request_paths": services.fast_path.statistics() if services.fast_path else {},
         "postponed_produces": services.fast_path.produces.postponed if services.fast_path else 0,
-        "fetch_sessions": _plain(services.fetch_sessions.statistics()),
-        "logs": _plain(services.logs.statistics()),
+        "fetch_sessions": plain_value(services.fetch_sessions.statistics()),
+        "logs": plain_value(services.logs.statistics()),
         "log_cleaner": None if cleaner is None else cleaner.statistics().figures(),
         "denials": services.authorizer.denials if services.authorizer else 0,
         "delegation_tokens": len(services.image.security.delegation_tokens),
@@ -104,8 +104,8 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "throttled_ms": services.metering.throttled_ms if services.metering else {},
         "tiered": services.tiered_statistics() if services.tiered_statistics else None,
         "flushes": {
-            "times": _plain(services.logs.registry.flush_times.statistics()),
-            "group_commit": _plain(services.logs.registry.group_commit.statistics()),
+            "times": plain_value(services.logs.registry.flush_times.statistics()),
+            "group_commit": plain_value(services.logs.registry.group_commit.statistics()),
         },
         "log_directories": [[directory.path, directory.online] for directory in services.logs.directories],
         "disk_space": local.disk_space(),
@@ -115,7 +115,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
             for name, tls in local.tls.items()
             if tls.chain
         },
-        "metadata_log": {} if services.replication else _plain(controller.log.statistics()),
+        "metadata_log": {} if services.replication else plain_value(controller.log.statistics()),
         "replication": services.replication.statistics() if services.replication else None,
         "brokers": {
             "active": sum(not broker.fenced for broker in services.image.brokers.values()),
@@ -168,13 +168,13 @@ def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
     ]
 
 
-def _plain(value: object) -> object:
+def plain_value(value: object) -> object:
     if value is None or isinstance(value, str | int | float):
         return value.name if isinstance(value, Enum) else value
     if isinstance(value, Enum):
         return value.name
     if isinstance(value, Mapping):
-        return {str(_plain(key)): _plain(content) for key, content in value.items()}
+        return {str(plain_value(key)): plain_value(content) for key, content in value.items()}
     if isinstance(value, list | tuple):
-        return [_plain(element) for element in value]
-    return {name: _plain(getattr(value, name)) for name in type(value).__slots__}  # type: ignore[attr-defined]
+        return [plain_value(element) for element in value]
+    return {name: plain_value(getattr(value, name)) for name in type(value).__slots__}  # type: ignore[attr-defined]

@@ -14,8 +14,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.admin_socket import local_group_history as history
-from barnabas.admin_socket.group_statistics import _json
-from barnabas.admin_socket.lag_times import _READERS_MAX, _first_waiting
+from barnabas.admin_socket.group_statistics import encode_json
+from barnabas.admin_socket.lag_times import READERS_MAX, first_waiting
 from barnabas.admin_socket.local_commands import WAITING
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.coordinator.groups.admin import describe_classic_group
@@ -49,9 +49,9 @@ def survey_names(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
         for name in history.sought_groups(local, {})
         if topic and topic.partitions[partition_for(name, len(topic.partitions))].leader == services.node_id
     ]
-    yield from history._document(
+    yield from history.json_document(
         {"node_id": services.node_id, "now_ms": services.clock.wall_ms(), "sought": sought},
-        groups=(name for shard in history._shards(services) for name in list(shard.groups)),
+        groups=(name for shard in history.group_shards(services) for name in list(shard.groups)),
     )
 
 
@@ -60,7 +60,7 @@ def survey_groups(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
     services, names = local.services, set(map(str, arguments.get("groups", ())))
     found: list[tuple[GroupShard, Row]] = [
         (shard, {"group": name})
-        for shard in history._shards(services)
+        for shard in history.group_shards(services)
         for name in shard.groups.keys() & names
     ]
     yield from _wait(services, [_describe(services, shard, row) for shard, row in found])
@@ -69,7 +69,7 @@ def survey_groups(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
     for shard, row in found:
         if "described" in row and row["group"] in shard.groups:
             row["now_ms"] = services.clock.wall_ms()
-            chunks = history._with_coordinator(local, shard, row["group"], row)
+            chunks = history.with_coordinator(local, shard, row["group"], row)
             yield separator + next(chunks)  # no yield before this, in which the group could be deleted
             yield from chunks
             separator = b","
@@ -102,7 +102,7 @@ def survey_partitions(local: LocalServices, arguments: Mapping[str, Any]) -> Ite
                 remote[state.leader].append(row)
             yield b""
     yield from _wait(services, [_ask_leader(services, *entry) for entry in remote.items()])
-    yield from history._document({"now_ms": services.clock.wall_ms()}, partitions=iter(rows))
+    yield from history.json_document({"now_ms": services.clock.wall_ms()}, partitions=iter(rows))
 
 
 def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:
@@ -110,20 +110,20 @@ def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     services, connections = local.services, local.reactor.connection_ids()
     clients = {(str(name), str(host)) for name, host in arguments.get("clients", ())}
     for steps in (
-        history._note_parked(services, clients),
+        history.note_parked(services, clients),
         services.fetch_history.sample(services.image, services.fetch_sessions),
     ):
         for _ in steps:
             yield b""
-    yield from history._document(
-        {"is_complete": history._has_all_fetches(services)},
-        readers=history._reader_rows(services, clients, set(arguments.get("topics", ())), {}),
+    yield from history.json_document(
+        {"is_complete": history.has_all_fetches(services)},
+        readers=history.reader_rows(services, clients, set(arguments.get("topics", ())), {}),
         lookups=(
-            (source.group, history._streak_row(services, source, streak, connections))
+            (source.group, history.streak_row(services, source, streak, connections))
             for source, streak in list(services.refusals.lookups.items())
         ),
         refusals=(
-            (key[0].group, history._refusal_row(services, key, streak, connections))
+            (key[0].group, history.refusal_row(services, key, streak, connections))
             for key, streak in list(services.refusals.errors.items())
         ),
     )
@@ -145,7 +145,7 @@ def survey_records(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
                 state = services.image.partition(topic, number)
                 if replica is not None and state is not None and services.node_id in state.isr:
                     with suppress(ApiError, DecodeError, OSError, LookupError):
-                        batch = yield from _first_waiting(services, replica, offset)
+                        batch = yield from first_waiting(services, replica, offset)
                         found = batch and (batch.base_offset, batch.max_timestamp, batch.is_transactional)
                         rows.append((topic, number, offset, found))
                 yield None
@@ -153,9 +153,9 @@ def survey_records(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
             local.lag_measurements -= 1
 
     # One reader is left for the lag as time.
-    if local.lag_measurements < _READERS_MAX - 1:
+    if local.lag_measurements < READERS_MAX - 1:
         yield from _wait(services, [read()])
-    yield _json(rows)
+    yield encode_json(rows)
 
 
 def _wait(services: Services, tasks: Sequence[Steps[None]]) -> Iterator[bytes]:
@@ -221,7 +221,7 @@ def _share_rows(services: Services, group: ShareGroup) -> Steps[list[object]]:
         if topic := services.image.topics_by_id.get(topic_id):
             described = yield from describe_topic(services, group.group_id, topic.name, sorted(numbers))
             for entry in described.partitions:
-                state = history._share_row(services, group.group_id, (topic_id, entry.partition_index))
+                state = history.share_row(services, group.group_id, (topic_id, entry.partition_index))
                 rows.append((topic.name, entry.partition_index, entry.start_offset, entry.lag, state))
                 yield None
     return rows

@@ -13,7 +13,7 @@ from barnabas.backup.copying import OnProgress
 from barnabas.backup.restoring import Restored, restore
 from barnabas.backup.source import BackupError
 from barnabas.backup.taking import Backup, back_up
-from barnabas.cli.doctor_command import _silence_logging
+from barnabas.cli.doctor_command import silence_logging
 from barnabas.cli.options import output_option
 from barnabas.cli.output import counted, print_json, print_line, print_notice, print_warnings
 from barnabas.cli.progress import draw, size_text
@@ -109,7 +109,7 @@ def restore_command(
 
 @contextmanager
 def _copying(action: str, *, quiet: bool) -> Iterator[OnProgress]:
-    _silence_logging(click.get_current_context())
+    silence_logging(click.get_current_context())
     # Records and password hashes must not become readable in a destination that others can enter.
     umask = os.umask(0o077)
     try:

@@ -124,7 +124,7 @@ def command(
         raise click.UsageError(problem.replace("remote.log.storage.", "--remote-"))
     roots = list(dict.fromkeys(os.path.abspath(path) for path in paths))
     progress = _Progress(quiet=quiet)
-    _silence_logging(context)
+    silence_logging(context)
     try:
         found = examine(roots, jobs=jobs, live=live, must_lock=repair is not None, tell=progress.update)
     except CannotExamineError as error:
@@ -150,7 +150,7 @@ def command(
     context.exit(code)
 
 
-def _silence_logging(context: click.Context) -> None:
+def silence_logging(context: click.Context) -> None:
     # Log recovery's messages would mislead: its repairs here are either in memory or reported separately.
     silenced = logging.root.manager.disable
     logging.disable(logging.CRITICAL)

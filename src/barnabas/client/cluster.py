@@ -275,14 +275,14 @@ class Cluster:
 
     def refresh(self, names: list[str] | None, *, create: bool = False) -> None:
         """Update the cached brokers and the named topics (None for all), without retries."""
-        response = self._any_connection().request(METADATA, _metadata_request(names, create=create))
+        response = self._any_connection().request(METADATA, metadata_request(names, create=create))
         self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
         self._controller = response.controller_id
         for entry in response.topics:
             if entry.error_code:
                 soon = True if create and entry.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else None
                 raise BrokerError(entry.error_code, f"topic {entry.name}", retriable=soon)
-            self._topics[entry.name] = _topic_info(entry)
+            self._topics[entry.name] = topic_info_of(entry)
 
     def _any_connection(self) -> Connection:
         if self._any is None:
@@ -318,14 +318,14 @@ class Cluster:
         self._controller = -1
 
 
-def _metadata_request(names: list[str] | None, *, create: bool) -> Any:
+def metadata_request(names: list[str] | None, *, create: bool) -> Any:
     topics = (
         None if names is None else [messages.MetadataRequestMetadataRequestTopic(name=name) for name in names]
     )
     return messages.MetadataRequest(topics=topics, allow_auto_topic_creation=create)
 
 
-def _topic_info(entry: Any) -> TopicInfo:
+def topic_info_of(entry: Any) -> TopicInfo:
     topic_id = bytes(entry.topic_id)
     partitions = tuple(
         PartitionInfo(

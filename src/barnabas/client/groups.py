@@ -307,10 +307,10 @@ def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) 
     request = messages.ShareGroupDescribeRequest if is_share else messages.ConsumerGroupDescribeRequest
     found = cluster.request_broker(broker, key, request(group_ids=[group_id])).groups[0]
     _check(found.error_code, group_id, found.error_message)
-    return _assigned_info(found, kind, broker)
+    return assigned_info(found, kind, broker)
 
 
-def _assigned_info(found: Any, kind: str, broker: int) -> GroupInfo:
+def assigned_info(found: Any, kind: str, broker: int) -> GroupInfo:
     is_share = kind == "share"
     return GroupInfo(
         group_id=found.group_id,
@@ -340,10 +340,10 @@ def _describe_streams(cluster: Cluster, group_id: str, broker: int) -> GroupInfo
     request = messages.StreamsGroupDescribeRequest(group_ids=[group_id])
     found = cluster.request_broker(broker, STREAMS_GROUP_DESCRIBE, request).groups[0]
     _check(found.error_code, group_id, found.error_message)
-    return _streams_info(found, broker, {topic.name: len(topic.partitions) for topic in cluster.topics()})
+    return streams_info(found, broker, {topic.name: len(topic.partitions) for topic in cluster.topics()})
 
 
-def _streams_info(found: Any, broker: int, sizes: Mapping[str, int]) -> GroupInfo:
+def streams_info(found: Any, broker: int, sizes: Mapping[str, int]) -> GroupInfo:
     parts = (found.topology and found.topology.subtopologies) or ()
     inputs = {
         part.subtopology_id: [*part.source_topics, *(one.name for one in part.repartition_source_topics)]
@@ -396,10 +396,10 @@ def _describe_classic(cluster: Cluster, broker: int, group_id: str) -> GroupInfo
     _check(found.error_code, group_id, found.error_message)
     if found.group_state == DEAD:
         _check(ErrorCode.GROUP_ID_NOT_FOUND, group_id)
-    return _classic_info(found, broker)
+    return classic_info(found, broker)
 
 
-def _classic_info(found: Any, broker: int) -> GroupInfo:
+def classic_info(found: Any, broker: int) -> GroupInfo:
     return GroupInfo(
         group_id=found.group_id,
         kind="classic",

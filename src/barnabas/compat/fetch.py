@@ -44,7 +44,7 @@ def encode_fetch_response(
     """Return the encoded parts of a response, or None if a result needs a tagged field."""
     if any(result.diverging_epoch is not None or result.leader_id >= 0 for result in results):
         return None
-    topics = response._topics(version, partitions, results, ())
+    topics = response.response_topics(version, partitions, results, ())
     return messages.FetchResponse(session_id=session_id, responses=topics).encode_parts(version, header)
 
 

@@ -17,7 +17,7 @@ from barnabas.coordinator.consumer.description import describe_in_steps
 from barnabas.coordinator.offsets.fetches import fetch_offsets
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.share.group import ShareMember
-from barnabas.coordinator.streams.topology import _entries
+from barnabas.coordinator.streams.topology import entry_count
 from barnabas.protocol import messages
 from barnabas.storage.producer_state.entry import pack_producers
 from barnabas.timing.steps import StepRunner, Steps
@@ -62,7 +62,7 @@ def no_steps(*_: Any, **__: Any) -> Steps[None]:
 
 
 def topology_size(message: Any) -> int:
-    return ENTRY_SIZE * sum(map(_entries, message.subtopologies))
+    return ENTRY_SIZE * sum(map(entry_count, message.subtopologies))
 
 
 def sorted_in_parts(items: Iterable[Any], key: Any = None) -> list[Any]:

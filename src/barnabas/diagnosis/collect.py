@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client import admin, groups, share_groups, transactions
-from barnabas.client.cluster import Cluster, PartitionInfo, _metadata_request, _topic_info
+from barnabas.client.cluster import Cluster, PartitionInfo, metadata_request, topic_info_of
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.diagnosis import thresholds as limits
@@ -44,7 +44,7 @@ _POINTS_MAX: Final = 64
 _NAMED_MAX: Final = 10
 """Transactions that are looked up, and missing topics that get a suggestion."""
 
-_FINISHED: Final = 2**63
+FINISHED: Final = 2**63
 _OLD_RECORD_MS: Final = limits.MIN_DURATION_MS + limits.SAMPLE_MS
 _OWN_CLIENTS: Final = "barnabas-"
 _MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION)
@@ -71,7 +71,7 @@ class Collector:
 
     def _find_sockets(self) -> dict[int, str]:
         found = {}
-        metadata = self._cluster.request_any(ApiKey.METADATA, _metadata_request([], create=False))
+        metadata = self._cluster.request_any(ApiKey.METADATA, metadata_request([], create=False))
         for node_id in (broker.node_id for broker in metadata.brokers):
             with suppress(ClientError):
                 request = m.DescribeLogDirsRequest(
@@ -123,7 +123,7 @@ class Collector:
         coordinator = histories.get(group.coordinator, {}) if group else {}
         _add_membership(evidence, coordinator, earlier)
         former = [*coordinator.get("topics", ()), *(earlier.topics if earlier else ()), *topics]
-        evidence.topics = _topics_of(group, [*former, *(topic for topic, _ in offsets)])
+        evidence.topics = topics_of(group, [*former, *(topic for topic, _ in offsets)])
         for node_id, history in histories.items():
             evidence.advertised[node_id] = history["advertised"]
             evidence.lookups += [Requests(**row) for row in history["lookups"] if _is_application(row)]
@@ -158,7 +158,7 @@ class Collector:
             return groups.committed_offsets(self._cluster, group.group_id)
         found = share_groups.share_offsets(self._cluster, group.group_id)
         # A start offset can trail, so a partition without lag counts as read to its end.
-        return {key: _FINISHED if offset.lag == 0 else offset.start_offset for key, offset in found.items()}
+        return {key: FINISHED if offset.lag == 0 else offset.start_offset for key, offset in found.items()}
 
     def _commit_metadata(self, group_id: str) -> list[str]:
         return [metadata for _, metadata in groups.committed_with_metadata(self._cluster, group_id).values()]
@@ -179,7 +179,7 @@ class Collector:
         """Sort the topics into hidden, missing and existing; return the partitions that have a leader."""
         named = {refusal.topic for refusal in evidence.refusals if refusal.topic}
         names = sorted(evidence.topics.union(named, evidence.group.missing_topics if evidence.group else ()))
-        response = self._cluster.request_any(ApiKey.METADATA, _metadata_request(names, create=False))
+        response = self._cluster.request_any(ApiKey.METADATA, metadata_request(names, create=False))
         partitions: list[PartitionInfo] = []
         hidden = set()
         for topic in response.topics:
@@ -191,7 +191,7 @@ class Collector:
                     near = difflib.get_close_matches(topic.name.lower(), self._topic_names, 1, 0.7)
                 evidence.missing_topics[topic.name] = self._topic_names[near[0]] if near else None
             elif topic.name in evidence.topics:
-                partitions += _topic_info(topic).partitions
+                partitions += topic_info_of(topic).partitions
         if hidden:
             _hide(evidence, hidden)
         evidence.leaderless = [(info.topic, info.partition) for info in partitions if info.leader < 0]
@@ -219,7 +219,7 @@ class Collector:
                 start=starts[key],
                 stable=min(stable[key], ends[key]),
                 end=ends[key],
-                committed=ends[key] if offsets.get(key) == _FINISHED else offsets.get(key),
+                committed=ends[key] if offsets.get(key) == FINISHED else offsets.get(key),
             )
         if silent:
             evidence.is_partial = True
@@ -302,7 +302,7 @@ def _is_application(row: Mapping[str, Any]) -> bool:
     return not row["client_id"].startswith(_OWN_CLIENTS)
 
 
-def _topics_of(group: GroupInfo | None, former: Iterable[str]) -> set[str]:
+def topics_of(group: GroupInfo | None, former: Iterable[str]) -> set[str]:
     """Return a group's topics. Offsets of others are left over from an earlier subscription."""
     if group is None:
         return set()

@@ -15,7 +15,7 @@ from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.diagnosis.case import client_of
-from barnabas.diagnosis.collect import _FINISHED, Collector, _topics_of
+from barnabas.diagnosis.collect import FINISHED, Collector, topics_of
 from barnabas.diagnosis.evidence import Client, Evidence, Trail
 from barnabas.diagnosis.waiting_records import Waiting
 from barnabas.net.local_client import ask
@@ -83,7 +83,7 @@ class Survey(Collector):
         self._partitions: dict[str, dict[int, Row]] = {}
         self._groups = {name: self._decode(row) for name, row in self._histories.items()}
         self._topics = {
-            name: _topics_of(
+            name: topics_of(
                 group, [*self._histories[name]["topics"], *(key[0] for key in self._offsets(group))]
             )
             for name, group in self._groups.items()
@@ -100,13 +100,13 @@ class Survey(Collector):
         kind, response = row["kind"], _RESPONSES[row["kind"]]
         found = response.decode(bytes.fromhex(row.pop("described")), response.valid_versions[-1]).groups[0]
         if kind == "classic":
-            return groups._classic_info(found, self._node_id)
+            return groups.classic_info(found, self._node_id)
         if kind != "streams":
-            return groups._assigned_info(found, kind, self._node_id)
-        topics = groups._streams_info(found, self._node_id, {}).missing_topics
+            return groups.assigned_info(found, kind, self._node_id)
+        topics = groups.streams_info(found, self._node_id, {}).missing_topics
         self._read_partitions(set(topics) - self._partitions.keys())
         sizes = {topic: len(self._partitions[topic]) for topic in topics if self._partitions[topic]}
-        return groups._streams_info(found, self._node_id, sizes)
+        return groups.streams_info(found, self._node_id, sizes)
 
     def _read_partitions(self, topics: set[str], *, from_leaders: bool = False) -> None:
         self._partitions.update((topic, {}) for topic in topics)
@@ -125,7 +125,7 @@ class Survey(Collector):
             offsets = self._offsets(group)
             for row in self._rows(self._topics[name]):
                 committed = offsets.get((row["topic"], row["partition"])) or 0
-                if "start" in row and "end" in row and committed != _FINISHED:
+                if "start" in row and "end" in row and committed != FINISHED:
                     yield row, committed
 
     def _read_offsets(self) -> None:
@@ -198,7 +198,7 @@ class Survey(Collector):
             (row["topic"], row["partition"]): row["trail"][-1][1] for row in history.get("commits", ())
         }
         for topic, number, start_offset, lag, _ in history.get("shares", ()):
-            offsets[topic, number] = _FINISHED if lag == 0 else start_offset
+            offsets[topic, number] = FINISHED if lag == 0 else start_offset
         return {key: offset for key, offset in offsets.items() if offset >= 0}
 
     def _commit_metadata(self, group_id: str) -> list[str]:

@@ -54,10 +54,10 @@ def write_response(  # noqa: PLR0917 - a released signature
     if leaders and version >= _FIRST_WITH_LEADERS and not from_follower:
         response.node_endpoints = context.leader_endpoints(list(leaders))
     if is_large:
-        topics = partial(_topics, version, partitions, results, failed)
+        topics = partial(response_topics, version, partitions, results, failed)
         context.run(None, _write_large(context, response, topics, results))
     else:
-        response.responses = _topics(version, partitions, results, failed)
+        response.responses = response_topics(version, partitions, results, failed)
         context.respond(response)
 
 
@@ -66,7 +66,7 @@ def write_internal_error(context: FetchContext, partitions: Sequence[FetchPartit
     code = ErrorCode.UNKNOWN_SERVER_ERROR
     response = messages.FetchResponse(error_code=code)
     if context.api_version < FIRST_WITH_TOPIC_IDS:
-        response.responses = _topics(context.api_version, (), (), [(one, code) for one in partitions])
+        response.responses = response_topics(context.api_version, (), (), [(one, code) for one in partitions])
     context.respond(response)
 
 
@@ -84,7 +84,7 @@ def _write_large(
     yield from context.respond_large(response)
 
 
-def _topics(
+def response_topics(
     version: int,
     partitions: Sequence[FetchPartition],
     results: Sequence[FetchPartitionResult],

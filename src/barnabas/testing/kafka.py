@@ -36,7 +36,7 @@ from barnabas.testing.calls import Calls
 from barnabas.testing.events import Event
 from barnabas.testing.faults import Faults
 from barnabas.testing.name_patterns import matches
-from barnabas.testing.node import ControllerNode, Node, _reserve_port, no_effect_warnings, warn_of_ignored
+from barnabas.testing.node import ControllerNode, Node, claim_port, no_effect_warnings, warn_of_ignored
 from barnabas.testing.node_settings import (
     DEFAULTS,
     HOST,
@@ -122,7 +122,7 @@ def _is_set(config: Mapping[str, object], key: str, text: str) -> bool:
     return str(config.get(key)).strip().lower() == text
 
 
-class _Kafka:
+class KafkaBase:
     """The base of `KafkaBroker` and `KafkaCluster`. Methods raise ClientError for broker errors."""
 
     _size = 1
@@ -165,7 +165,7 @@ class _Kafka:
         self._owner = 0
         self._warnings: list[str] = []
         self._used = inspection.Used()
-        self._trials: list[Callable[[_Kafka], AbstractContextManager[object]]] = [shared_trial.as_guest]
+        self._trials: list[Callable[[KafkaBase], AbstractContextManager[object]]] = [shared_trial.as_guest]
         """Entered once the brokers run, before the seed, so that an exploration can change that input."""
         self._spread = counter()
         self._on_report: Callable[[str], None] | None = None
@@ -313,7 +313,7 @@ class _Kafka:
             node.log_dirs += [root / f"{node.node_id}-{more + 1}" for more in range(1, self._log_dirs)]
             if self._container:
                 host, port = self._container
-                node._container = host, _reserve_port(cleanup, port and port + number, "0.0.0.0")
+                node._container = host, claim_port(cleanup, port and port + number, "0.0.0.0")
             internal = f"{INTERNAL_LISTENER}://{HOST}:{node._internal_port}"
             for_services = f"{SERVICE_LISTENER}://{HOST}:{node._service_port}"
             node._config = {
@@ -321,8 +321,8 @@ class _Kafka:
                 **self._own_configs.get(node.node_id, {}),
                 "listeners": f"{protocol}://{HOST}:{node.port},{internal},{for_services}",
             }
-            node._console_port = _reserve_port(cleanup) if self._has_console else 0
-            node._registry_port = _reserve_port(cleanup) if self._has_registry else 0
+            node._console_port = claim_port(cleanup) if self._has_console else 0
+            node._registry_port = claim_port(cleanup) if self._has_registry else 0
             node._launch()
         return {key: why for node in self._nodes for key, why in node._wait_until_started().items()}
 
@@ -767,7 +767,7 @@ class _Kafka:
             node._clear_report()
 
 
-class KafkaBroker(_Kafka):
+class KafkaBroker(KafkaBase):
     """A standalone broker in its own process, on a loopback port. Use `with` or `async with`."""
 
     def _start_nodes(self, root: Path, cleanup: ExitStack) -> dict[str, str]:
@@ -800,7 +800,7 @@ class KafkaBroker(_Kafka):
         return self.brokers[0].log
 
 
-class KafkaCluster(_Kafka):
+class KafkaCluster(KafkaBase):
     """Replicating brokers under the embedded controller. Use `with` or `async with`."""
 
     def __init__(self, brokers: int = 3, **options: Unpack[Options]) -> None:

@@ -31,7 +31,7 @@ def _working_directory() -> str:
         return "/"
 
 
-def _reserve_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
+def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
     try:
         return reserve_port(cleanup, host, port)
     except OSError as error:
@@ -64,8 +64,8 @@ class Node:
         self, node_id: int, root: Path, cleanup: ExitStack, on_change: Callable[[Node], None], port: int = 0
     ) -> None:
         self.node_id = node_id
-        self.port, self._internal_port = _reserve_port(cleanup, port), _reserve_port(cleanup)
-        self._service_port = _reserve_port(cleanup)
+        self.port, self._internal_port = claim_port(cleanup, port), claim_port(cleanup)
+        self._service_port = claim_port(cleanup)
         self.data_dir = root / str(node_id)
         self.log_dirs = [self.data_dir]
         self.faults = Faults(lambda: [self])

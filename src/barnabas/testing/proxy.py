@@ -48,7 +48,7 @@ def split_address(address: str) -> tuple[str, str, int, str]:
     return found["before"], found["host"].strip("[]"), port, found["after"]
 
 
-def _shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
+def shut_down_socket(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
     with suppress(OSError):
         connection.shutdown(how)
 
@@ -76,8 +76,8 @@ class _Relay:
             self._calls.forget(self._call)
 
     def _cut(self) -> None:
-        _shut_down(self._client)
-        _shut_down(self._server)
+        shut_down_socket(self._client)
+        shut_down_socket(self._server)
 
     def _forward_requests(self) -> None:
         previous = None
@@ -94,9 +94,9 @@ class _Relay:
                     self._call = previous = call
                 self._exchanges.from_client(data)
                 self._server.sendall(data)
-            _shut_down(self._server, socket.SHUT_WR)
+            shut_down_socket(self._server, socket.SHUT_WR)
         except OSError:  # the server's last response may still be on its way to the client
-            _shut_down(self._server, socket.SHUT_WR)
+            shut_down_socket(self._server, socket.SHUT_WR)
 
     def _forward_responses(self) -> None:
         try:
@@ -110,18 +110,18 @@ class _Relay:
                         self._drop_responses()
                         return
                 self._client.sendall(data)
-            _shut_down(self._client, socket.SHUT_WR)
+            shut_down_socket(self._client, socket.SHUT_WR)
         except OSError:
             self._drop_responses()
 
     def _drop_responses(self) -> None:
         """Cut the client off, but learn the status of the HTTP requests that the server already has."""
-        _shut_down(self._client)
+        shut_down_socket(self._client)
         with suppress(OSError):
             self._server.settimeout(_LAST_RESPONSE_TIMEOUT_S)
             while self._exchanges.awaits_response and (data := self._server.recv(_CHUNK_BYTES)):
                 self._exchanges.from_server(data)
-        _shut_down(self._server)
+        shut_down_socket(self._server)
 
 
 class Proxy:
@@ -149,7 +149,7 @@ class Proxy:
     def close(self) -> None:
         self._closed.set()
         for connection in [self._listener, *self._sockets]:
-            _shut_down(connection)
+            shut_down_socket(connection)
 
     def _accept(self) -> None:
         with self._listener:

@@ -24,7 +24,7 @@ from barnabas.registry.store import Store
 from barnabas.testing import arguments
 
 if TYPE_CHECKING:
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
 
 
 class Schemas:
@@ -33,7 +33,7 @@ class Schemas:
     Methods raise RegistryError when the registry refuses, and ValueError for data that does not fit.
     """
 
-    def __init__(self, kafka: _Kafka, replicas: int) -> None:
+    def __init__(self, kafka: KafkaBase, replicas: int) -> None:
         self._kafka, self._store, self._parser = kafka, Store(replicas), Parser()
 
     def _state(self) -> State:

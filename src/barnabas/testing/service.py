@@ -20,7 +20,7 @@ from barnabas.testing.node_settings import HOST
 from barnabas.testing.processes import StartupError, now_s, sleep
 
 if TYPE_CHECKING:
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
 
 _GRACE_S: Final = 10
 """Between SIGTERM and SIGKILL, as in Docker."""
@@ -45,7 +45,7 @@ class Service:
 
     def __init__(
         self,
-        kafka: _Kafka,
+        kafka: KafkaBase,
         command: Sequence[str | os.PathLike[str]],
         env: Mapping[str, object] | None,
         cwd: str | os.PathLike[str] | None,

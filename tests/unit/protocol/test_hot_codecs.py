@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from barnabas.base.errors import DecodeError
 from barnabas.compat.fetch import encode_fetch_response, encode_produce_response
-from barnabas.fetch.response import NATIVE_VERSIONS, _topics
+from barnabas.fetch.response import NATIVE_VERSIONS, response_topics
 from barnabas.handlers.api import api_00_produce
 from barnabas.native import accelerated
 from barnabas.protocol import fetch_codec, messages, produce_codec
@@ -259,7 +259,9 @@ def test_f8_the_fast_multi_partition_fetch_response_encoders_match_the_generated
     for result, (*_, count) in zip(results, rows, strict=True):
         result.aborted_transactions = None if count < 0 else [AbortedTransaction(1, 2, 3, 4)] * count
     for version in NATIVE_VERSIONS:
-        message = messages.FetchResponse(session_id=9, responses=_topics(version, partitions, results, ()))
+        message = messages.FetchResponse(
+            session_id=9, responses=response_topics(version, partitions, results, ())
+        )
         for encode in accelerated("encode_fetch_response", encode_fetch_response), encode_fetch_response:
             direct = encode(version, b"prefix", 9, partitions, results)
             assert _flat(direct) == _flat(message.encode_parts(version, b"prefix"))

@@ -127,7 +127,7 @@ def check_topic_name(name: str) -> None:
 
 def check_topology(message: Any) -> None:
     """Raise STREAMS_INVALID_TOPOLOGY if a heartbeat's topology is malformed, whatever topics exist."""
-    if sum(map(_entries, message.subtopologies)) > TOPOLOGY_ENTRIES_MAX:
+    if sum(map(entry_count, message.subtopologies)) > TOPOLOGY_ENTRIES_MAX:
         raise invalid_topology(f"The topology has more than {TOPOLOGY_ENTRIES_MAX} entries.")
     if message.epoch < 0:
         raise invalid_topology("The topology epoch is negative.")
@@ -149,7 +149,7 @@ def check_topology(message: Any) -> None:
                     raise invalid_topology("A copartition group refers to a topic that is not listed.")
 
 
-def _entries(part: Any) -> int:
+def entry_count(part: Any) -> int:
     count = 1 + len(part.source_topics) + len(part.repartition_sink_topics)
     for topic in (*part.repartition_source_topics, *part.state_changelog_topics):
         count += 1 + len(topic.topic_configs)

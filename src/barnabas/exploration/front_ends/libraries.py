@@ -40,7 +40,7 @@ from barnabas.testing import arguments
 from barnabas.testing.processes import now_s
 
 if TYPE_CHECKING:
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
 
 _WAY_OUT: Final = "`barnabas run --explore -- COMMAND` repeats the whole command for each run"
 _NOT_REPEATABLE: Final = (
@@ -60,7 +60,7 @@ class _Run:
     limit_s: float
     is_over: Callable[[], bool] | None
     began_s: float = field(default_factory=now_s)
-    brokers: list[_Kafka] = field(default_factory=list)
+    brokers: list[KafkaBase] = field(default_factory=list)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -283,7 +283,7 @@ class Explorations:
         return self._test is not None
 
     @contextmanager
-    def including(self, kafka: _Kafka) -> Iterator[None]:
+    def including(self, kafka: KafkaBase) -> Iterator[None]:
         """Make a started broker part of the run that is under way."""
         if not (run := (test := self._test) and test.run):  # a thread that outlived its run
             yield

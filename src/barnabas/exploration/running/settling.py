@@ -28,7 +28,7 @@ from barnabas.testing.recording import fingerprint
 
 if TYPE_CHECKING:
     from barnabas.testing.faults import Rule
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
 
 _BROKER_IS_DOWN: Final = (ClientError, NoBrokerError, RuntimeError, TimeoutError)
 _LETTERS_MAX: Final = 500
@@ -47,7 +47,7 @@ class Settling:
 
     def __init__(
         self,
-        kafka: _Kafka,
+        kafka: KafkaBase,
         history: Path,
         fault: Fault | None,
         rule: Rule | None,

@@ -28,7 +28,7 @@ from barnabas.system.processes import leave_group
 from barnabas.testing.processes import wait_while
 
 if TYPE_CHECKING:
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
 
 VARIABLE: Final = "BARNABAS_TRIAL_DIR"
 
@@ -49,7 +49,7 @@ class SharedTrial:
     def __init__(self, directory: Path) -> None:
         self._directory, self._pid = directory, os.getpid()
         self._results = open_for_append(str(directory / "results"))
-        self._trials: dict[_Kafka, Trial] = {}
+        self._trials: dict[KafkaBase, Trial] = {}
         self._is_guest = False
         self.guests = self.lost = 0
         self.reports: list[str] = []
@@ -102,7 +102,7 @@ class SharedTrial:
         lock_shared(shared._results)
         return shared
 
-    def add(self, kafka: _Kafka) -> None:
+    def add(self, kafka: KafkaBase) -> None:
         """Start counting the requests to a started broker or cluster, and inject the shared fault."""
         try:
             named = [*self._directory.glob("fault*"), *self._directory.glob("injected")]
@@ -133,7 +133,7 @@ class SharedTrial:
             kafka._on_report = partial(self._note, "asked")
 
     @contextmanager
-    def including(self, kafka: _Kafka) -> Iterator[None]:
+    def including(self, kafka: KafkaBase) -> Iterator[None]:
         """Call `add`, and `finish` at the end of the block unless that has been done."""
         self.add(kafka)
         try:
@@ -149,7 +149,7 @@ class SharedTrial:
             ):
                 events.write(json.dumps([event, report]).encode() + b"\n")
 
-    def finish(self, kafka: _Kafka, *, is_left_open: bool = False) -> None:
+    def finish(self, kafka: KafkaBase, *, is_left_open: bool = False) -> None:
         """Record a broker's or cluster's request counts and whether the fault hit. Call before closing it."""
         if os.getpid() != self._pid or not (trial := self._trials.pop(kafka, None)):
             return
@@ -196,7 +196,7 @@ class SharedTrial:
 
 
 @contextmanager
-def as_guest(kafka: _Kafka) -> Iterator[None]:
+def as_guest(kafka: KafkaBase) -> Iterator[None]:
     """Make a started broker of this process part of the enclosing `barnabas run`, if there is one."""
     if (shared := SharedTrial.join(leaves_group=False)) is None:
         yield

@@ -15,7 +15,7 @@ from barnabas.testing.journal import Tail
 from barnabas.testing.processes import now_s
 
 if TYPE_CHECKING:
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
 
 _POLL_S: Final = 0.01
 
@@ -27,7 +27,7 @@ class Stage:
         is_over: set when the run ends, which ends every wait.
     """
 
-    def __init__(self, kafka: _Kafka, history: Path) -> None:
+    def __init__(self, kafka: KafkaBase, history: Path) -> None:
         self.kafka, self.observers = kafka, kafka._calls.observers
         self.is_over = threading.Event()
         self._tail, self._lock = Tail(history), threading.Lock()

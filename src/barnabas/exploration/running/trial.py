@@ -18,7 +18,7 @@ from barnabas.testing.journal import Journal
 
 if TYPE_CHECKING:
     from barnabas.testing.faults import Rule
-    from barnabas.testing.kafka import _Kafka
+    from barnabas.testing.kafka import KafkaBase
     from barnabas.testing.node import Node
 
 Seen = dict[tuple[str, int | None], dict[str, int]]
@@ -43,7 +43,7 @@ class Trial:
     def __init__(
         self,
         fixture: str,
-        kafka: _Kafka,
+        kafka: KafkaBase,
         fault: Fault | None,
         history: Path | None = None,
         *,

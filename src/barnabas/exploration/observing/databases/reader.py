@@ -18,7 +18,7 @@ from barnabas.exploration.observing.databases.login import Login
 from barnabas.exploration.observing.tables import TIMEOUT_S, Tables, UnreadableError
 from barnabas.system.extras import install_hint
 from barnabas.testing.processes import now_s
-from barnabas.testing.proxy import _shut_down
+from barnabas.testing.proxy import shut_down_socket
 
 _MODULES: Final = {"postgres": "postgresql", "postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql"}
 _SCHEME: Final = re.compile(r"(?:[\w-]+:)*(\w+)(?:\+[\w.-]+)?://")
@@ -52,14 +52,14 @@ def _read_server(module: str, login: Login) -> Tables:
         # TLS detaches the socket that it wraps, so the timer needs a duplicate.
         with socket.create_connection((login.host, login.port), TIMEOUT_S) as server, server.dup() as spare:
             server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            timer = threading.Timer(deadline_s - now_s(), _shut_down, [spare])
+            timer = threading.Timer(deadline_s - now_s(), shut_down_socket, [spare])
             timer.daemon = True
             timer.start()
             try:
                 return read(login, server)
             finally:
                 timer.cancel()
-                _shut_down(spare)
+                shut_down_socket(spare)
     except Exception as error:  # a driver may raise anything at a response that it does not expect
         reason = str(error) or type(error).__name__
     if now_s() >= deadline_s - 0.05:  # this clock is coarser than the timer's
