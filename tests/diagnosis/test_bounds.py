@@ -87,7 +87,7 @@ def add_groups(wire, numbers):
 
 def test_scrapes_do_not_pile_up_reads_at_a_disk_that_hangs(monkeypatch):
     reads = []
-    monkeypatch.setattr(lag_times, "_first_waiting", lambda *_: wait_for(reads.append))
+    monkeypatch.setattr(lag_times, "first_waiting", lambda *_: wait_for(reads.append))
     monkeypatch.setattr(
         lag_times, "_committed", lambda _: [("late", "orders", 0, 1), ("done", "orders", 0, 5)]
     )

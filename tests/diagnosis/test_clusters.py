@@ -5,6 +5,7 @@ import time
 import pytest
 
 from barnabas.diagnosis.collect import Collector
+from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.testing import KafkaCluster
 from harness import kafka as apache_kafka
@@ -15,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
 
 def check_by_protocol(stage):
     """Without admin sockets, the true cause is reported or named as possible, and the gap is named."""
-    collector = Collector(stage.cluster, {})
+    collector = Collector(LiveSource(stage.cluster, {}))
     watched = dict.fromkeys(name for name in SITUATIONS if name not in ("misspelt", "throttled"))
     while not all(seen and seen.now_ms - seen.watched_since_ms >= 10_000 for seen in watched.values()):
         watched = {name: collector.collect(name, earlier) for name, earlier in watched.items()}

@@ -16,6 +16,7 @@ from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.diagnosis import statuses as group_statuses
 from barnabas.diagnosis.collect import Collector
+from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import CommandError, ask, socket_path
 from barnabas.testing import KafkaBroker, KafkaCluster
@@ -95,7 +96,7 @@ def test_each_kind_of_group_has_the_verdict_of_the_command(broker, monkeypatch):
         streams = StreamsMember("streams", "m", topology(subtopology("0", ["orders"])))
         assert not wire.ask(streams.request(), 0).error_code
         names = ("done", "left", "beyond", "classic", "hung", "misspelt", "share", "streams")
-        collector = Collector(cluster)
+        collector = Collector(LiveSource(cluster))
 
         def both():
             explained = {name: group_statuses._labels(at_once(collector.collect(name))) for name in names}

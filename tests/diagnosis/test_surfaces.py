@@ -224,6 +224,7 @@ def test_the_overview_puts_stuck_groups_first_and_leaves_out_notes(monkeypatch):
     )
     listed = [SimpleNamespace(group_id=name, state="Stable") for name in statuses]
     monkeypatch.setattr(diagnoses, "diagnose", diagnose)
+    monkeypatch.setattr(diagnoses, "LiveSource", lambda _: None)
     monkeypatch.setattr(diagnoses, "Collector", lambda _: collector)
     monkeypatch.setattr(diagnoses, "_SURVEY_S", 60)
     monkeypatch.setattr(diagnoses.groups, "list_groups", lambda _: listed)

@@ -75,8 +75,12 @@ def test_released_names_resolve_and_take_their_arguments(release):
 def test_an_old_import_path_gives_the_same_module_as_the_new_one():
     from barnabas.cli.client import producer as old
     from barnabas.client import producer
+    from barnabas.client.diagnosis import fetch_rules as old_rules
+    from barnabas.diagnosis.rules import fetch_rules
+    from barnabas.exploration.planning import plan
+    from barnabas.testing.exploration import planning
 
-    assert old is producer
+    assert (old, old_rules, planning) == (producer, fetch_rules, plan)
     assert producer.__spec__.name == "barnabas.client.producer"
     assert pickle.loads(b"cbarnabas.cli.client.producer\nProducer\n.") is producer.Producer
 

@@ -153,7 +153,6 @@ MODULES: dict[str, str] = {
     "diagnostics": ".admin_socket",
     "client.dead_letters": ".redrive.dead_letters",
     "client.diagnosis.case": ".diagnosis.case",
-    "client.diagnosis.collect": ".diagnosis.collect",
     "client.diagnosis.error_rules": ".diagnosis.rules.error_rules",
     "client.diagnosis.evidence": ".diagnosis.evidence",
     "client.diagnosis.fetch_rules": ".diagnosis.rules.fetch_rules",
@@ -210,10 +209,17 @@ NAMES: dict[str, dict[str, str]] = {
     "base.logger": {".compat.adapters": "Logger before_first_line"},
     "cli.client": {},
     "client.diagnosis": {},
+    "client.diagnosis.collect": {".compat.diagnosis": "Collector", ".diagnosis.source": "Histories"},
+    "diagnosis.rules.error_rules": {".compat.diagnosis": "expired refused"},
+    "diagnosis.rules.fetch_rules": {".compat.diagnosis": "started_at_end stuck_partition"},
+    "diagnosis.rules.member_rules": {".compat.diagnosis": "no_members"},
     "cli.doctor": {},
     "cli.dump": {},
     "cli.main": {".cli.exit_codes": "EXIT_OK EXIT_FAILURE EXIT_USAGE"},
-    "diagnosis.case": {".diagnosis.thresholds": "MIN_DURATION_MS RECENT_MS WATCH_MS"},
+    "diagnosis.case": {
+        ".diagnosis.thresholds": "MIN_DURATION_MS RECENT_MS WATCH_MS",
+        "collections": "defaultdict",
+    },
     "config.broker_table": {
         ".compat.config_tables": "BROKER_ROWS NO_TOKENS",
         ".config.status": "NO_GROUP_TYPE",
@@ -492,6 +498,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "compat.adapters": {
         "ReplicaManager": {"fetches": "complete_parked_fetches fetch reader selects_replicas settle verifier"}
     },
+    "diagnosis.case": {"Case": {".compat.diagnosis": "doubts finished on_time throttled"}},
     "registry.changes": {"Candidate": {"": "means=is_equivalent_to"}},
     "registry.state": {"State": {"": "grows_by=counts_against_limit"}},
     "registry.formats.json_keywords": {"Node": {".compat.registry": "children"}},

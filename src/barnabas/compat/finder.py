@@ -146,6 +146,8 @@ def _offer_moved_names(module: ModuleType, targets: dict[str, str]) -> None:
     def find_moved(name: str) -> object:
         if name == "__all__":
             return [public for public in (*vars(module), *moved) if not public.startswith("_")]
+        if f"{module.__name__}.{name}".removeprefix(f"{_PACKAGE}.") in MODULES:
+            return import_module(f"{module.__name__}.{name}")
         if name not in moved:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         target, new_name = moved[name]

@@ -1,5 +1,5 @@
 """Explains why a group is stuck.
 
-`collect.py` gathers `Evidence`, and `verdict.py:diagnose` is a pure function of it. The command line, the
-console and test brokers all use these two.
+`collect` joins what a `source` knows into `Evidence`, and `verdict.diagnose` applies the `rules` to that
+without I/O. The command line, the console, the metrics and test brokers all use these two.
 """

@@ -2,7 +2,6 @@
 
 import math
 import shlex
-from collections import defaultdict
 from typing import Any, Final
 
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
@@ -37,13 +36,9 @@ def at(partition: PartitionEvidence, offset: int | None = None) -> dict[str, Any
 
 
 class Case:
-    """Evidence with the threshold by which it is judged.
+    """Evidence with the threshold by which it is judged. No rule changes it.
 
     Attributes:
-        doubts: what the rules could not decide -> the partitions that it applies to.
-        on_time: the partitions whose records the rules found to wait no longer than usual.
-        finished: those in which they found that nothing waits, although there is a lag.
-        throttled: those that a quota holds back.
         is_immediate: the caller has already waited for too long, so what is usual does not matter.
         grace_ms: the time that a client gets to react to a record or an error.
         settle_ms: the time that it gets after a change of members.
@@ -63,10 +58,6 @@ class Case:
         self.watched_ms = evidence.now_ms - evidence.watched_since_ms
         self.knows_commits = evidence.sees_coordinator and not evidence.is_share
         self.has_commits = any(partition.committed is not None for partition in self.partitions)
-        self.doubts: dict[str, list[str]] = defaultdict(list)
-        self.on_time: set[TopicPartition] = set()
-        self.finished: set[TopicPartition] = set()
-        self.throttled: set[TopicPartition] = set()
         self.is_immediate = min_duration_ms == 0
         self.grace_ms = min_duration_ms // 2
         self.settle_ms = min_duration_ms // 4
@@ -127,7 +118,7 @@ class Case:
         return min(self.idle_ms(partition), self.waiting_ms(partition))
 
     def waits(self, partition: PartitionEvidence) -> bool:
-        return partition.key not in self.finished and self.stuck_ms(partition) >= 0
+        return self.stuck_ms(partition) >= 0
 
     def is_stuck(self, partition: PartitionEvidence) -> bool:
         return self.lasted(self.stuck_ms(partition))

@@ -1,22 +1,12 @@
-"""Gathers the evidence about a group, over the Kafka protocol and from the admin sockets on this machine.
+"""Joins what a source knows about a group into its evidence."""
 
-The sockets check no permissions. So they are used only with Describe on the cluster and on the group, and
-what they say about a topic is dropped unless the user may describe it.
-"""
-
-import difflib
 import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property
 from typing import Any, Final
 
-from barnabas.base.errors import ErrorCode
-from barnabas.client import admin, groups, share_groups, transactions
-from barnabas.client.cluster import Cluster, PartitionInfo, metadata_request, topic_info_of
-from barnabas.client.errors import BrokerError, ClientError
+from barnabas.client.cluster import PartitionInfo
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import client_of
@@ -30,76 +20,27 @@ from barnabas.diagnosis.evidence import (
     Requests,
     ShareState,
     Trail,
-    Transaction,
 )
 from barnabas.diagnosis.findings import some
-from barnabas.diagnosis.waiting_records import Waiting, waiting_records
-from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
-from barnabas.protocol import messages as m
-from barnabas.protocol.api_keys import ApiKey
+from barnabas.diagnosis.source import FINISHED, Histories, Source
 from barnabas.redrive.progress import is_progress
 
-_SOCKET_TIMEOUT_S: Final = 3.0
 _POINTS_MAX: Final = 64
-_NAMED_MAX: Final = 10
-"""Transactions that are looked up, and missing topics that get a suggestion."""
-
-FINISHED: Final = 2**63
+_TRANSACTIONS_MAX: Final = 10
 _OLD_RECORD_MS: Final = limits.MIN_DURATION_MS + limits.SAMPLE_MS
 _OWN_CLIENTS: Final = "barnabas-"
-_MISSING: Final = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION)
 _NEEDS: Final = (
     "That needs a Barnabas broker on this machine, access to its admin socket, and Describe on the cluster."
 )
 
-Histories = Mapping[int, Mapping[str, Any]]
-
 
 class Collector:
-    """Collects evidence with one user's permissions.
-
-    For the metrics, `diagnosis/survey.py` overrides each method that sends a request.
-
-    Args:
-        sockets: the admin socket of each broker. By default they are looked for in the log directories.
-    """
-
-    def __init__(self, cluster: Cluster, sockets: Mapping[int, str] | None = None) -> None:
-        self._cluster = cluster
-        self._silent: set[int] = set()
-        self._sockets = self._find_sockets() if sockets is None else dict(sockets)
-
-    def _find_sockets(self) -> dict[int, str]:
-        found = {}
-        metadata = self._cluster.request_any(ApiKey.METADATA, metadata_request([], create=False))
-        for node_id in (broker.node_id for broker in metadata.brokers):
-            with suppress(ClientError):
-                request = m.DescribeLogDirsRequest(
-                    topics=[]
-                )  # has no results without Describe on the cluster
-                for result in self._cluster.request_broker(
-                    node_id, ApiKey.DESCRIBE_LOG_DIRS, request
-                ).results:
-                    path = socket_path(result.log_dir)
-                    with suppress(NoBrokerError, CommandError):
-                        health = ask(path, "health", timeout_s=_SOCKET_TIMEOUT_S)
-                        # Another broker may use the same path on this machine.
-                        if (health["cluster_id"], health["node_id"]) == (metadata.cluster_id, node_id):
-                            found[node_id] = path
-        return found
-
-    def _ask(self, command: str, **arguments: object) -> dict[int, Any]:
-        results = {}
-        for node_id, path in list(self._sockets.items()):
-            try:
-                results[node_id] = ask(path, command, arguments, timeout_s=_SOCKET_TIMEOUT_S)
-            except (NoBrokerError, CommandError):
-                del self._sockets[node_id]
-        return results
+    def __init__(self, source: Source) -> None:
+        self._source = source
 
     def sought_groups(self) -> list[str]:
-        """Return the groups that clients with errors asked for. Only `collect` checks their ACLs."""
-        return sorted({name for names in self._ask("sought_groups").values() for name in names})
+        """Only `collect` checks their ACLs."""
+        return self._source.sought_groups()
 
     def collect(
         self, group_id: str, earlier: Evidence | None = None, *, topics: Iterable[str] = ()
@@ -112,14 +53,14 @@ class Collector:
         Raises:
             ClientError: the group cannot be described.
         """
-        group = self._describe(group_id)
-        offsets = self._offsets(group)
-        histories = self._ask("group_history", group=group_id)
+        group = self._source.describe(group_id)
+        offsets = self._source.offsets(group) if group else {}
+        histories = self._source.group_history(group_id)
         now_ms = max((history["now_ms"] for history in histories.values()), default=int(time.time() * 1000))
         since_ms = earlier.watched_since_ms if earlier else now_ms
         evidence = Evidence(group_id=group_id, group=group, now_ms=now_ms, watched_since_ms=since_ms)
         if group and offsets and not group.protocol_type:
-            evidence.is_redrive = any(map(is_progress, self._commit_metadata(group_id)))
+            evidence.is_redrive = any(map(is_progress, self._source.commit_metadata(group_id)))
         coordinator = histories.get(group.coordinator, {}) if group else {}
         _add_membership(evidence, coordinator, earlier)
         former = [*coordinator.get("topics", ()), *(earlier.topics if earlier else ()), *topics]
@@ -129,7 +70,7 @@ class Collector:
             evidence.lookups += [Requests(**row) for row in history["lookups"] if _is_application(row)]
         clients = {*map(client_of, group.members if group else ()), *map(client_of, evidence.changes)}
         asking = sorted(clients.union(map(client_of, evidence.lookups)))
-        traffic = self._ask("client_history", group=group_id, clients=asking, topics=sorted(evidence.topics))
+        traffic = self._source.client_history(group_id, asking, sorted(evidence.topics))
         evidence.refusals = [
             Refusal(**row) for seen in traffic.values() for row in seen["refusals"] if _is_application(row)
         ]
@@ -143,83 +84,35 @@ class Collector:
         _name_gaps(evidence, traffic)
         return evidence
 
-    def _describe(self, group_id: str) -> GroupInfo | None:
-        try:
-            return groups.describe_group(self._cluster, group_id)
-        except BrokerError as error:
-            if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
-                raise
-            return None
-
-    def _offsets(self, group: GroupInfo | None) -> Mapping[TopicPartition, int | None]:
-        if group is None:
-            return {}
-        if group.kind != "share":
-            return groups.committed_offsets(self._cluster, group.group_id)
-        found = share_groups.share_offsets(self._cluster, group.group_id)
-        # A start offset can trail, so a partition without lag counts as read to its end.
-        return {key: FINISHED if offset.lag == 0 else offset.start_offset for key, offset in found.items()}
-
-    def _commit_metadata(self, group_id: str) -> list[str]:
-        return [metadata for _, metadata in groups.committed_with_metadata(self._cluster, group_id).values()]
-
-    def _offsets_at(
-        self, partitions: Sequence[PartitionInfo], timestamp: int = admin.LATEST, *, committed: bool = False
-    ) -> dict[TopicPartition, int]:
-        return admin.offsets_at(self._cluster, partitions, timestamp, committed=committed)
-
-    def _waiting_records(self, offsets: Mapping[TopicPartition, int], budget_s: float = 2.0) -> Waiting:
-        return waiting_records(self._cluster, offsets, budget_s)
-
-    @cached_property
-    def _topic_names(self) -> dict[str, str]:
-        return {topic.name.lower(): topic.name for topic in self._cluster.topics() if not topic.internal}
-
     def _add_topics(self, evidence: Evidence) -> list[PartitionInfo]:
-        """Sort the topics into hidden, missing and existing; return the partitions that have a leader."""
+        """Note the hidden and missing topics; return the partitions that have a leader."""
         named = {refusal.topic for refusal in evidence.refusals if refusal.topic}
         names = sorted(evidence.topics.union(named, evidence.group.missing_topics if evidence.group else ()))
-        response = self._cluster.request_any(ApiKey.METADATA, metadata_request(names, create=False))
-        partitions: list[PartitionInfo] = []
-        hidden = set()
-        for topic in response.topics:
-            if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-                hidden.add(topic.name)
-            elif topic.error_code in _MISSING:
-                near = []
-                if len(evidence.missing_topics) < _NAMED_MAX:
-                    near = difflib.get_close_matches(topic.name.lower(), self._topic_names, 1, 0.7)
-                evidence.missing_topics[topic.name] = self._topic_names[near[0]] if near else None
-            elif topic.name in evidence.topics:
-                partitions += topic_info_of(topic).partitions
+        hidden, evidence.missing_topics, partitions = self._source.topics(names)
         if hidden:
             _hide(evidence, hidden)
-        evidence.leaderless = [(info.topic, info.partition) for info in partitions if info.leader < 0]
-        return [info for info in partitions if info.leader >= 0]
+        own = [info for info in partitions if info.topic in evidence.topics]
+        evidence.leaderless = [(info.topic, info.partition) for info in own if info.leader < 0]
+        return [info for info in own if info.leader >= 0]
 
     def _add_partitions(
         self, evidence: Evidence, led: Sequence[PartitionInfo], offsets: Mapping[TopicPartition, int | None]
     ) -> None:
-        # In this order, an append between the requests cannot look like an open transaction.
-        ends = self._offsets_at([info for info in led if info.leader not in self._silent])
-        responding = [info for info in led if (info.topic, info.partition) in ends]
-        stable = self._offsets_at(responding, committed=True)
-        starts = self._offsets_at(responding, admin.EARLIEST)
-        self._silent |= {info.leader for info in led} - {info.leader for info in responding}
-        silent = []
+        found, silent = self._source.bounds(led), []
         for info in led:
             key = info.topic, info.partition
-            if key not in stable or key not in starts:
+            if (bounds := found.get(key)) is None:
                 silent.append(f"{info.topic}-{info.partition} on broker {info.leader}")
                 continue
             evidence.partitions[key] = PartitionEvidence(
                 topic=info.topic,
                 partition=info.partition,
                 leader=info.leader,
-                start=starts[key],
-                stable=min(stable[key], ends[key]),
-                end=ends[key],
-                committed=ends[key] if offsets.get(key) == FINISHED else offsets.get(key),
+                start=bounds.start,
+                stable=min(bounds.stable, bounds.end),
+                end=bounds.end,
+                ends=bounds.ends,
+                committed=bounds.end if offsets.get(key) == FINISHED else offsets.get(key),
             )
         if silent:
             evidence.is_partial = True
@@ -253,10 +146,10 @@ class Collector:
                     and reader.first_sent_offset > partition.start
                 ):
                     others.setdefault(key, reader.first_offset)
-        found = self._waiting_records(wanted)
+        found = self._source.waiting_records(wanted, 2.0)
         for key, record in found.items():
             partitions[key].record, partitions[key].is_drained = record, record is None
-        for key, record in self._waiting_records(others, 0.5).items():
+        for key, record in self._source.waiting_records(others, 0.5).items():
             partitions[key].other_record = record
         unread = wanted.keys() - found.keys()
         if not unread:
@@ -268,34 +161,19 @@ class Collector:
         # Describe is enough to learn whether the record is old.
         then_ms = evidence.now_ms - _OLD_RECORD_MS
         asked = [info for info in led if (info.topic, info.partition) in unread]
-        for key, offset in self._offsets_at(asked, then_ms).items():
+        for key, offset in self._source.offsets_at(asked, then_ms).items():
             if not partitions[key].ends and not (earlier and key in earlier.partitions):
                 partitions[key].ends = [(then_ms, partitions[key].end if offset < 0 else offset)]
 
     def _add_transactions(self, evidence: Evidence) -> None:
-        cluster = self._cluster
         held = [
             partition
             for partition in evidence.partitions.values()
             if partition.stable < partition.end
             and (partition.committed is None or partition.stable <= partition.next_offset)
         ]
-        for partition in held[:_NAMED_MAX]:
-            with suppress(ClientError):
-                found = transactions.open_transactions(cluster, [partition.key])
-                oldest = min(found, key=lambda transaction: transaction.start_offset, default=None)
-                if oldest is None:
-                    continue
-                partition.transaction = Transaction(producer_id=oldest.producer_id)
-                for listed in transactions.list_transactions(cluster, producer_ids=[oldest.producer_id]):
-                    info = transactions.describe_transaction(cluster, listed.transactional_id)
-                    if partition.key in info.partitions:
-                        partition.transaction = Transaction(
-                            producer_id=info.producer_id,
-                            transactional_id=info.transactional_id,
-                            start_ms=info.start_ms,
-                            timeout_ms=info.timeout_ms,
-                        )
+        for partition in held[:_TRANSACTIONS_MAX]:
+            partition.transaction = self._source.oldest_transaction(partition.key)
 
 
 def _is_application(row: Mapping[str, Any]) -> bool:

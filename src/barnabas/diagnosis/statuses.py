@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from barnabas.admin_socket.progress import TRAILS_MAX
+from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Diagnosis, Status
 from barnabas.diagnosis.survey import Batches, RemoteEnds, Survey
@@ -92,7 +93,7 @@ class GroupStatuses:
         for name in survey.names:
             self._idle.wait(_GIVE_WAY_S)
             try:
-                evidence = survey.collect(name, self._watched.get(name))
+                evidence = Collector(survey).collect(name, self._watched.get(name))
                 diagnosis = diagnose(evidence)
             except Exception:  # one group must not cost the others their alerts
                 if not has_failed:

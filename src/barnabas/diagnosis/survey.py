@@ -1,7 +1,7 @@
-"""Collects the evidence about all groups of one coordinator, from its admin socket alone.
+"""The source of evidence about all groups of one coordinator, from its admin socket alone.
 
-It is the `Collector` of `explain group` with another source: everything is read in bulk first. Commits are
-read before log ends and fetches, so the delay cannot make a consumer look idle or ahead of its log.
+Everything is read in bulk first. Commits are read before log ends and fetches, so the delay cannot make a
+consumer look idle or ahead of its log.
 """
 
 from collections import Counter, defaultdict
@@ -10,13 +10,14 @@ from typing import Any, Final
 
 from barnabas.admin_socket.progress import Trails
 from barnabas.base.limits import kept_key
-from barnabas.client import admin, groups
+from barnabas.client import groups
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.diagnosis.case import client_of
-from barnabas.diagnosis.collect import FINISHED, Collector, topics_of
-from barnabas.diagnosis.evidence import Client, Evidence, Trail
+from barnabas.diagnosis.collect import topics_of
+from barnabas.diagnosis.evidence import Client, Trail
+from barnabas.diagnosis.source import FINISHED, Bounds, Histories, Topics
 from barnabas.diagnosis.waiting_records import Waiting
 from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
@@ -61,8 +62,8 @@ class RemoteEnds:
         return sorted({point for trails in self._trails.values() for point in trails.of(key)})
 
 
-class Survey(Collector):
-    """One reading of a broker. Creating it raises NoBrokerError or CommandError.
+class Survey:
+    """A `Source` with one reading of a broker. Creating it raises NoBrokerError or CommandError.
 
     Args:
         ends: this survey adds a sample to them.
@@ -71,7 +72,6 @@ class Survey(Collector):
 
     def __init__(self, broker_socket: str, ends: RemoteEnds, known: Batches) -> None:
         self._socket, self._ends = broker_socket, ends
-        self._silent = set()
         listed = self._command("names")
         self._node_id, self._now_ms = listed["node_id"], listed["now_ms"]
         self._histories = {
@@ -79,12 +79,13 @@ class Survey(Collector):
             for page in _pages(listed["groups"])
             for row in self._command("groups", groups=page)
         }
-        self.names: list[str] = [*self._histories, *set(listed["sought"]).difference(listed["groups"])]
+        self._sought = sorted(set(listed["sought"]).difference(listed["groups"]))
+        self.names: list[str] = [*self._histories, *self._sought]
         self._partitions: dict[str, dict[int, Row]] = {}
         self._groups = {name: self._decode(row) for name, row in self._histories.items()}
         self._topics = {
             name: topics_of(
-                group, [*self._histories[name]["topics"], *(key[0] for key in self._offsets(group))]
+                group, [*self._histories[name]["topics"], *(key[0] for key in self.offsets(group))]
             )
             for name, group in self._groups.items()
         }
@@ -122,7 +123,7 @@ class Survey(Collector):
     def _commits(self) -> Iterator[tuple[Row, int]]:
         """Yield each partition of each group whose offsets are known, with its committed offset or 0."""
         for name, group in self._groups.items():
-            offsets = self._offsets(group)
+            offsets = self.offsets(group)
             for row in self._rows(self._topics[name]):
                 committed = offsets.get((row["topic"], row["partition"])) or 0
                 if "start" in row and "end" in row and committed != FINISHED:
@@ -187,13 +188,16 @@ class Survey(Collector):
             for topic, number, position, batch in self._command("records", positions=page):
                 self.batches[self._partitions[topic][number]["id"], number, position] = batch
 
-    # What `Collector.collect` would ask the brokers
+    # The source
 
-    def _describe(self, group_id: str) -> GroupInfo | None:
+    def sought_groups(self) -> list[str]:
+        return self._sought
+
+    def describe(self, group_id: str) -> GroupInfo | None:
         return self._groups.get(group_id)
 
-    def _offsets(self, group: GroupInfo | None) -> Mapping[TopicPartition, int | None]:
-        history = self._histories[group.group_id] if group else {}
+    def offsets(self, group: GroupInfo) -> Mapping[TopicPartition, int | None]:
+        history = self._histories[group.group_id]
         offsets = {
             (row["topic"], row["partition"]): row["trail"][-1][1] for row in history.get("commits", ())
         }
@@ -201,17 +205,14 @@ class Survey(Collector):
             offsets[topic, number] = FINISHED if lag == 0 else start_offset
         return {key: offset for key, offset in offsets.items() if offset >= 0}
 
-    def _commit_metadata(self, group_id: str) -> list[str]:
+    def commit_metadata(self, group_id: str) -> list[str]:
         return list(self._histories[group_id].get("metadata", ()))
 
-    def _ask(self, command: str, **arguments: Any) -> dict[int, Any]:
-        if command == "client_history":
-            return {self._node_id: self._client_history(**arguments)}
-        name = arguments["group"]
-        common = {"now_ms": self._now_ms, "advertised": [], "lookups": self._lookups.get(kept_key(name), [])}
-        return {self._node_id: common | self._histories.get(name, {})}
+    def group_history(self, group: str) -> Histories:
+        common = {"now_ms": self._now_ms, "advertised": [], "lookups": self._lookups.get(kept_key(group), [])}
+        return {self._node_id: common | self._histories.get(group, {})}
 
-    def _client_history(self, group: str, clients: Sequence[Client], topics: Sequence[str]) -> Row:
+    def client_history(self, group: str, clients: Sequence[Client], topics: Sequence[str]) -> Histories:
         group_key, own = kept_key(group), self._subscriptions(group)
 
         def attributed(row: Row) -> Row:
@@ -226,7 +227,7 @@ class Survey(Collector):
             refusals += map(attributed, self._refusals.get(client, [])[-_CONNECTIONS_MAX:])
         shares = {(row[0], row[1]): row[-1] for row in self._histories.get(group, {}).get("shares", ())}
         subscriptions = [(*client, topic) for client, topic in pairs]
-        return {
+        history = {
             "is_complete": self._is_complete and not is_crowded,
             "shared_clients": [client for client in clients if not self._asked_for[client] <= {group_key}],
             "namesakes": [(*key, self._subscribers[key] - (key in own)) for key in subscriptions],
@@ -238,38 +239,34 @@ class Survey(Collector):
                 if "ends" in row
             ],
         }
+        return {self._node_id: history}
 
-    def _add_topics(self, evidence: Evidence) -> list[PartitionInfo]:
-        named = {refusal.topic for refusal in evidence.refusals if refusal.topic}
-        names = evidence.topics.union(named, evidence.group.missing_topics if evidence.group else ())
-        evidence.missing_topics = {name: None for name in sorted(names) if not self._partitions.get(name)}
-        rows = list(self._rows(sorted(evidence.topics)))
-        evidence.leaderless = [(row["topic"], row["partition"]) for row in rows if row["leader"] < 0]
-        return [
+    def topics(self, names: Sequence[str]) -> Topics:
+        partitions = [
             PartitionInfo(
                 topic=row["topic"], topic_id=b"", partition=row["partition"], leader=row["leader"],
                 leader_epoch=-1, replicas=(), isr=(), offline=(),
             )
-            for row in rows
-            if row["leader"] >= 0
+            for row in self._rows(names)
         ]  # fmt: skip
+        return Topics(set(), {name: None for name in names if not self._partitions.get(name)}, partitions)
 
-    def _add_partitions(
-        self, evidence: Evidence, led: Sequence[PartitionInfo], offsets: Mapping[TopicPartition, int | None]
-    ) -> None:
-        self._silent.clear()  # asking again costs nothing here
-        super()._add_partitions(evidence, led, offsets)
-        for (topic, number), partition in evidence.partitions.items():
-            partition.ends = self._ends.of(self._partitions[topic][number])
-
-    def _offsets_at(
-        self, partitions: Sequence[PartitionInfo], timestamp: int = admin.LATEST, *, committed: bool = False
-    ) -> dict[TopicPartition, int]:
-        field = {admin.EARLIEST: "start", admin.LATEST: "stable" if committed else "end"}.get(timestamp, "")
+    def bounds(self, partitions: Sequence[PartitionInfo]) -> dict[TopicPartition, Bounds]:
         rows = (self._partitions[info.topic][info.partition] for info in partitions)
-        return {(row["topic"], row["partition"]): row[field] for row in rows if field in row}
+        return {
+            (row["topic"], row["partition"]): Bounds(
+                row["start"], row["stable"], row["end"], self._ends.of(row)
+            )
+            for row in rows
+            if row.keys() >= {"start", "stable", "end"}
+        }
 
-    def _waiting_records(self, offsets: Mapping[TopicPartition, int], budget_s: float = 0) -> Waiting:
+    def offsets_at(self, partitions: Sequence[PartitionInfo], at_ms: int) -> dict[TopicPartition, int]:
+        """Return nothing: the samples of the log ends say how old a record is."""
+        del partitions, at_ms
+        return {}
+
+    def waiting_records(self, offsets: Mapping[TopicPartition, int], budget_s: float) -> Waiting:
         del budget_s
         found: Waiting = {}
         for (topic, number), offset in offsets.items():
@@ -283,8 +280,8 @@ class Survey(Collector):
                 found[topic, number] = None
         return found
 
-    def _add_transactions(self, evidence: Evidence) -> None:
-        """Do nothing: the last stable offset shows an open transaction, and a status does not name it."""
+    def oldest_transaction(self, key: TopicPartition) -> None:
+        """Return None: the last stable offset shows an open transaction, and a status does not name it."""
 
 
 def _client(row: Row) -> Client:

@@ -1,5 +1,6 @@
 """Applies the rules to a group's evidence, and ranks their findings into one verdict."""
 
+from collections import defaultdict
 from collections.abc import Sequence
 
 from barnabas.diagnosis.case import Case
@@ -22,6 +23,7 @@ from barnabas.diagnosis.rules import (
     member_rules,
     progress_rules,
 )
+from barnabas.diagnosis.rules.judgement import Judgement, joined
 from barnabas.diagnosis.thresholds import MIN_DURATION_MS
 from barnabas.redrive.progress import default_group
 
@@ -41,55 +43,61 @@ def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diag
             summary=f"{case.name} records which letters of {some(sorted(evidence.topics))} a redrive has "
             "sent, and without it the next redrive would send them all again.",
         )
+    judgement = judge(case)
     findings = sorted(
-        _findings(case),
+        judgement.findings,
         key=lambda finding: (
             finding.severity is Severity.NOTE,
-            _only_delays(case, finding),
+            _only_delays(case, judgement, finding),
             list(Cause).index(finding.cause),
         ),
     )
-    waiting = [partition for partition in case.partitions if case.waits(partition)]
-    status, summary = _verdict(case, findings, waiting)
+    waiting = [
+        partition
+        for partition in case.partitions
+        if case.waits(partition) and partition.key not in judgement.finished
+    ]
+    status, summary = _verdict(case, judgement, findings, waiting)
+    doubts = defaultdict(list)
+    for doubt in judgement.doubts:
+        doubts[doubt.text].append(doubt.partition)
     return Diagnosis(
         group_id=case.name,
         findings=findings,
-        unseen=[*evidence.unseen, *(f"{text}: {some(names)}." for text, names in case.doubts.items())],
+        unseen=[*evidence.unseen, *(f"{text}: {some(names)}." for text, names in doubts.items())],
         status=status,
         summary=summary,
         has_waiting_records=bool(waiting),
     )
 
 
-def _findings(case: Case) -> list[Finding]:
-    findings = [
+def judge(case: Case) -> Judgement:
+    """Apply all rules. One that depends on another's result gets that as an argument."""
+    skipped, errors = fetch_rules.skipped_at_start(case), error_rules.lasting_errors(case)
+    plain = [
         *member_rules.unknown_topics(case),
         *member_rules.unassigned(case),
         *error_rules.leaderless(case),
-        *error_rules.expired(case),
-        *fetch_rules.started_at_end(case),
         *commit_rules.beyond_end(case),
     ]
-    explained = {
-        (finding.topic, finding.partition) for finding in findings if finding.cause is Cause.STARTED_AT_END
-    }
-    for finding, partitions in error_rules.refused(case):
-        findings.append(finding)
-        explained.update(partition.key for partition in partitions)
+    whole = joined([Judgement(plain), error_rules.expired_records(case), skipped, *errors])
+    left = [partition for partition in case.partitions if partition.key not in whole.explained]
     rebalancing = member_rules.unfinished_rebalance(case) or member_rules.repeated_rebalances(case)
-    left = [partition for partition in case.partitions if partition.key not in explained]
-    stalls = list(progress_rules.of_members(case, left, members_change=rebalancing is not None))
+    stalls = progress_rules.of_members(case, left, members_change=rebalancing is not None)
     if rebalancing:
-        return [*findings, *stalls, rebalancing]
-    stalls += member_rules.no_members(case)
-    stopped = {finding.member for finding in stalls}
-    findings += stalls
-    findings += [finding for finding in lag_rules.falling_behind(case, left) if finding.member not in stopped]
-    return [*findings, *lag_rules.hot_partitions(case)] or list(member_rules.never_joined(case))
+        return joined([whole, stalls, Judgement([rebalancing])])
+    stalls = joined([stalls, member_rules.absent_members(case, skipped.finished)])
+    whole = joined([whole, stalls])
+    stopped = {finding.member for finding in stalls.findings}
+    behind = lag_rules.falling_behind(case, left, whole.finished)
+    whole.findings += [finding for finding in behind if finding.member not in stopped]
+    whole.findings += lag_rules.hot_partitions(case, whole.finished)
+    whole.findings = whole.findings or list(member_rules.never_joined(case))
+    return whole
 
 
-def _only_delays(case: Case, finding: Finding) -> bool:
-    if finding.cause is Cause.REFUSED and (finding.topic, finding.partition) in case.throttled:
+def _only_delays(case: Case, judgement: Judgement, finding: Finding) -> bool:
+    if finding.cause is Cause.REFUSED and (finding.topic, finding.partition) in judgement.throttled:
         return True
     if finding.cause in (Cause.REFUSED, Cause.REBALANCING) and not case.evidence.leaderless:
         return any(map(case.is_moving, case.partitions)) and not any(map(case.is_stuck, case.partitions))
@@ -97,10 +105,10 @@ def _only_delays(case: Case, finding: Finding) -> bool:
 
 
 def _verdict(
-    case: Case, findings: Sequence[Finding], waiting: Sequence[PartitionEvidence]
+    case: Case, judgement: Judgement, findings: Sequence[Finding], waiting: Sequence[PartitionEvidence]
 ) -> tuple[Status, str]:
     if findings and findings[0].severity is Severity.PROBLEM:
-        status = Status.BEHIND if _only_delays(case, findings[0]) else Status.STUCK
+        status = Status.BEHIND if _only_delays(case, judgement, findings[0]) else Status.STUCK
         return status, f"{case.name} is {status} ({findings[0].cause}): it {_position(case, waiting)}."
     if case.evidence.group is None:
         return Status.UNKNOWN, f"Nobody has joined {case.name} or committed for it."
@@ -111,12 +119,12 @@ def _verdict(
         return Status.UNKNOWN, f"{case.name} has no members, and no offsets that this user can see."
     if lag_rules.may_be_growing(case, waiting):
         return Status.UNKNOWN, f"{position}, which seems to grow: compare it after its next commits."
-    if all(_is_in_order(case, partition) for partition in waiting):
+    if all(_is_in_order(case, judgement, partition) for partition in waiting):
         if unread := [
             partition.name
             for partition in case.partitions
             if partition.may_be_marker
-            and partition.key not in case.finished
+            and partition.key not in judgement.finished
             and not case.is_moving(partition)
         ]:
             text = f"{case.name} has one offset left in {some(unread)}, a record or a transaction marker."
@@ -129,10 +137,10 @@ def _verdict(
     return Status.UNKNOWN, f"{position}, which cannot be judged yet: {what_tells}."
 
 
-def _is_in_order(case: Case, partition: PartitionEvidence) -> bool:
+def _is_in_order(case: Case, judgement: Judgement, partition: PartitionEvidence) -> bool:
     """Return whether commits are on time, and a growing lag would have been noticed."""
     sees_trend = case.knows_commits or case.watched_ms >= case.trend_ms
-    return partition.key in case.on_time and (sees_trend or case.waiting_ms(partition) < case.settle_ms)
+    return partition.key in judgement.on_time and (sees_trend or case.waiting_ms(partition) < case.settle_ms)
 
 
 def _position(case: Case, waiting: Sequence[PartitionEvidence]) -> str:

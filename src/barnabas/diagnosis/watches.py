@@ -18,6 +18,7 @@ from barnabas.client.errors import ClientError
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Diagnosis, Status
+from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.verdict import diagnose
 
 _ENTRIES_MAX: Final = 30_000
@@ -128,10 +129,11 @@ class Diagnoses:
 
     def survey(self, login: str, cluster: Cluster) -> Survey:
         """Check some more groups, and sum up all of them."""
-        collector = Collector(cluster)
+        collector = Collector(LiveSource(cluster))
         listed = sorted(groups.list_groups(cluster), key=lambda group: group.state == groups.EMPTY)
         names = [*collector.sought_groups(), *(group.group_id for group in listed)]
-        stuck = [diagnosis for diagnosis in self.refresh(login, collector, names) if diagnosis.problems]
+        checked = self.refresh(login, collector, names)
+        stuck = [diagnosis for diagnosis in checked if diagnosis.problems]
         stuck.sort(key=lambda diagnosis: (rank(diagnosis.status), diagnosis.group_id))
         survey = Survey(stuck[:_GROUPS_SHOWN_MAX])
         shown = {diagnosis.group_id for diagnosis in survey.stuck}

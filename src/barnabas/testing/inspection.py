@@ -14,6 +14,7 @@ from barnabas.client.consumer import ConsumedRecord, Consumer, OffsetGoneError
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.findings import Diagnosis, Status
+from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import NoBrokerError, socket_path
 from barnabas.testing.node import Node
@@ -96,9 +97,8 @@ def unconsumed(client: Cluster, group: str, topics: Collection[str]) -> str | No
 
 
 def _collector(client: Cluster, nodes: Sequence[Node]) -> Collector:
-    return Collector(
-        client, {node.node_id: socket_path(str(node.data_dir)) for node in nodes if node.is_running}
-    )
+    sockets = {node.node_id: socket_path(str(node.data_dir)) for node in nodes if node.is_running}
+    return Collector(LiveSource(client, sockets))
 
 
 def why_stuck(

@@ -17,6 +17,7 @@ from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Cause, Status, some
+from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.thresholds import MIN_DURATION_MS, WATCH_MS
 from barnabas.diagnosis.verdict import diagnose
 
@@ -45,7 +46,7 @@ class _Watch(threading.Thread):
             self.error = error
 
     def _watch(self) -> None:
-        collector = Collector(self._cluster)
+        collector = Collector(LiveSource(self._cluster))
         evidence = self.evidence = collector.collect(self._group_id)
         if evidence.group is None:
             with suppress(ClientError):

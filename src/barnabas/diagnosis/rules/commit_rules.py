@@ -8,6 +8,7 @@ from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, name_of
 from barnabas.diagnosis.evidence import PartitionEvidence
 from barnabas.diagnosis.findings import Cause, Finding, Severity, some
+from barnabas.diagnosis.rules.judgement import Judgement
 from barnabas.diagnosis.rules.pace import arrival_ms, lag_after
 
 
@@ -33,7 +34,7 @@ def beyond_end(case: Case) -> Iterator[Finding]:
         )
 
 
-def one_short(case: Case, member: GroupMember, waiting: Sequence[PartitionEvidence]) -> Finding | None:
+def one_short(case: Case, member: GroupMember, waiting: Sequence[PartitionEvidence]) -> Judgement | None:
     """Report a member that left exactly one record whenever it stopped committing."""
     if not case.knows_commits:
         return None
@@ -54,11 +55,9 @@ def one_short(case: Case, member: GroupMember, waiting: Sequence[PartitionEviden
         return None
     is_habit = len(lags) > 1
     evidence = [case.progress(waiting[0])]
-    if is_habit:
-        case.finished.update(partition.key for partition in waiting)
-    else:
+    if not is_habit:
         evidence.append("It may also be blocked at that last record. The next record to arrive will tell.")
-    return Finding(
+    note = Finding(
         cause=Cause.COMMIT_ONE_SHORT,
         severity=Severity.NOTE,
         summary=f"The commit of member {name_of(member)} of {case.name} is "
@@ -70,9 +69,10 @@ def one_short(case: Case, member: GroupMember, waiting: Sequence[PartitionEviden
         **at(waiting[0]),
         **about(member),
     )
+    return Judgement([note], finished={partition.key for partition in waiting} if is_habit else set())
 
 
-def kept_elsewhere(case: Case, member: GroupMember, waiting: Sequence[PartitionEvidence]) -> Finding | None:
+def kept_elsewhere(case: Case, member: GroupMember, waiting: Sequence[PartitionEvidence]) -> Judgement | None:
     """Report a member that never commits, but has read on for longer than a blocked one stays in a group."""
     if case.has_commits:
         return None
@@ -91,8 +91,7 @@ def kept_elsewhere(case: Case, member: GroupMember, waiting: Sequence[PartitionE
         read_ms = max(read_ms, min(reader.sent_ms - reader.first_sent_ms for reader in readers))
     if read_ms <= max([limits.POLL_INTERVAL_MS, *timeouts]) + limits.RECENT_MS:
         return None
-    case.finished.update(partition.key for partition in waiting)
-    return Finding(
+    note = Finding(
         cause=Cause.NO_COMMITS,
         severity=Severity.NOTE,
         summary=f"Member {name_of(member)} of {case.name} fetches records as they arrive, and never commits.",
@@ -100,3 +99,4 @@ def kept_elsewhere(case: Case, member: GroupMember, waiting: Sequence[PartitionE
         next_step="Unless it keeps its offsets elsewhere, make it commit, or a restart loses its place.",
         **about(member),
     )
+    return Judgement([note], finished={partition.key for partition in waiting})

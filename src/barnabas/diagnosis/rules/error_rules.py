@@ -1,7 +1,7 @@
 """The causes that errors and deletions show: `refused` and `expired`."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, Final
 
@@ -9,6 +9,7 @@ from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of
 from barnabas.diagnosis.evidence import PartitionEvidence, Refusal
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.rules.judgement import Doubt, Judgement
 
 _COMMITS: Final = ("OffsetCommit", "TxnOffsetCommit", "ShareAcknowledge")
 _ACL_ADVICE: Final = "Give its user Read on the group and the topic, with `barnabas acls add --consumer`."
@@ -41,8 +42,7 @@ _ADVICE: Final = _FINAL_ERRORS | {
 }
 
 
-def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]:
-    """Yield each lasting error, with the partitions whose lag it explains."""
+def lasting_errors(case: Case) -> Iterator[Judgement]:
     alike = defaultdict(list)
     for refusal in case.evidence.refusals:
         is_missing_topic = refusal.api == "Metadata" and refusal.error not in _FINAL_ERRORS
@@ -70,10 +70,10 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
             continue
         if last.error not in _FINAL_ERRORS and case.since(first_ms) < case.grace_ms:
             continue
-        result = f"get {last.error}"
+        judgement, result = Judgement(), f"get {last.error}"
         if last.error == "THROTTLED":
             result = "are throttled"
-            case.throttled.update(partition.key for partition in affected)
+            judgement.throttled.update(partition.key for partition in affected)
         topic = f" for {last.topic}" if last.topic else ""
         evidence = [
             f"That happened {plural(count, 'time')} in {duration(case.since(first_ms))}, last "
@@ -101,9 +101,11 @@ def refused(case: Case) -> Iterator[tuple[Finding, Sequence[PartitionEvidence]]]
         )
         if is_shared and not case.is_immediate:
             summary = f"The {last.api} requests of a client named {last.client_id}{topic} {result}."
-            yield replace(finding, severity=Severity.NOTE, summary=summary), []
+            finding = replace(finding, severity=Severity.NOTE, summary=summary)
         else:
-            yield finding, affected
+            judgement.explained.update(partition.key for partition in affected)
+        judgement.findings.append(finding)
+        yield judgement
 
 
 def _holds_back(case: Case, refusal: Refusal, partition: PartitionEvidence) -> bool:
@@ -168,7 +170,8 @@ def leaderless(case: Case) -> Iterator[Finding]:
         )
 
 
-def expired(case: Case) -> Iterator[Finding]:
+def expired_records(case: Case) -> Judgement:
+    judgement = Judgement()
     out_of_range = [
         refusal
         for refusal in case.evidence.refusals
@@ -194,11 +197,10 @@ def expired(case: Case) -> Iterator[Finding]:
                         f"Its fetch from offset {asked} got OFFSET_OUT_OF_RANGE {case.ago(refusal.last_ms)}."
                     ]
         if partition.start - offset == 1:
-            case.doubts[
-                "One offset was deleted before it was committed, which may have been a transaction marker"
-            ].append(partition.name)
+            text = "One offset was deleted before it was committed, which may have been a transaction marker"
+            judgement.doubts.append(Doubt(text, partition.name))
         elif offset < partition.start:
-            yield Finding(
+            finding = Finding(
                 cause=Cause.EXPIRED,
                 summary=f"Records of {partition.name} from offset {offset} on were deleted before "
                 f"{case.name} committed them. The log now starts at {partition.start}.",
@@ -208,3 +210,5 @@ def expired(case: Case) -> Iterator[Finding]:
                 **at(partition, offset),
                 **about(owner),
             )
+            judgement.findings.append(finding)
+    return judgement

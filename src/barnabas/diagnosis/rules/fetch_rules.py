@@ -4,7 +4,7 @@ The causes are `stalled`, `rereading`, `not_fetching`, `open_transaction` and `s
 connection that may be the member's is judged alone. If they disagree, the finding names the other causes too.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -13,6 +13,7 @@ from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.diagnosis.evidence import Change, PartitionEvidence, Reader
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.rules.judgement import Doubt, Judgement
 
 _LOOKS_THE_SAME: Final = "A consumer that never commits, or commits this rarely, looks the same."
 _SHARED_ID: Final = (
@@ -21,9 +22,9 @@ _SHARED_ID: Final = (
 )
 
 
-def stuck_partition(
+def why_stuck(
     case: Case, partition: PartitionEvidence, owner: GroupMember, *, is_overdue: bool = True
-) -> Finding | None:
+) -> Finding | Doubt | None:
     """Return why a partition that has a member makes no progress, if that is so.
 
     Args:
@@ -35,7 +36,7 @@ def stuck_partition(
         # A new member gets a moment to do better than the last one.
         if case.since(joined_ms) < case.min_duration_ms:
             if case.lasted(stuck_ms) and partition.committed is not None:
-                case.doubts["Records wait, but the member has only just joined"].append(partition.name)
+                return Doubt("Records wait, but the member has only just joined", partition.name)
             return None
         if partition.committed is None:
             stuck_ms = min(stuck_ms, case.since(joined_ms))
@@ -129,29 +130,30 @@ def rereading(case: Case, partition: PartitionEvidence, *, members_change: bool)
     return None
 
 
-def started_at_end(case: Case) -> Iterator[Finding]:
+def skipped_at_start(case: Case) -> Judgement:
     """Report the records that a new group skipped, for as long as it has received no others."""
-    skipped = []
+    judgement, skipped = Judgement(), []
     for partition in case.partitions:
         member = case.owners.get(partition.key) or next(reversed(case.evidence.changes), None)
         if member is None or not partition.sees_fetches:
             if partition.committed is not None:
-                return
+                return judgement
             continue
         offset = _unused_start(case, partition, member)
         if offset is None and partition.committed:
-            return
+            return judgement
         readers = case.readers(partition, member)
         if readers and all(reader.has_records for reader in readers):
-            return
+            return judgement
         is_empty = partition.committed is None and partition.is_drained
         if offset is not None and offset > partition.start and not is_empty:
             skipped.append((partition, member, offset))
     setting = "the group config share.auto.offset.reset" if case.evidence.is_share else "auto.offset.reset"
     for partition, member, offset in skipped:
+        judgement.explained.add(partition.key)
         if offset >= partition.stable:
-            case.finished.add(partition.key)
-        yield Finding(
+            judgement.finished.add(partition.key)
+        finding = Finding(
             cause=Cause.STARTED_AT_END,
             severity=Severity.PROBLEM if case.is_immediate else Severity.NOTE,
             summary=f"{case.name} had no committed offset, so it began at the end of {partition.name}, at "
@@ -166,6 +168,8 @@ def started_at_end(case: Case) -> Iterator[Finding]:
             **at(partition, offset),
             **about(member),
         )
+        judgement.findings.append(finding)
+    return judgement
 
 
 def _unused_start(case: Case, partition: PartitionEvidence, member: GroupMember | Change) -> int | None:
@@ -405,7 +409,7 @@ class _Stall:
         )
         return replace(finding, record=None)
 
-    def without_fetches(self) -> Finding | None:
+    def without_fetches(self) -> Finding | Doubt | None:
         case, partition = self._case, self._partition
         if self._is_behind_transaction:
             return self._open_transaction(also_fits=[Cause.STALLED])
@@ -414,10 +418,8 @@ class _Stall:
             also_fits.append(Cause.REBALANCING)
         if partition.committed is None:
             if case.has_commits:
-                case.doubts[
-                    "Nothing is committed, which is normal if the group began after the records"
-                ].append(partition.name)
-                return None
+                text = "Nothing is committed, which is normal if the group began after the records"
+                return Doubt(text, partition.name)
             also_fits.insert(0, Cause.STARTED_AT_END)
         reason = f"{self._who} has that partition, but commits nothing, and its fetches could not be seen."
         return self._finding(Cause.STALLED, reason, [_LOOKS_THE_SAME], also_fits=also_fits)

@@ -5,10 +5,11 @@ over the whole period and over its second half, which a burst that is being work
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from barnabas.client.groups import TopicPartition
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about
 from barnabas.diagnosis.evidence import PartitionEvidence, Trail
@@ -58,7 +59,9 @@ def _rates(case: Case, partitions: Sequence[PartitionEvidence], window_ms: int) 
     return _Rates(produced, committed, period_ms)
 
 
-def falling_behind(case: Case, partitions: Sequence[PartitionEvidence]) -> Iterator[Finding]:
+def falling_behind(
+    case: Case, partitions: Sequence[PartitionEvidence], finished: Set[TopicPartition] = frozenset()
+) -> Iterator[Finding]:
     """Yield a finding for each member that falls behind in a topic, over all its partitions there."""
     by_member = defaultdict(list)
     for partition in partitions:
@@ -66,10 +69,12 @@ def falling_behind(case: Case, partitions: Sequence[PartitionEvidence]) -> Itera
             owner = None if case.evidence.is_share else case.owners.get(partition.key)
             by_member[partition.topic, owner and owner.member_id].append(partition)
     window_ms = case.trend_ms
-    hot = {partition.key for partition, _ in _hot(case)}
+    hot = {partition.key for partition, _ in _hot(case, finished)}
     for (topic, member_id), owned in by_member.items():
         waiting = [
-            partition for partition in owned if case.waits(partition) and partition.committed is not None
+            partition
+            for partition in owned
+            if case.waits(partition) and partition.key not in finished and partition.committed is not None
         ]
         if all(_has_steady_delay(case, partition) for partition in waiting):
             continue
@@ -137,7 +142,7 @@ def _has_steady_delay(case: Case, partition: PartitionEvidence) -> bool:
     return last_ms - first_ms < min(case.settle_ms, first_ms)
 
 
-def _hot(case: Case) -> Iterator[tuple[PartitionEvidence, float]]:
+def _hot(case: Case, finished: Set[TopicPartition]) -> Iterator[tuple[PartitionEvidence, float]]:
     """Yield each topic's hot partition if it has a backlog, with its share of the topic's new offsets."""
     if case.evidence.is_share:
         return
@@ -151,12 +156,13 @@ def _hot(case: Case) -> Iterator[tuple[PartitionEvidence, float]]:
         total = sum(arrived for arrived, _ in arrivals)
         if len(arrivals) == 1 or most <= limits.HOT_FACTOR * max(1, (total - most) / (len(arrivals) - 1)):
             continue
-        if case.waits(partition) and case.waiting_ms(partition) - case.idle_ms(partition) >= case.settle_ms:
+        waits = case.waits(partition) and partition.key not in finished
+        if waits and case.waiting_ms(partition) - case.idle_ms(partition) >= case.settle_ms:
             yield partition, most / total
 
 
-def hot_partitions(case: Case) -> Iterator[Finding]:
-    for partition, share in _hot(case):
+def hot_partitions(case: Case, finished: Set[TopicPartition] = frozenset()) -> Iterator[Finding]:
+    for partition, share in _hot(case, finished):
         yield Finding(
             cause=Cause.HOT_PARTITION,
             severity=Severity.NOTE,

@@ -1,14 +1,16 @@
 """The causes that concern members: `rebalancing`, `no_members`, `unassigned` and `unknown_topic`."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from itertools import pairwise
 from typing import Final
 
+from barnabas.client.groups import TopicPartition
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.diagnosis.evidence import Change, PartitionEvidence, Refusal
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.rules.judgement import Judgement
 from barnabas.diagnosis.rules.pace import pace_of, runs
 
 _CHANGES_SHOWN: Final = 6
@@ -203,11 +205,12 @@ def _usual_absence_ms(case: Case) -> int | None:
     return max(absences, default=0 if case.evidence.changes[-1].is_timeout else None)
 
 
-def no_members(case: Case) -> Iterator[Finding]:
-    group = case.evidence.group
+def absent_members(case: Case, skipped: Set[TopicPartition]) -> Judgement:
+    """Judge a group without members. It began after the records of the partitions `skipped`."""
+    group, judgement = case.evidence.group, Judgement()
     if group is None or case.members:
-        return
-    case.finished.update(
+        return judgement
+    judgement.finished.update(
         partition.key
         for partition in case.partitions
         if partition.committed is None and case.has_commits and not _is_new(case, partition)
@@ -218,19 +221,21 @@ def no_members(case: Case) -> Iterator[Finding]:
         absent_ms = min(absent_ms, max(map(case.stuck_ms, case.partitions), default=0))
     is_usual = usual_ms is not None and absent_ms < limits.OVERDUE_FACTOR * usual_ms
     is_overdue = case.is_immediate or (usual_ms is not None and not is_usual)
-    case.on_time.update(
+    judgement.on_time.update(
         partition.key
         for partition in case.partitions
         if case.is_moving(partition)
         or (is_usual and (case.evidence.changes or not case.lasted(case.stuck_ms(partition) - absent_ms)))
     )
-    stuck = [partition for partition in case.partitions if case.waits(partition) and case.is_stuck(partition)]
+    stuck = [partition for partition in case.partitions if case.is_stuck(partition)]
+    finished = judgement.finished | skipped
+    stuck = [partition for partition in stuck if partition.key not in finished]
     # Consumers that assign partitions themselves commit without being members.
     is_committing = any(map(case.is_moving, case.partitions))
     if is_committing:
         stuck = [partition for partition in stuck if partition.committed is not None]
     if not stuck or (case.evidence.sees_coordinator and case.settled_ms < case.settle_ms):
-        return
+        return judgement
     oldest = max(stuck, key=case.waiting_ms)
     waited = f"{oldest.name} offset {oldest.next_offset} has waited for {duration(case.waiting_ms(oldest))}."
     evidence = [waited, case.progress(oldest), *_last_changes(case, 2)]
@@ -240,7 +245,7 @@ def no_members(case: Case) -> Iterator[Finding]:
     )
     if usual_ms is None:
         evidence.append("A scheduled job between two runs looks the same, until it has been seen to return.")
-    elif usual_ms and (is_overdue or oldest.key in case.on_time):
+    elif usual_ms and (is_overdue or oldest.key in judgement.on_time):
         evidence.append(f"It has returned before, after up to {duration(usual_ms)}.")
         if not is_overdue:
             next_step = "Wait for its next run."
@@ -261,7 +266,7 @@ def no_members(case: Case) -> Iterator[Finding]:
     elif not case.evidence.sees_coordinator:
         evidence.append("A consumer that keeps restarting may have been missed.")
         also_fits = [Cause.REBALANCING]
-    yield Finding(
+    finding = Finding(
         cause=Cause.NO_MEMBERS,
         severity=Severity.PROBLEM if is_overdue else Severity.NOTE,
         summary=f"{case.name} has no members, and a lag of {sum(partition.lag for partition in stuck):,}.",
@@ -270,6 +275,8 @@ def no_members(case: Case) -> Iterator[Finding]:
         also_fits=also_fits,
         **at(oldest),
     )
+    judgement.findings.append(finding)
+    return judgement
 
 
 def _is_still_connected(case: Case, partition: PartitionEvidence, member: Change) -> bool:

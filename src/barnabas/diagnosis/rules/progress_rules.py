@@ -1,7 +1,7 @@
 """Judges each member against its own pace. `fetch_rules` then says why one does not move."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 
 from barnabas.client.groups import GroupMember
@@ -9,13 +9,13 @@ from barnabas.diagnosis.case import Case, name_of
 from barnabas.diagnosis.evidence import PartitionEvidence
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
 from barnabas.diagnosis.rules import commit_rules, fetch_rules
+from barnabas.diagnosis.rules.judgement import Doubt, Judgement, joined
 from barnabas.diagnosis.rules.pace import Pace, delay_ms, pace_of, seen_commits
 
 
-def of_members(
-    case: Case, partitions: Sequence[PartitionEvidence], *, members_change: bool
-) -> Iterator[Finding]:
-    """Yield at most one finding for each member, and tell the case which partitions are in order."""
+def of_members(case: Case, partitions: Sequence[PartitionEvidence], *, members_change: bool) -> Judgement:
+    """Return at most one finding for each member."""
+    parts = []
     by_member = defaultdict(list)
     for partition in partitions:
         owner = case.owners.get(partition.key)
@@ -24,9 +24,13 @@ def of_members(
         owned.sort(key=lambda partition: _age(case, partition), reverse=True)
         loops = (fetch_rules.rereading(case, partition, members_change=members_change) for partition in owned)
         if loop := next(filter(None, loops), None):
-            yield _with_other_records(case, loop, [partition for partition in owned if case.waits(partition)])
-        elif (owner := case.owners.get(owned[0].key)) and (finding := _of_member(case, owner, owned)):
-            yield finding
+            waiting = [partition for partition in owned if case.waits(partition)]
+            parts.append(Judgement([_with_other_records(case, loop, waiting)]))
+        elif owner := case.owners.get(owned[0].key):
+            skipped = {partition.key for partition in owned if _was_skipped(case, owner, partition)}
+            waiting = [one for one in owned if case.waits(one) and one.key not in skipped]
+            parts += Judgement(finished=skipped), _of_member(case, owner, owned, waiting)
+    return joined(parts)
 
 
 def _age(case: Case, partition: PartitionEvidence) -> int:
@@ -37,11 +41,12 @@ def _age(case: Case, partition: PartitionEvidence) -> int:
     return waiting_ms
 
 
-def _of_member(case: Case, member: GroupMember, owned: Sequence[PartitionEvidence]) -> Finding | None:
-    case.finished.update(partition.key for partition in owned if _was_skipped(case, member, partition))
-    waiting = [partition for partition in owned if case.waits(partition)]
+def _of_member(
+    case: Case, member: GroupMember, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+) -> Judgement:
+    judgement = Judgement()
     if not waiting:
-        return None
+        return judgement
     if note := commit_rules.kept_elsewhere(case, member, waiting) or commit_rules.one_short(
         case, member, waiting
     ):
@@ -49,7 +54,7 @@ def _of_member(case: Case, member: GroupMember, owned: Sequence[PartitionEvidenc
     member_pace = pace_of(case, owned)
     idle_ms = min(map(case.idle_ms, owned))
     is_moving = any(map(case.is_moving, owned))
-    caught_up_ms = _caught_up_ms(case, owned)
+    caught_up_ms = _caught_up_ms(case, owned, waiting)
     found = []
     for partition in _likeliest_first(case, waiting):
         pace, silent_ms = member_pace, min(idle_ms, case.stuck_ms(partition))
@@ -59,23 +64,27 @@ def _of_member(case: Case, member: GroupMember, owned: Sequence[PartitionEvidenc
             pace, silent_ms = pace_of(case, [partition]), case.stuck_ms(partition)
         is_overdue = case.is_immediate or (pace is not None and pace.is_overdue(case, partition, silent_ms))
         is_on_time = not is_overdue and (pace is not None or (is_moving and not is_left_behind))
-        finding = fetch_rules.stuck_partition(case, partition, member, is_overdue=is_overdue)
+        finding = fetch_rules.why_stuck(case, partition, member, is_overdue=is_overdue)
+        if isinstance(finding, Doubt):
+            judgement.doubts.append(finding)
+            finding = None
         if finding and finding.cause is Cause.OPEN_TRANSACTION and not finding.also_fits:
             found.append(finding)
         elif is_on_time:
-            case.on_time.add(partition.key)
+            judgement.on_time.add(partition.key)
         elif finding and (is_overdue or _was_never_fetched(case, member, partition)):
             found.append(_with_pace(finding, pace))
         elif finding:
             found.append(_undecided(case, member, finding))
     if not found:
-        return None
+        return judgement
     first = min(
         found, key=lambda finding: (finding.severity is Severity.NOTE, finding.cause is not Cause.REREADING)
     )
     if is_moving:
-        waiting = [partition for partition in waiting if partition.key not in case.on_time]
-    return _with_other_records(case, first, waiting)
+        waiting = [partition for partition in waiting if partition.key not in judgement.on_time]
+    judgement.findings.append(_with_other_records(case, first, waiting))
+    return judgement
 
 
 def _was_skipped(case: Case, member: GroupMember, partition: PartitionEvidence) -> bool:
@@ -93,7 +102,9 @@ def _was_never_fetched(case: Case, member: GroupMember, partition: PartitionEvid
     return is_all_known and not case.readers(partition, member)
 
 
-def _caught_up_ms(case: Case, owned: Sequence[PartitionEvidence]) -> float:
+def _caught_up_ms(
+    case: Case, owned: Sequence[PartitionEvidence], waiting: Sequence[PartitionEvidence]
+) -> float:
     """Return how long ago the member committed new records, if its last two commits were of such."""
     commits = sorted(
         (commit[0], delay_ms(case, partition, commit))
@@ -103,9 +114,9 @@ def _caught_up_ms(case: Case, owned: Sequence[PartitionEvidence]) -> float:
     if not commits or any(waited_ms >= case.settle_ms for _, waited_ms in commits):
         return float("inf")
     # A sample may be much younger than the records of a backlog, whose next record then shows it.
-    for partition in owned:
+    for partition in waiting:
         idle_ms = case.idle_ms(partition)
-        has_backlog = case.waits(partition) and case.waiting_ms(partition) - idle_ms >= case.settle_ms
+        has_backlog = case.waiting_ms(partition) - idle_ms >= case.settle_ms
         if has_backlog and idle_ms <= case.since(commits[0][0]):
             return float("inf")
     return case.since(commits[0][0])

@@ -201,7 +201,7 @@ class LogRepair:
         known.lost_offsets = [one.offsets for one in left.values() if not (one.patches or one.has_batches)]
         return list(left.values())
 
-    def write_back(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
+    def _write_back(self, key: TopicPartition, known: Log) -> Steps[list[Damage]]:
         """Return the active segment's range if that fails. Any other finding waits for the next attempt."""
         active = known.segments.active
         ranges, staged = self._ranges(key, known, active), write_back.copy_path(active)

@@ -13,6 +13,7 @@ from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
+from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.watches import rank
 from barnabas.web.console.history import Points
 from barnabas.web.console.offsets import offsets_at, seek
@@ -64,7 +65,7 @@ def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
 def _add_statuses(visit: Visit, rows: Sequence[Row]) -> None:
     diagnoses = visit.console.diagnoses
     names = [row["group_id"] for row in sorted(rows, key=lambda row: row["state"] == groups.EMPTY)]
-    diagnoses.refresh(visit.login, Collector(visit.cluster), names)
+    diagnoses.refresh(visit.login, Collector(LiveSource(visit.cluster)), names)
     for row in rows:
         row["status"] = diagnoses.status(visit.login, row["group_id"])
         row["rank"] = rank(row["status"])
@@ -100,7 +101,7 @@ def _lag_ms(evidence: Evidence, key: TopicPartition) -> int | None:
 
 def group(visit: Visit) -> Row:
     evidence, diagnosis = visit.console.diagnoses.check(
-        visit.login, Collector(visit.cluster), visit.text("group")
+        visit.login, Collector(LiveSource(visit.cluster)), visit.text("group")
     )
     if evidence.group is None and diagnosis.findings:
         return {"info": None, "diagnosis": diagnosis}
