@@ -185,7 +185,7 @@ def test_a_silent_server_and_a_missing_driver_are_explained(scheme, driver, monk
         read = reader_for(f"{scheme}://user@127.0.0.1:{silent.getsockname()[1]}/shop?sslmode=disable")
         with pytest.raises(UnreadableError, match="took more than"):
             read()
-        monkeypatch.delitem(sys.modules, f"barnabas.exploration.observing.{scheme}")
+        monkeypatch.delitem(sys.modules, f"barnabas.exploration.observing.databases.{scheme}")
         monkeypatch.setitem(sys.modules, driver, None)
         with pytest.raises(UnreadableError, match="needs the databases extra"):
             read()
