@@ -89,15 +89,18 @@ class Node:
         topic = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=1, replication_factor=1)
         assert self.send(m.CreateTopicsRequest(topics=[topic], timeout_ms=1000), 7).topics[0].error_code == 0
 
-    def _join_classic(self):
+    def join(self, group_id):
         join = m.JoinGroupRequest(
-            group_id="classic",
+            group_id=group_id,
             session_timeout_ms=60_000,
             rebalance_timeout_ms=60_000,
             protocol_type="consumer",
             protocols=[m.JoinGroupRequestJoinGroupRequestProtocol(name="range", metadata=b"")],
         )
-        joined = self.send(join, 3)
+        return self.send(join, 3)
+
+    def _join_classic(self):
+        joined = self.join("classic")
         member = {"group_id": "classic", "generation_id": joined.generation_id, "member_id": joined.member_id}
         assert self.send(m.SyncGroupRequest(**member), 2).error_code == 0
         return lambda: self.send(m.HeartbeatRequest(**member), 2)
@@ -181,8 +184,13 @@ def test_a_refused_member_cannot_commit_its_position_without_a_member_id(node, g
         assert node.send(
             m.HeartbeatRequest(group_id=group_id, generation_id=1, member_id="old"), 2
         ).error_code
+    node.machine.clock.advance_ms(299_000)
     assert commit() == UNKNOWN_MEMBER_ID
-    node.machine.clock.advance_ms(10_000)
+    if first_request == "commit":
+        node.machine.clock.advance_ms(1000)
+    else:
+        member_id = node.join(group_id).member_id
+        assert node.send(m.LeaveGroupRequest(group_id=group_id, member_id=member_id), 2).error_code == 0
     assert commit() == 0
 
 
@@ -283,11 +291,24 @@ def test_a_history_is_above_all_that_is_known_and_leaves_room_in_31_bits():
         assert backup_s > 2**33 or history > backup_s - ORIGIN_S
 
 
+def test_restores_stay_in_order_after_a_clock_that_was_ahead():
+    times = range(BACKUP_S, BACKUP_S + DAY_S, 600)
+    histories = [next_history(now_s=now_s, backup_s=BACKUP_S, known_epoch=90_000_000) for now_s in times]
+    assert histories == sorted(set(histories))
+
+
 def test_a_corrupt_mark_is_still_a_mark():
     mark = BackupMark(time_s=BACKUP_S, logs=("t-0", "__cluster_metadata-0"), replaced_epoch=7)
     content, source = mark.encode(), random.Random(1)
     assert decode_mark(content) == decode_mark(b"\xef\xbb\xbf" + content.replace(b"\n", b"\r\n")) == mark
-    for wrong in (b"", b"[]", b"[" * 100_000, content[:-3], content.replace(b"t-0", b"../t-0")):
+    for wrong in (
+        b"",
+        b"[]",
+        b"[" * 100_000,
+        content[:-3],
+        content.replace(b"t-0", b"../t-0"),
+        content.replace(b": 7", b": 2147483647"),
+    ):
         assert decode_mark(wrong) == BackupMark(time_s=0)
     for _ in range(3000):
         changed = bytearray(content)

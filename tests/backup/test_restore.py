@@ -15,7 +15,7 @@ from barnabas.controller.history import highest_epoch
 from barnabas.registry.client import RegistryClient
 from barnabas.registry.model import Schema
 from barnabas.server.broker import StartError
-from barnabas.storage.backup_marks import MARK_FILE, read_mark
+from barnabas.storage.backup_marks import MARK_FILE, RESTORING_FILE, read_mark
 from barnabas.system.disk import OsDisk
 from harness import kafka
 from harness.broker import BarnabasBroker
@@ -162,9 +162,11 @@ def test_a_kill_at_any_step_leaves_the_old_data_the_new_or_a_refusal(original, t
             outcomes.add(frozenset(topics_in(shutil.copytree(data, tmp_path / f"tried{number}"))))
         except StartError as error:
             outcomes.add("refused" if "did not finish" in str(error) else str(error))
-        put(original / "backup", data)
+        is_unfinished = not (data / MARK_FILE).exists() or (data / RESTORING_FILE).exists()
+        (replaced,) = put(original / "backup", data).replaced
         assert findings(data) == []
-        assert old in [contents(folder) for folder in data.glob("__barnabas_replaced*")]
+        folders = [data / replaced] if is_unfinished else data.glob("__barnabas_replaced*")
+        assert old in map(contents, folders)
     assert outcomes - {frozenset(("t", "empty"))} == {frozenset(("t", "empty", "later")), "refused"}
 
 
@@ -179,12 +181,20 @@ def test_all_of_a_brokers_directories_are_restored_together(tmp_path, separate):
     if separate:
         with pytest.raises(BackupError, match="has 2 directories"):
             put(tmp_path / "backup", roots[0])
-    assert len(put(tmp_path / "backup", *roots).replaced) == 2
+    replaced, _ = put(tmp_path / "backup", *roots).replaced
     with ThreadedBroker(",".join(map(str, roots)), KEEP) as broker, Wire(broker.port) as wire:
         assert set(broker.topic_ids()) == {"t"}
         assert_filled(wire, "t", 0)
         assert_filled(wire, "t", 1)
     assert findings(*roots) == list(tmp_path.glob(f"[ot]*/{MARK_FILE}")) == []
+    put(replaced, *roots)
+    with ThreadedBroker(",".join(map(str, roots)), KEEP) as broker, Wire(broker.port) as wire:
+        assert_filled(wire, "later", 0)
+        assert_filled(wire, "later", 1)
+
+
+def test_a_hand_copy_of_a_backup_can_be_replaced(backup, original):
+    assert len(put(original / "backup", backup).replaced) == 1
 
 
 @extended
@@ -209,8 +219,7 @@ def test_a_mount_point_is_restored_from_a_read_only_volume_for_its_owner(backup,
         finally:
             subprocess.run(["umount", backup], check=True)
         files = [mount, *(one for one in mount.rglob("*") if not one.is_relative_to(mount / "lost+found"))]
-        restored = [one for one in files if "__barnabas_replaced" not in str(one)]
-        assert {(one.stat().st_uid, one.stat().st_gid) for one in restored} == {(10001, 10002)}
+        assert {(one.stat().st_uid, one.stat().st_gid) for one in files} == {(10001, 10002)}
         assert topics_in(mount) == {"t", "empty"}
 
 

@@ -47,8 +47,7 @@ def test_a_standalone_broker_with_a_tiered_topic_is_restored_from_a_backup(tmp_p
         wait_until(lambda: not files(tmp_path, "store/**/*.log"), "the deletion")
     owner = broker.data_dir.stat().st_uid
     run(RESTORE + "barnabas doctor /var/lib/barnabas", broker.data_dir)
-    restored = [path for path in broker.data_dir.rglob("*") if "__barnabas_replaced" not in str(path)]
-    assert {path.lstat().st_uid for path in restored} == {owner}
+    assert {path.lstat().st_uid for path in broker.data_dir.rglob("*")} == {owner}
     shutil.rmtree(tmp_path / "store")
     (tmp_path / "copy").rename(tmp_path / "store")
     with tiered_broker(tmp_path) as broker, TieredWire(broker.port) as wire:

@@ -156,7 +156,7 @@ def run_restore(root, backup):
     script = script.replace("--owner barnabas", f"--owner {os.getuid()}:{os.getgid()}")
     stand_ins = """
         systemctl() { echo $1; }
-        barnabas() { [ $1 != restore ] || command barnabas "$@" >&2; }
+        barnabas() { [ $1 = wait ] || [ $1 = consume ] || command barnabas "$@" >&2; }
     """
     return run_shell(f"{stand_ins}\nbackup={backup}\n{script}", root).stdout.split()
 
@@ -182,7 +182,8 @@ def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
     os.truncate(next(tmp_path.glob("cut/*/*.log")), 200)
     (tmp_path / "data/newer").touch()
     for name in ("", "missing", "cut", "part", "data", "backups", "backups/mine"):
-        assert run_restore(tmp_path, name) == ["stop"]
+        # `doctor` refuses the data directory only while a broker runs on it.
+        assert run_restore(tmp_path, name) == (["stop"] if name == "data" else [])
         assert (tmp_path / "data/newer").exists()
     assert run_restore(tmp_path, f"backups/{new}") == ["stop", "start"]
     compare = f"diff -r -x '*-stray' -x .barnabas-backup data backups/{new} && ls data/*-stray/newer"

@@ -62,17 +62,17 @@ def restore(
     targets = [Target(disk, path, unique) for path in paths]
     try:
         with ExitStack() as stack:
-            roots = _directories_of(disk, backup)
-            _check_paths(backup, roots, paths)
-            source = _read(disk, roots, stack)
+            roots = _directories_of(disk, backup, paths)
+            _check_paths(disk, backup, paths)
+            source = _read(disk, list(roots.values()), stack)
             for target in targets:
                 stack.callback(target.close)
                 target.open()
             if owner is None and owners.is_root():
                 present = owners.owner_of(paths[0])
-                owner = present if present.uid else owners.owner_of(roots[0])
-            copies = []
-            for directory, target in zip(source.directories, targets, strict=False):
+                owner = present if present.uid else owners.owner_of(source.metadata.path)
+            copies, filled = [], [target for target in targets if target.path in roots]
+            for directory, target in zip(source.directories, filled, strict=True):
                 destination = Destination(disk, target.staging)
                 stack.callback(destination.discard)
                 destination.create(directory.size_bytes)
@@ -89,7 +89,7 @@ def restore(
                 time_s=source.time_s,
                 partitions=partition_count(found),
                 size_bytes=size_bytes,
-                owner=owners.user_name(owners.owner_of(f"{paths[0]}/{META_PROPERTIES}").uid),
+                owner=owners.user_name(owners.owner_of(f"{filled[0].path}/{META_PROPERTIES}").uid),
                 replaced=[target.replaced for target in targets if target.replaced],
                 warnings=warnings,
             )
@@ -97,10 +97,17 @@ def restore(
         raise BackupError(str(error)) from error
 
 
-def _directories_of(disk: Disk, backup: str) -> list[str]:
-    """Return the backup itself, or the numbered directories that `backup --separate` wrote in it."""
+def _directories_of(disk: Disk, backup: str, paths: Sequence[str]) -> dict[str, str]:
+    """Return the source of each data directory that gets one.
+
+    That is the backup itself, the numbered directories that `backup --separate` wrote in it, or the folders
+    in which one restore kept what it replaced.
+    """
     if not disk.is_dir(backup):
         raise BackupError(f"{backup} is not a directory")
+    parent, name = os.path.split(backup)
+    if parent in paths and is_replaced_folder(name):
+        return {path: f"{path}/{name}" for path in paths if disk.is_dir(f"{path}/{name}")}
     is_single = META_PROPERTIES in disk.list_dir(backup)
     roots = [backup] if is_single else list(takewhile(disk.is_dir, (f"{backup}/{n}" for n in count(1))))
     for root in (backup, *roots):
@@ -108,12 +115,12 @@ def _directories_of(disk: Disk, backup: str) -> list[str]:
             raise BackupError(reason)
     if not roots:
         raise BackupError(f"{backup} is not a backup: it has no {META_PROPERTIES}")
-    return roots
-
-
-def _check_paths(backup: str, roots: Sequence[str], paths: Sequence[str]) -> None:
     if len(paths) < len(roots):
         raise BackupError(f"{backup} has {len(roots)} directories; name a data directory for each, in order")
+    return dict(zip(paths, roots, strict=False))
+
+
+def _check_paths(disk: Disk, backup: str, paths: Sequence[str]) -> None:
     for path in paths:
         for other in (backup, *(one for one in paths if one != path)):
             if Path(path).is_relative_to(other):
@@ -122,6 +129,16 @@ def _check_paths(backup: str, roots: Sequence[str], paths: Sequence[str]) -> Non
             Path(backup).relative_to(path).parts[0]
         ):
             raise BackupError(f"{backup} is inside the data directory {path}; move it elsewhere")
+        if _is_backup(disk, path) and not _is_backup(disk, backup):
+            raise BackupError(
+                f"{path} is itself a backup. Name the backup first and the data directory last, "
+                "or move this one away"
+            )
+
+
+def _is_backup(disk: Disk, path: str) -> bool:
+    marks = (read_mark(disk, root) for root in (path, f"{path}/1"))
+    return any(mark is not None and mark.replaced_epoch is None for mark in marks)
 
 
 def _read(disk: Disk, roots: Sequence[str], stack: ExitStack) -> Source:

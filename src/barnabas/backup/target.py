@@ -1,12 +1,14 @@
 """Replaces the contents of a data directory, so that a kill leaves the old ones, the new ones, or neither.
 
-The directory may be a mount point, so everything happens inside it. The copy is written to a `-delete`
-folder, which a broker that starts on the old contents removes. Only while entries are renamed does the marker
-of an incomplete backup keep every broker out. The old entries go to a `-stray` folder, and are never deleted.
+The directory may be a mount point, so everything happens inside it. The copy is written to a `-stray`
+folder, which a broker that starts on the old contents ignores. Only while entries are renamed does the marker
+of an incomplete backup keep every broker out. The old entries go to another such folder, and are never
+deleted.
 """
 
 import os
 import shutil
+import tempfile
 from contextlib import ExitStack, closing, suppress
 from typing import Final
 
@@ -18,18 +20,20 @@ from barnabas.storage.backup_marks import (
     REPLACED_TOPIC,
     RESTORING_FILE,
     is_replaced_folder,
-    read_mark,
 )
 from barnabas.storage.checkpoints.checkpoint_file import RECOVERY_POINT_FILE
 from barnabas.storage.log_manager import LOCK_FILE
-from barnabas.storage.partition_directory import delete_name, stray_name
+from barnabas.storage.partition_directory import stray_name
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system import owners
 from barnabas.system.disk import Disk, rewrite, write_file_durably
 from barnabas.system.file_calls import create_for_directory_owner
 from barnabas.system.reserve import is_reserve_file
 
-_STAGING: Final = delete_name(TopicPartition("__barnabas_restore", 0), "0" * 32)
+_STAGING: Final = stray_name(TopicPartition("__barnabas_restore", 0), "0" * 32)
+_MOVED: Final = "moved"
+"""RESTORING_FILE has the name of the folder for the old entries, and this word once all are in it."""
+
 _SIGNS_OF_DATA: Final = frozenset((META_PROPERTIES, DIRECTORY_NAME, RECOVERY_POINT_FILE))
 
 
@@ -37,19 +41,21 @@ class Target:
     """A data directory that is being restored. Its methods raise OSError.
 
     Call `open`, fill `staging`, then `block`, `move_aside`, `move_in` and `unblock`. Always call `close`.
-
-    Attributes:
-        replaced: the folder with the old contents, if there were any.
     """
 
     def __init__(self, disk: Disk, path: str, unique: str) -> None:
         self._disk = disk
         self.path = path
         self.staging = f"{path}/{_STAGING}"
-        self.replaced: str | None = None
         self._replaced_name = stray_name(TopicPartition(REPLACED_TOPIC, 0), unique)
         self._opened = ExitStack()
-        self._is_new = self._is_staging = False
+        self._is_new = self._is_staging = self._has_moved_aside = False
+
+    @property
+    def replaced(self) -> str | None:
+        """The folder with the old contents, if there were any."""
+        folder = f"{self.path}/{self._replaced_name}"
+        return folder if self._disk.exists(folder) else None
 
     def open(self) -> None:
         """Create the directory if needed, and lock it. Raises BackupError if it must not be replaced."""
@@ -79,12 +85,6 @@ class Target:
         entries = self._entries()
         if entries and _SIGNS_OF_DATA.isdisjoint(entries):
             raise BackupError(f"{self.path} is neither empty nor a data directory: it holds {entries[0]!r}")
-        mark = read_mark(self._disk, self.path)
-        if mark is not None and mark.replaced_epoch is None:
-            raise BackupError(
-                f"{self.path} is itself a backup. Name the backup first and the data directory last, "
-                "or move this one away"
-            )
 
     def _entries(self) -> list[str]:
         """Return the names that a restore replaces."""
@@ -100,23 +100,30 @@ class Target:
         return [f"{self.path}/{name}" for name in self._disk.list_dir(self.path) if is_replaced_folder(name)]
 
     def _resume_moving_aside(self) -> None:
-        """Finish what a killed restore had begun to move, so that the old contents stay together."""
-        with suppress(FileNotFoundError), open(f"{self.path}/{RESTORING_FILE}", "rb") as file:
-            name = file.read(255).decode(errors="replace")
-            if is_replaced_folder(name) and os.path.basename(name) == name:
-                self._move_to(name)
+        """Continue with the folder of a killed restore, so that the old contents stay together."""
+        if not self._disk.exists(f"{self.path}/{RESTORING_FILE}"):
+            return
+        with open(f"{self.path}/{RESTORING_FILE}", "rb") as file:
+            name, _, stage = file.read(300).decode(errors="replace").partition(" ")
+        if is_replaced_folder(name) and os.path.basename(name) == name:
+            self._replaced_name, self._has_moved_aside = name, stage == _MOVED
+            if not self._has_moved_aside:
+                self.move_aside()
 
     def block(self) -> None:
         """Keep brokers from starting here."""
         self._disk.make_dirs(f"{self.path}/{INCOMPLETE}")
-        write_file_durably(self._disk, f"{self.path}/{RESTORING_FILE}", self._replaced_name.encode())
+        self._note_stage()
         self._disk.sync_dir(self.path)
 
-    def move_aside(self) -> None:
-        self._move_to(self._replaced_name)
+    def _note_stage(self) -> None:
+        note = f"{self._replaced_name} {_MOVED if self._has_moved_aside else ''}"
+        write_file_durably(self._disk, f"{self.path}/{RESTORING_FILE}", note.encode())
 
-    def _move_to(self, name: str) -> None:
-        disk, folder = self._disk, f"{self.path}/{name}"
+    def move_aside(self) -> None:
+        disk, folder = self._disk, f"{self.path}/{self._replaced_name}"
+        if self._has_moved_aside:  # so any entries are the copy that a killed restore was moving in
+            folder = tempfile.mkdtemp(dir=f"{self.path}/{INCOMPLETE}")
         if entries := self._entries():
             disk.make_dirs(folder)
             write_file_durably(disk, f"{folder}/{LOCK_FILE}", self._lock.read_at(0, self._lock.size()))
@@ -125,9 +132,8 @@ class Target:
                 disk.rename(f"{self.path}/{entry}", f"{folder}/{entry}")
             disk.sync_dir(folder)
             disk.sync_dir(self.path)
-        if disk.exists(folder):
-            self.replaced = self.replaced or folder
-        write_file_durably(disk, f"{self.path}/{RESTORING_FILE}", b"")
+        self._has_moved_aside = True
+        self._note_stage()
 
     def move_in(self, owner: owners.Owner | None) -> None:
         """Move the entries of `staging` up, and give the directory to `owner`."""
@@ -143,9 +149,12 @@ class Target:
         rewrite(self._lock, note)
         self._lock.sync()
         if owner is not None:
-            reserves = filter(is_reserve_file, disk.list_dir(self.path))
-            for path in (*(f"{self.path}/{name}" for name in (LOCK_FILE, *reserves)), self.path):
-                owners.give(path, owner)
+            kept = [LOCK_FILE, *filter(is_reserve_file, disk.list_dir(self.path))]
+            if self.replaced:
+                kept += f"{self._replaced_name}/{LOCK_FILE}", self._replaced_name
+            for name in kept:
+                owners.give(f"{self.path}/{name}", owner)
+            owners.give(self.path, owner)
         disk.sync_dir(self.path)
         disk.sync_dir(os.path.dirname(self.path))
 

@@ -62,10 +62,11 @@ def next_history(*, now_s: int, backup_s: int, known_epoch: int) -> int:
     """
     now, backup = (seconds - ORIGIN_S if seconds - ORIGIN_S <= _LAST else 0 for seconds in (now_s, backup_s))
     reached = max(known_epoch, backup, _FIRST)
-    if now < reached - _SKEW_S:
-        # A clock that is behind still runs, which tells two restores of one backup apart.
-        return reached + _UNSEEN_EPOCHS + now_s % _HOUR_S
-    return max(now, reached + 1)
+    if now >= reached - _SKEW_S:
+        return max(now, reached + 1)
+    # The clock is behind, or an earlier one was ahead. It still runs, which tells two restores apart.
+    elapsed = now - backup if 0 < backup <= now else now_s % _HOUR_S
+    return max(reached + 1, min(reached + _UNSEEN_EPOCHS + elapsed, _LAST))
 
 
 def history_records(

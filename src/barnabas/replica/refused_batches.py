@@ -9,7 +9,7 @@ which all clients retry: OUT_OF_ORDER_SEQUENCE_NUMBER for its oldest batch can s
 
 Nothing is held after a transaction's oversized batch. librdkafka aborts instead of splitting it, and bumps
 its epoch only after Kafka's OUT_OF_ORDER_SEQUENCE_NUMBER for the next batch. Without that, its next
-transaction would begin at a gap. The transaction's verification keeps the order instead (KIP-890).
+transaction would begin at a gap. As in Kafka, only the transaction's verification keeps the order (KIP-890).
 """
 
 from collections import OrderedDict

@@ -26,7 +26,8 @@ from barnabas.system.disk import Disk
 
 _log = logging.getLogger(__name__)
 
-_POLL_MS: Final = 10
+_PAUSE_MS_MIN: Final = 10
+_PAUSE_MS_MAX: Final = 500
 _PATIENCE_MS: Final = 10_000
 """How long to wait while no session ends. A transaction with an offline partition never does."""
 
@@ -112,10 +113,10 @@ class NewHistory:
 
     def _repeat(self, work: Callable[[], int], *, is_loading: Callable[[], bool]) -> bool:
         """Wait for loading, then call `work` until it has nothing left. Return False if it stalls."""
-        last_left, deadline_ms = -1, 0
+        last_left, deadline_ms, pause_ms = -1, 0, _PAUSE_MS_MIN
         while not self._reactor.is_stopping:
-            self._reactor.call_later(_POLL_MS, lambda: None)
-            self._reactor.run_turn()
+            self._run_loop(pause_ms)
+            pause_ms = min(2 * pause_ms, _PAUSE_MS_MAX)
             if is_loading():
                 continue
             left = work()
@@ -126,6 +127,12 @@ class NewHistory:
             elif self._clock.monotonic_ms() >= deadline_ms:
                 break
         return False
+
+    def _run_loop(self, duration_ms: int) -> None:
+        is_over: list[bool] = []
+        self._reactor.call_later(duration_ms, partial(is_over.append, True))
+        while not is_over and not self._reactor.is_stopping:
+            self._reactor.run_turn()
 
     def _let_the_second_pass(self) -> None:
         """Wait until the clock is past this history's number, so that no later restore can get it too."""

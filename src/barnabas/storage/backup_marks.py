@@ -30,6 +30,7 @@ _MARK_BYTES_MAX: Final = 256 * 1024 * 1024
 """Enough for a million partitions with the longest names."""
 
 _TIME_S_MAX: Final = 2**35
+_EPOCH_MAX: Final = 2_100_000_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +68,7 @@ def decode_mark(content: bytes) -> BackupMark:
     match fields:
         case {"time_s": int(time_s), "logs": list(logs), "replaced_epoch": int() | None as epoch} if (
             0 < time_s < _TIME_S_MAX
-            and 0 <= (epoch or 0) < 2**31
+            and 0 <= (epoch or 0) < _EPOCH_MAX
             and all(isinstance(name, str) and "/" not in name and parse_name(name) for name in logs)
         ):
             return BackupMark(time_s=time_s, logs=tuple(logs), replaced_epoch=epoch)

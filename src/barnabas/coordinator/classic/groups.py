@@ -69,6 +69,7 @@ class ClassicGroups:
         error_code = self.check_join(request)
         if error_code is not ErrorCode.NONE:
             return _join_error(error_code, request.member_id)
+        self._context.returning.has_returned(request.group_id)
         attempt = JoinAttempt(client, request, api_version, now_ms, reply)
         group = self._groups.get(request.group_id)
         if isinstance(group, ClassicGroup):

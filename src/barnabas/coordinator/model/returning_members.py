@@ -2,7 +2,7 @@
 
 aiokafka forgets its member id when that is refused, and commits once more before it rejoins. An empty group
 accepts a commit without a member id. After a restore every group is empty, and that position would skip new
-records. So a group whose unknown member has just been refused counts as occupied for a moment.
+records. So a group whose unknown member has just been refused counts as occupied until it rejoins.
 """
 
 from collections import OrderedDict
@@ -10,8 +10,8 @@ from typing import Final
 
 from barnabas.base.limits import kept_key
 
-_EXPECTED_MS: Final = 10_000
-"""Much longer than a client takes from the refusal to its JoinGroup."""
+_EXPECTED_MS: Final = 300_000
+"""The default of max.poll.interval.ms, which an application may take to give up its partitions."""
 
 _GROUPS_MAX: Final = 10_000
 
@@ -30,6 +30,9 @@ class ReturningMembers:
         self._until_ms.move_to_end(key)
         if len(self._until_ms) > _GROUPS_MAX:
             self._until_ms.popitem(last=False)
+
+    def has_returned(self, group_id: str) -> None:
+        self._until_ms.pop(kept_key(group_id), None)
 
     def is_expected(self, group_id: str, now_ms: int) -> bool:
         return now_ms < self._until_ms.get(kept_key(group_id), now_ms)
