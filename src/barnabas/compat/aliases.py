@@ -212,6 +212,7 @@ NAMES: dict[str, dict[str, str]] = {
     "client.diagnosis.collect": {".compat.diagnosis": "Collector", ".diagnosis.source": "Histories"},
     "diagnosis.rules.error_rules": {".compat.diagnosis": "expired refused"},
     "diagnosis.rules.fetch_rules": {".compat.diagnosis": "started_at_end stuck_partition"},
+    "diagnosis.rules.lag_rules": {".compat.diagnosis": "may_be_growing"},
     "diagnosis.rules.member_rules": {".compat.diagnosis": "no_members"},
     "cli.doctor": {},
     "cli.dump": {},
@@ -450,6 +451,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".system.signals": "signal",
     },
     "web.scrape": {"": "ANSWER_TIMEOUT_S=RESPONSE_TIMEOUT_S"},
+    "cli.run_command": {".exploration.front_ends.unattended": "exiting_at_stop_signals run_unattended"},
     "testing.exploration": {
         ".exploration.front_ends.pytest_hooks": "Explorer Injector",
         ".compat.exploration": "comparison consumer_rules links logins output_rules safety",

@@ -84,37 +84,15 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def _fault_plugin(given: Any) -> object:
     from barnabas.exploration.front_ends import pytest_hooks  # noqa: PLC0415
-    from barnabas.exploration.judging import roles  # noqa: PLC0415
-    from barnabas.exploration.planning import fault  # noqa: PLC0415
-    from barnabas.exploration.planning import plan as planning  # noqa: PLC0415
-    from barnabas.exploration.reporting import findings, page  # noqa: PLC0415
 
     if given.kafka_fault and given.kafka_explore:
         raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
-    budget, timeout_s = given.kafka_explore_budget, given.kafka_explore_timeout
-    if budget < 1 or not 0 < timeout_s <= 86_400:
-        raise pytest.UsageError("--kafka-explore-budget must be positive, and the timeout within a day")
-    option = "--kafka-explore-role"
     try:
-        given_roles = roles.parse_roles(given.kafka_explore_role)
-        option = "--kafka-fault"
-        if given.kafka_fault:
-            replayed = fault.Fault.parse(given.kafka_fault)
-            if not replayed.needs_comparison:
-                return pytest_hooks.Injector(_used_by, replayed)
-            return pytest_hooks.Replayer(_used_by, replayed, timeout_s, given_roles)
-        option = "--kafka-explore-accept"
-        accepted = [findings.check_acceptance(text) for text in given.kafka_explore_accept]
-        option = "--kafka-explore-kinds"
-        kinds = planning.parse_kinds(given.kafka_explore_kinds)
-        option = "--kafka-explore-report"
-        report_path = page.prepare(given.kafka_explore_report) if given.kafka_explore_report else None
+        return pytest_hooks.plugin_for(_used_by, given)
     except ValueError as error:
-        raise pytest.UsageError(f"{option}: {error}") from None
-    scope = planning.Scope(
-        kinds=kinds, topics=given.kafka_explore_topic, clients=given.kafka_explore_client, roles=given_roles
-    )
-    return pytest_hooks.Explorer(_used_by, budget, timeout_s, accepted, scope, report_path=report_path)
+        raise pytest.UsageError(
+            f"{'--kafka-fault' if given.kafka_fault else '--kafka-explore'}: {error}"
+        ) from None
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:

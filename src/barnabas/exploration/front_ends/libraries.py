@@ -18,21 +18,20 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.exploration.judging.roles import GivenRoles, parse_roles
-from barnabas.exploration.observing.history import History
+from barnabas.exploration import driver
+from barnabas.exploration.judging.roles import GivenRoles
+from barnabas.exploration.options import JUNIT, Options, parse_options
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.planning.plan import Scope, choose, parse_kinds
 from barnabas.exploration.reporting import page
 from barnabas.exploration.reporting.findings import (
     ENDED_EARLY,
     Outcome,
-    check_acceptance,
     excerpt,
     explain,
 )
-from barnabas.exploration.reporting.summary import Summary, totals
-from barnabas.exploration.running.expectation import Expectation, repeated
-from barnabas.exploration.running.search import IsCertain, assess_outcome, search
+from barnabas.exploration.reporting.summary import totals
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.search import IsCertain
 from barnabas.exploration.running.shared_trial import SharedTrial
 from barnabas.exploration.running.trial import Seen
 from barnabas.exploration.running.watching import watcher
@@ -84,7 +83,6 @@ class _Test:
     seen: Seen = field(default_factory=dict)
     brokers: int = 0
     tried: int = 0
-    expectation: Expectation = field(default_factory=Expectation)
 
     def work(self, job: Callable[[], str | None]) -> None:
         try:
@@ -93,10 +91,13 @@ class _Test:
         except Exception as error:
             self.steps.put(error)
 
-    def rerun(self, limit_s: float, fault: Fault | None, is_certain: IsCertain | None = None) -> Outcome:
+    def rerun(
+        self, limit_s: float, expectation: Expectation, fault: Fault | None, is_certain: IsCertain | None
+    ) -> Outcome:
         with tempfile.TemporaryDirectory(prefix="barnabas-history-", ignore_cleanup_errors=True) as directory:
+            injected = fault if fault and fault.is_injected else None
             trial = SharedTrial.create(
-                Path(directory), fault, wants_histories=True, expectation=self.expectation
+                Path(directory), injected, wants_histories=True, expectation=expectation
             )
             is_over = is_certain and watcher(lambda: [(one, "") for one in trial.history_files], is_certain)
             self.run = run = _Run(trial, limit_s, is_over)
@@ -111,76 +112,53 @@ class _Test:
                 raise _AbandonedError("another exploration has begun")
             return Outcome(is_hit, *ending, trial.histories())
 
-    def baselines(self, first: Outcome, limit_s: float) -> list[History]:
-        self.expectation = Expectation.of(first.histories)
-        baselines = repeated(first.histories, partial(self.rerun, limit_s, None))
-        self.expectation = Expectation.of(baselines)
-        return baselines
+    def show(self, text: str) -> None:
+        self.lines.append(text)
+
+    def first_run(self, limit_s: float) -> driver.PassedTest | str:
+        """Run the test without a fault. If it fails, return why."""
+        first = self.rerun(limit_s, Expectation(), None, None)
+        if first.failure is not None:
+            return f"{_NOT_REPEATABLE}\n{excerpt(first.details)}"
+        rerun = partial(self.rerun, limit_s)
+        return driver.PassedTest(histories=first.histories, seen=self.seen, rerun=rerun, show=self.show)
 
     def replay_command(self, fault: Fault) -> str:
         return shlex.join([*self.command[:-1], self.command[-1] + fault.option])
 
     def replay(self, fault: Fault, roles: GivenRoles) -> str | None:
         """Run the test without a fault and with it. Neither has a time limit, for the sake of a debugger."""
-        self.lines.append("first a run without the fault, to compare with")
-        if (base := self.rerun(math.inf, None)).failure is not None:
-            return f"{_NOT_REPEATABLE}\n{excerpt(base.details)}"
-        baselines = self.baselines(base, math.inf)
-        self.lines.append(f"now with {fault.option}")
-        outcome = self.rerun(math.inf, fault if fault.is_injected else None)
-        found = assess_outcome(fault, outcome, baselines, roles)
+        self.show("first a run without the fault, to compare with")
+        if isinstance(test := self.first_run(math.inf), str):
+            return test
+        outcome, found = driver.replay(test, fault, roles)
         if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
             return "\n\n".join(texts)
         self.lines.append(result := f"no finding; the run is {found.clearance}")
         return None if outcome.failure is None else f"{result}\n{excerpt(outcome.details)}"
 
     def explore(
-        self,
-        scope: Scope,
-        budget: int,
-        timeout_s: float,
-        accepted: Sequence[str],
-        report: Callable[[page.Section], None] | None,
+        self, options: Options, limit_s: float, report: Callable[[page.Section], None] | None
     ) -> str | None:
-        def finish(
-            notes: list[str], failure: str | None = None, found: Sequence[page.Finding] = ()
-        ) -> str | None:
-            self.lines += notes
-            if report:
-                report(page.Section(self.name, notes, found))
-            return failure
-
-        if (base := self.rerun(timeout_s, None)).failure is not None:
-            return finish([f"not explored: {_NOT_REPEATABLE}"], f"{_NOT_REPEATABLE}\n{excerpt(base.details)}")
-        if not self.brokers:
-            return finish([f"not explored: its rerun started no broker. If it shares one, {_WAY_OUT}"])
-        seen, rerun = self.seen, partial(self.rerun, timeout_s)
-        baselines = self.baselines(base, timeout_s)
-        plan = choose(seen, baselines, scope)
-        findings = search(
-            plan.faults,
-            budget,
-            run=rerun,
-            run_until=rerun,
-            name=lambda one: one.option,
-            replay=self.replay_command,
-            show=lambda text: self.lines.append(text),  # noqa: PLW0108 - each run replaces the list
-            accepted=accepted,
-            baselines=baselines,
-            scope=scope,
-            is_one_test=True,
-        )
-        self.tried = findings.tried
-        summary = Summary(findings, plan, seen, scope, "-Dbarnabas.explore.{}", "-Dbarnabas.explore.roles=")
-        notes = [totals(findings), *summary.notes(accepted), *summary.gaps()]
-        text = summary.explanations(self.replay_command)
-        if not findings.is_repeatable:
-            text.append(_NOT_REPEATABLE)
-        return finish(notes, "\n".join(text) or None, page.found(findings, self.replay_command))
-
-
-def _texts(name: str, value: object) -> list[str]:
-    return [arguments.text(f"each of {name}", one) for one in arguments.items(name, value)]
+        test, failure = self.first_run(limit_s), None
+        if isinstance(test, str):
+            section, failure = page.Section(self.name, [f"not explored: {_NOT_REPEATABLE}"]), test
+        elif not self.brokers:
+            note = f"not explored: its rerun started no broker. If it shares one, {_WAY_OUT}"
+            section = page.Section(self.name, [note])
+        else:
+            summary = driver.explore(test, options, self.replay_command)
+            findings, self.tried = summary.findings, summary.findings.tried
+            notes = [totals(findings), *summary.notes(options.accepted), *summary.gaps()]
+            section = page.Section(self.name, notes, page.found(findings, self.replay_command))
+            texts = summary.explanations(self.replay_command)
+            if not findings.is_repeatable:
+                texts.append(_NOT_REPEATABLE)
+            failure = "\n".join(texts) or None
+        self.lines += section.summary
+        if report:
+            report(section)
+        return failure
 
 
 def _add_section(path: Path, sections: list[str], section: page.Section) -> None:
@@ -193,7 +171,7 @@ class Explorations:
 
     def __init__(self) -> None:
         self._test: _Test | None = None
-        self._pages: dict[str, tuple[Path, list[str]]] = {}
+        self._pages: dict[Path, list[str]] = {}
         self._lock = threading.Lock()
 
     def start(
@@ -213,30 +191,36 @@ class Explorations:
         fault: str | None = None,
     ) -> dict[str, Any]:
         """Begin to explore a test that has passed, or to replay `fault`, and return the first step."""
-        new = _Test(name=arguments.text("test", test), command=_texts("replay", replay) or [""])
-        if not 0 < arguments.seconds("timeout", timeout) <= 86_400:
-            raise ValueError("timeout must be positive and within a day")
-        limit_s = timeout + 2 * max(0, arguments.seconds("first_run", first_run))
-        scope = Scope(
-            kinds=parse_kinds(arguments.text("kinds", kinds)),
-            topics=_texts("topics", topics),
-            clients=_texts("clients", clients),
-            roles=parse_roles(_texts("roles", roles)),
+        command = [arguments.text("each of replay", word) for word in arguments.items("replay", replay)]
+        new = _Test(name=arguments.text("test", test), command=command or [""])
+        options = parse_options(
+            JUNIT,
+            kinds=kinds,
+            topics=topics,
+            clients=clients,
+            roles=roles,
+            accept=accept,
+            budget=budget,
+            timeout=timeout,
+            report=report,
         )
-        accepted = [check_acceptance(one) for one in _texts("accept", accept)]
-        write = None
-        if report is not None and fault is None:
-            if arguments.text("report", report) not in self._pages:
-                self._pages[report] = page.prepare(report), []
-            write = partial(_add_section, *self._pages[report])
-        job = partial(new.explore, scope, arguments.integer("budget", budget, 1), limit_s, accepted, write)
-        if fault is not None:
-            job = partial(new.replay, Fault.parse(arguments.text("fault", fault)), scope.roles)
+        limit_s = options.timeout_s + 2 * max(0, arguments.seconds("first_run", first_run))
+        if fault is None:
+            job = partial(new.explore, options, limit_s, self._writer(options.report_path))
+        else:
+            job = partial(new.replay, Fault.parse(arguments.text("fault", fault)), options.scope.roles)
         with self._lock:
             self._abandon()
             self._test = new
             threading.Thread(target=new.work, args=[job], daemon=True).start()
             return self._step(new)
+
+    def _writer(self, path: Path | None) -> Callable[[page.Section], None] | None:
+        if path is None:
+            return None
+        if path not in self._pages:
+            page.prepare(str(path))
+        return partial(_add_section, path, self._pages.setdefault(path, []))
 
     def next(self, failure: str | None = None, details: str = "") -> dict[str, Any]:
         """Report how the run ended, and return the next step."""

@@ -13,6 +13,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -20,10 +21,12 @@ from typing import Any, Final
 import pytest
 from _pytest.runner import runtestprotocol
 
+from barnabas.exploration import driver
 from barnabas.exploration.judging.roles import GivenRoles
 from barnabas.exploration.observing.history import History
+from barnabas.exploration.options import PYTEST, Options, parse_options
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.planning.plan import Scope, choose
+from barnabas.exploration.planning.plan import Scope
 from barnabas.exploration.reporting import page
 from barnabas.exploration.reporting.findings import (
     ENDED_EARLY,
@@ -32,9 +35,9 @@ from barnabas.exploration.reporting.findings import (
     explain,
     uncompared,
 )
-from barnabas.exploration.reporting.summary import Summary, gaps, totals
-from barnabas.exploration.running.expectation import Expectation, repeated
-from barnabas.exploration.running.search import IsCertain, assess_outcome, for_replay, search
+from barnabas.exploration.reporting.summary import gaps, totals
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.search import IsCertain, for_replay
 from barnabas.exploration.running.time_limit import time_limit
 from barnabas.exploration.running.trial import Seen, Trial
 from barnabas.exploration.running.watching import watcher
@@ -239,9 +242,14 @@ class Rerunner(Injector):
                     item._obj = None  # type: ignore[attr-defined]
 
     def _rerun(
-        self, item: pytest.Item, timeout_s: float, fault: Fault | None, is_certain: IsCertain | None = None
+        self,
+        item: pytest.Item,
+        timeout_s: float,
+        expectation: Expectation,
+        fault: Fault | None,
+        is_certain: IsCertain | None,
     ) -> Outcome:
-        self._is_certain = is_certain
+        self._expectation, self._is_certain = expectation, is_certain
         try:
             with self._limit(item, timeout_s, fault):
                 reports = self._run(item, fault)
@@ -252,12 +260,9 @@ class Rerunner(Injector):
             self._is_certain = None
         return _outcome(reports, self._histories, is_hit=self.is_hit)
 
-    def _baselines(self, item: pytest.Item, timeout_s: float) -> list[History]:
-        """After the first run, return the histories to compare with."""
-        self._expectation = Expectation.of(self._histories)
-        baselines = repeated(self._histories, partial(self._rerun, item, timeout_s, None))
-        self._expectation = Expectation.of(baselines)
-        return baselines
+    def _passed(self, item: pytest.Item, timeout_s: float, show: Callable[[str], None]) -> driver.PassedTest:
+        rerun = partial(self._rerun, item, timeout_s)
+        return driver.PassedTest(histories=self._histories, seen=self.seen, rerun=rerun, show=show)
 
     def _is_exempt(self, item: pytest.Item) -> bool:
         return _FIXTURES.isdisjoint(getattr(item, "fixturenames", ()))
@@ -311,10 +316,9 @@ class Replayer(Rerunner):
         self._replayed, self._roles = fault, roles
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
-        baselines = self._baselines(item, timeout_s)
-        outcome = self._rerun(item, timeout_s, self._replayed)
+        test = self._passed(item, timeout_s, lambda _: None)
+        outcome, found = driver.replay(test, self._replayed, self._roles)
         vars(reports[1])["kafka_fault_hit"] = outcome.is_hit or not self._replayed.is_injected
-        found = assess_outcome(self._replayed, outcome, baselines, self._roles)
         causes = ", ".join(verdict.cause for verdict in found.verdicts)
         vars(reports[1])["kafka_fault_verdict"] = f"a finding: {causes}" if causes else str(found.clearance)
         if texts := [explain(verdict, outcome) for verdict in found.verdicts]:
@@ -329,12 +333,7 @@ class Replayer(Rerunner):
 
 
 class Explorer(Rerunner):
-    """The pytest plugin of `--kafka-explore`.
-
-    Args:
-        budget: the most faults to try on one test.
-        accepted: known findings of any test, which do not fail it.
-    """
+    """The pytest plugin of `--kafka-explore`. Its arguments are those of `Options`."""
 
     def __init__(
         self,
@@ -347,8 +346,9 @@ class Explorer(Rerunner):
         report_path: Path | None = None,
     ) -> None:
         super().__init__(fixtures_of, timeout_s)
-        self._budget, self._accepted, self._scope = budget, accepted, scope or Scope()
-        self._report_path = report_path
+        self._options = Options(
+            spelling=PYTEST, scope=scope or Scope(), budget=budget, accepted=accepted, report_path=report_path
+        )
         self._tests: set[str] = set()
         self._results: dict[str, dict[str, Any]] = {}
 
@@ -357,9 +357,8 @@ class Explorer(Rerunner):
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
         """Rerun a test with one fault at a time, within the budget, and fail it if one breaks it."""
-        arguments, seen, left_out, lead = self.arguments, self.seen, self.left_out, ["\n"]
-        marked, baselines = _accepted_by_markers(item), self._baselines(item, timeout_s)
-        plan = choose(seen, baselines, self._scope)
+        arguments, left_out, lead = self.arguments, self.left_out, ["\n"]
+        marked = _accepted_by_markers(item)
 
         def is_first_line(fault: Fault) -> bool:
             """Only exploration judges the history, so other faults need their replay command."""
@@ -370,19 +369,13 @@ class Explorer(Rerunner):
             sys.stderr.write(f"{lead.pop() if lead else ''}{item.name} {text}\n")
             sys.stderr.flush()
 
-        findings = search(
-            plan.faults,
-            self._budget,
-            run=partial(self._rerun, item, timeout_s),
-            run_until=partial(self._rerun, item, timeout_s),
-            name=lambda fault: str(fault) if is_first_line(fault) else fault.option,
-            replay=partial(_command, item),
-            show=show,
-            accepted=[*self._accepted, *marked],
-            baselines=baselines,
-            scope=self._scope,
-            is_one_test=True,
+        summary = driver.explore(
+            self._passed(item, timeout_s, show),
+            replace(self._options, accepted=[*self._options.accepted, *marked]),
+            partial(_command, item),
+            lambda fault: str(fault) if is_first_line(fault) else fault.option,
         )
+        findings = summary.findings
 
         def replay(fault: Fault) -> str:
             alternative = f"\n  or, as the test's first line: {fault}" if is_first_line(fault) else ""
@@ -393,17 +386,16 @@ class Explorer(Rerunner):
             replayed = for_replay(fault, findings.broken[fault])
             line = str(fault) if is_first_line(replayed) else _command(item, replayed)
             broken.append(f"  {line}  # {findings.headline(fault)}")
-        summary = Summary(findings, plan, seen, self._scope, "--kafka-explore-{}", "--kafka-explore-role ")
         notes = summary.notes(marked)
         if not findings.is_repeatable:
             notes.append(f"not explored further: {_NOT_REPEATABLE}")
         notes += (
             f"not explored: broker {one}, which was not running when the test began" for one in left_out
         )
-        found = page.found(findings, partial(_command, item)) if self._report_path else []
+        found = page.found(findings, partial(_command, item)) if self._options.report_path else []
         section = page.Section(item.nodeid, [totals(findings), *notes, *summary.gaps()], found)
         vars(reports[1])["kafka_explore"] = {
-            "html": section.html() if self._report_path else "",
+            "html": section.html() if self._options.report_path else "",
             "tried": findings.tried,
             "runs": findings.runs,
             "breaking": len(findings.broken),
@@ -413,7 +405,7 @@ class Explorer(Rerunner):
             "note": "\n  ".join(notes) or None,
             "is_repeatable": findings.is_repeatable,
             "unplanned": summary.unplanned,
-            "unneeded": findings.unneeded(self._accepted),
+            "unneeded": findings.unneeded(self._options.accepted),
         }
         if broken:
             reports[1].outcome, reports[1].longrepr = "failed", "\n".join(summary.explanations(replay))
@@ -433,8 +425,10 @@ class Explorer(Rerunner):
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_xdist_worker = hasattr(session.config, "workerinput")
-        if self._report_path and not is_xdist_worker:
-            page.write(self._report_path, [self._results[name]["html"] for name in sorted(self._results)])
+        if self._options.report_path and not is_xdist_worker:
+            page.write(
+                self._options.report_path, [self._results[name]["html"] for name in sorted(self._results)]
+            )
         if not (session.exitstatus or is_xdist_worker) and self._why_inconclusive():
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
@@ -452,7 +446,7 @@ class Explorer(Rerunner):
             f"{tried} fault(s) injected into {len(self._results)} test(s); {broken} broke one, "
             f"for {causes} cause(s); {safe} safe, {unjudged} not judged, in {runs} rerun(s)"
         )
-        for text in self._accepted:
+        for text in self._options.accepted:
             if all(text in result["unneeded"] for result in self._results.values()):
                 terminalreporter.line(f"--kafka-explore-accept {text} matched no finding")
         if others := len(self._tests - self._results.keys()):
@@ -460,7 +454,31 @@ class Explorer(Rerunner):
                 f"not explored: {others} test(s) that did not pass, are exempt, or name no broker fixture"
             )
         apis = sorted({api for result in self._results.values() for api in result["unplanned"]})
-        for line in gaps(self._scope, apis, "--kafka-explore-{}"):
+        for line in gaps(self._options.scope, apis, PYTEST.option):
             terminalreporter.line(line)
         if why := self._why_inconclusive():
             terminalreporter.line(f"the run fails because {why}", red=True)
+
+
+def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any) -> Injector:
+    """Return the plugin that pytest's parsed command line asks for, or raise ValueError."""
+    options = parse_options(
+        PYTEST,
+        kinds=given.kafka_explore_kinds,
+        topics=given.kafka_explore_topic,
+        clients=given.kafka_explore_client,
+        roles=given.kafka_explore_role,
+        accept=given.kafka_explore_accept,
+        budget=given.kafka_explore_budget,
+        timeout=given.kafka_explore_timeout,
+        report=given.kafka_explore_report or None,
+    )
+    if given.kafka_fault:
+        fault = Fault.parse(given.kafka_fault)
+        if fault.needs_comparison:
+            return Replayer(fixtures_of, fault, options.timeout_s, options.scope.roles)
+        return Injector(fixtures_of, fault)
+    path = page.prepare(str(options.report_path)) if options.report_path else None
+    return Explorer(
+        fixtures_of, options.budget, options.timeout_s, options.accepted, options.scope, report_path=path
+    )

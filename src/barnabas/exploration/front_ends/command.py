@@ -1,0 +1,238 @@
+"""`barnabas run --explore`: gives each run of a command a fresh broker, with its services and proxies."""
+
+import os
+import shlex
+import threading
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any
+
+from barnabas.exploration import driver
+from barnabas.exploration.front_ends.unattended import exiting_at_stop_signals, run_unattended
+from barnabas.exploration.observing.commands import read_command
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.options import Options
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.request_plan import by_api
+from barnabas.exploration.reporting import page
+from barnabas.exploration.reporting.findings import (
+    ENDED_EARLY,
+    Outcome,
+)
+from barnabas.exploration.reporting.findings import options as fault_options
+from barnabas.exploration.reporting.summary import totals
+from barnabas.exploration.running import shared_trial
+from barnabas.exploration.running.expectation import Expectation
+from barnabas.exploration.running.search import IsCertain, for_replay
+from barnabas.exploration.running.trial import Seen
+from barnabas.exploration.running.watching import watcher
+from barnabas.testing.kafka import KafkaBase, KafkaCluster
+from barnabas.testing.kinds import DeliverOne
+from barnabas.testing.processes import StartupError
+
+_REPORTS_MAX = 5
+_CACHE_HINT = (
+    "it must use a Kafka client with KAFKA_BOOTSTRAP_SERVERS or a library's broker, "
+    "and cache no test results (go test -count=1, gradle --rerun)"
+)
+
+
+@dataclass(slots=True, kw_only=True)
+class Runs:
+    """Starts a fresh broker or cluster each time that `barnabas run` executes the user's command.
+
+    Attributes:
+        trial: of the latest run. Runs on other threads use a copy of this object.
+        is_hit: the fault affected a request.
+        seen: the brokers' request counts by API.
+    """
+
+    make: Callable[[], KafkaBase]
+    options: Mapping[str, Any]
+    wants_reports: bool
+    wants_histories: bool
+    services: Sequence[Sequence[str]] = ()
+    proxies: Sequence[str] = ()
+    observers: Sequence[Sequence[str]] = ()
+    has_old_guest: bool = False
+    trial: shared_trial.SharedTrial = field(init=False)
+    is_hit: bool = False
+    seen: Seen = field(default_factory=dict)
+    histories: list[History] = field(default_factory=list)
+    warn: Callable[[str], None]
+    starting: threading.Lock = field(default_factory=threading.Lock)
+
+    @contextmanager
+    def one(
+        self, expectation: Expectation, fault: Fault | None
+    ) -> Iterator[tuple[KafkaBase, dict[str, str]]]:
+        """Start a broker for one run of the command; yield it and the command's environment variables."""
+        withholding = None
+
+        def begin_trial(started: Any) -> AbstractContextManager[None]:
+            nonlocal withholding
+            # The command may empty its store first, and without a proxy no call shows when it has.
+            if self.observers and self.wants_histories and not self.proxies:
+                withholding = started.faults._add(DeliverOne.action, count=0)
+            self.trial = shared_trial.SharedTrial.create(
+                started.brokers[0].data_dir.parent,
+                fault,
+                wants_reports=self.wants_reports,
+                wants_histories=self.wants_histories,
+                expectation=expectation,
+                has_old_guest=self.has_old_guest,
+            )
+            return self.trial.including(started)
+
+        with self.starting, warnings.catch_warnings(record=True) as warned:
+            try:
+                kafka = self.make()
+                kafka._trials.append(begin_trial)
+                kafka.start()
+            except ImportError as error:
+                raise StartupError(str(error)) from None
+        with closing(kafka):
+            for warning in warned:
+                self.warn(str(warning.message))
+            directory = kafka.brokers[0].data_dir.parent
+            variables = self._variables(kafka)
+            proxied = variables | {name: kafka.proxy(os.environ[name], name) for name in self.proxies}
+            for number, words in enumerate(self.observers, 1):
+                kafka.observe(f"observer-{number}", partial(read_command, words, os.environ | variables))
+            if withholding and kafka._recording and kafka._recording._settling:
+                kafka._recording._settling.read_at_first_write(withholding)
+            for service in self.services:
+                kafka.service(service, proxied)
+            yield kafka, (variables if self.services else proxied) | {shared_trial.VARIABLE: str(directory)}
+
+    def collect(self, kafka: KafkaBase) -> None:
+        """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
+        for service in kafka._services:
+            service.stop()
+        self.trial.finish(kafka)
+        self.is_hit, self.seen = self.trial.collect()
+        self.histories = self.trial.histories()
+
+    def report(self, kafka: KafkaBase) -> str:
+        """Return the reports of the brokers that the command used, or else only the services' output."""
+        if not self.wants_reports:
+            return "\n".join(service._report() for service in kafka._services)
+        reports = [kafka.report()] if self.trial.is_used or not self.trial.guests else []
+        reports += [
+            f"Of a broker that the command started:\n{text}" for text in self.trial.reports[-_REPORTS_MAX:]
+        ]
+        if earlier := len(self.trial.reports[:-_REPORTS_MAX]):
+            reports.append(f"{earlier} earlier report(s) are left out")
+        if self.trial.lost:
+            reports.append(f"{self.trial.lost} broker(s) that the command started ended without a report")
+        return "\n\n".join(reports)
+
+    def _variables(self, kafka: KafkaBase) -> dict[str, str]:
+        properties = kafka.brokers[0].data_dir.with_name("client.properties")
+        properties.write_text(kafka.login().java_properties, "utf-8")
+        variables = kafka._variables() | {
+            "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
+            "BARNABAS_COMMAND_CONFIG": str(properties),
+            "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),
+        }
+        if self.options.get("container_listener"):
+            variables["KAFKA_CONTAINER_BOOTSTRAP_SERVERS"] = kafka.container_bootstrap_servers
+        if isinstance(kafka, KafkaCluster):
+            variables["BARNABAS_CONTROLLER_ADDRESS"] = kafka.controller_address
+        if self.options.get("console"):
+            variables["BARNABAS_CONSOLE_URL"] = kafka.console_url
+        return variables
+
+
+class Reruns:
+    """Runs the command unattended, on any thread. Closing it ends the runs that are under way."""
+
+    def __init__(self, runs: Runs, arguments: Sequence[str], timeout_s: float) -> None:
+        self._runs, self._arguments, self._timeout_s = runs, arguments, timeout_s
+        self._is_closed = False
+
+    def close(self) -> None:
+        self._is_closed = True
+
+    def passed_test(self, show: Callable[[str], None]) -> driver.PassedTest:
+        """Describe the command, given that its latest run has passed without a fault."""
+        runs = self._runs
+        runs.has_old_guest = runs.trial.has_old_guest
+        return driver.PassedTest(
+            histories=runs.histories, seen=runs.seen, rerun=self._run, show=show, is_one_test=False
+        )
+
+    def _run(self, expectation: Expectation, fault: Fault | None, is_certain: IsCertain | None) -> Outcome:
+        if self._is_closed:
+            raise SystemExit(1)
+        runs = replace(self._runs)
+        with runs.one(expectation, fault) as (kafka, variables):
+            is_over = is_certain and watcher(
+                lambda: [(one, "") for one in runs.trial.history_files], is_certain
+            )
+
+            def why_end() -> str | None:
+                return ENDED_EARLY if self._is_closed or (is_over and is_over()) else None
+
+            failure, output = run_unattended(self._arguments, variables, self._timeout_s, why_end)
+            if failure != ENDED_EARLY:
+                kafka.settle()
+            runs.collect(kafka)
+            report = runs.report(kafka) if failure else ""
+        # A Python test that the time limit kills cannot say that the fault hit.
+        is_hit = runs.is_hit or bool(failure and runs.trial.lost)
+        details = "\n".join(filter(None, [output.rstrip(), f"({failure})"]))
+        return Outcome(is_hit, failure, details, runs.histories, report)
+
+
+def explore_command(
+    runs: Runs,
+    arguments: Sequence[str],
+    options: Options,
+    *,
+    start: Sequence[str],
+    first_run_s: float,
+    echo: Callable[[str], None],
+) -> bool:
+    """Explore a command that has just passed, and return whether the exploration passes.
+
+    Args:
+        start: the first words of a command that replays a fault.
+    """
+
+    def replay(fault: Fault) -> str:
+        return shlex.join([*start, "--fault", fault.option, "--", *arguments])
+
+    def show(text: str) -> None:
+        shown.append(text)
+        echo(f"explore: {text}")
+
+    lost, shown = runs.trial.lost, list[str]()
+    with (
+        closing(Reruns(runs, arguments, options.timeout_s + 2 * first_run_s)) as reruns,
+        exiting_at_stop_signals(),
+    ):
+        summary = driver.explore(reruns.passed_test(show), options, replay)
+    findings = summary.findings
+    del shown[: None if findings.is_repeatable else -1]  # the page has the summary, and why it had to stop
+    show(totals(findings, "the command"))
+    for fault, *others in findings.by_cause():
+        echo(f"  {findings.headline(fault)}\n    {replay(for_replay(fault, findings.broken[fault]))}")
+        if others:
+            echo(f"    The same cause shows with: {fault_options(others)}")
+    for text in (*summary.notes(options.accepted), *summary.gaps()):
+        show(text)
+    if lost:
+        show(f"not explored: {lost} broker(s) that ended without giving their request counts")
+    if findings.is_repeatable and not (findings.tried or findings.broken):
+        hint = (
+            "choose other kinds or filters" if by_api(runs.seen) and not summary.plan.faults else _CACHE_HINT
+        )
+        show(f"the command sent no request that a fault could hit; {hint}")
+    if options.report_path:
+        section = page.Section(shlex.join(arguments), shown, page.found(findings, replay))
+        page.write(options.report_path, [section.html()])
+    return bool(findings.is_repeatable and findings.tried and not findings.broken)
