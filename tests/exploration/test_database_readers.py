@@ -26,7 +26,8 @@ from harness.postgres import create_database, running_postgres
 from harness.waiting import retry, wait_until
 
 PASSWORD = "p@ss/w+rd&é"
-REAL = [pytest.mark.slow, pytest.mark.interop]
+POSTGRES = pytest.param("postgres", marks=pytest.mark.interop)
+MARIADB = pytest.param("mariadb", marks=[pytest.mark.slow, pytest.mark.interop])
 KEYS = """
     CREATE TABLE orders (id {generated} PRIMARY KEY, "a ""b"" :c %s" text);
     CREATE TABLE details (id int PRIMARY KEY, FOREIGN KEY (id) REFERENCES orders (id));
@@ -77,7 +78,7 @@ def mariadb():
         yield login
 
 
-@pytest.fixture(params=[pytest.param(name, marks=REAL) for name in ("postgres", "mariadb")])
+@pytest.fixture(params=[POSTGRES, MARIADB])
 def database(request):
     server = request.getfixturevalue(request.param)
     if request.param == "postgres":
@@ -109,7 +110,7 @@ def test_generated_keys_and_references_to_them_are_left_out(database):
     assert database.read() == WITHOUT_KEYS | {"items": [{}]}
 
 
-@pytest.mark.parametrize("database", [pytest.param("postgres", marks=REAL)], indirect=True)
+@pytest.mark.parametrize("database", [POSTGRES], indirect=True)
 def test_schemas_partitions_and_variables_of_postgres(database, monkeypatch):
     database.run("""
         CREATE SCHEMA s;
@@ -152,6 +153,7 @@ def test_a_reading_is_one_snapshot_and_leaves_no_connection(database):
     wait_until(lambda: len(database.run(f"SELECT 1 FROM {sessions}")) == 1, "the readers to disconnect")
 
 
+@pytest.mark.slow
 def test_dropping_and_truncating_during_a_reading_fails_neither(database):
     database.run(PAIR)
     pause = "pg_sleep" if database.is_postgres else "sleep"
@@ -210,8 +212,14 @@ def test_a_sqlite_writer_without_a_busy_timeout_is_not_disturbed(tmp_path, mode)
         writer.executescript(f"PRAGMA journal_mode = {mode}; {PAIR}")
         readings = readings_during(lambda: read_sqlite(path), lambda: writer.executescript(TRANSFER))
         assert all(reading["a"] == reading["b"] for reading in readings)
+        writer.execute("CREATE TABLE pages (text)")
+        writer.executemany("INSERT INTO pages VALUES (?)", [["old" * 1000]] * 200)
+        writer.commit()
         committed = read_sqlite(path)
-        writer.executescript("PRAGMA cache_size = 1; BEGIN; UPDATE a SET n = randomblob(1000000)")
+        assert committed["pages"] == [{"text": "old" * 1000}] * 200
+        writer.executescript("PRAGMA cache_size = 1; BEGIN; UPDATE pages SET text = upper(text)")
+        # Another process looks for the uncommitted pages, since closing the file here would drop its locks.
+        subprocess.run(["grep", "-q", "OLDOLD", f"{path}-wal" if mode == "WAL" else path], check=True)
         assert read_sqlite(path) == committed
         rival = "import sqlite3, sys; sqlite3.connect(sys.argv[1], timeout=0).execute('BEGIN IMMEDIATE')"
         done = subprocess.run([sys.executable, "-c", rival, path], capture_output=True, check=False)

@@ -50,12 +50,13 @@ def postgres():
         yield url
 
 
-def each(names):
-    """Parametrize a slow test by service. Any worker can take any of them."""
-    marks = [pytest.mark.slow, pytest.mark.interop]
-    cases = [
-        pytest.param(name, marks=[*marks, pytest.mark.xdist_group(f"databases-{name}")]) for name in names
-    ]
+def each(names, sample=()):
+    """Parametrize by service. Any worker can take any of them, and all but the sample are slow."""
+    cases = []
+    for name in names:
+        tier = pytest.mark.extended if name in sample else pytest.mark.slow
+        group = pytest.mark.xdist_group(f"databases-{name}")
+        cases.append(pytest.param(name, marks=[tier, pytest.mark.interop, group]))
     return pytest.mark.parametrize("name", cases)
 
 
@@ -76,7 +77,7 @@ def test_the_manual_lists_every_report_with_its_result():
     assert claim in " ".join((TESTS.parent / "README.md").read_text().split())
 
 
-@each(FOUND)
+@each(FOUND, sample=["credits_again"])
 def test_a_bug_is_found_by_its_kind_with_its_cause(name, tmp_path, postgres):
     kind, cause, budget = FOUND[name]
     found = run_test(name, tmp_path, postgres, *exploring(kind, budget))

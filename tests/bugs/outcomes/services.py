@@ -21,13 +21,17 @@ RUNTIME = FOLDER.parent / "databases/python"
 
 
 class Case(NamedTuple):
-    """A program, its test in ordinary.py, and a short exploration. A bug must get one of `causes` there."""
+    """A program, its test in ordinary.py, and a short exploration. A bug must get one of `causes` there.
+
+    `role` is the option that settles a role which the history leaves uncertain.
+    """
 
     program: str
     test: str
     kinds: str
     budget: int
     causes: str = ""
+    role: str = ""
 
 
 BUGS = {
@@ -66,7 +70,7 @@ TWINS = {
     "sqlite_once": Case("others.py", "test_credits_in_sqlite", "crash,deploy", 2),
     "same_repeat": Case("others.py", "test_charges", "calls,crash", 4),
     "idle_kafkajs": Case("node", "test_sends_receipts", "take_partitions,requests", 8),
-    "only_produces": Case("none", "test_publishes", "default", 6),
+    "only_produces": Case("none", "test_publishes", "default", 6, role="output=payments"),
 }
 
 SERVICES = BUGS | TWINS | {"resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 2)}
@@ -93,6 +97,7 @@ def run_test(name, directory, server_url, *options, **variables):
         directory,
         f"test_payments.py::{case.test}",
         *options,
+        *([f"--kafka-explore-role={case.role}"] if case.role else []),
         SERVICE_COMMAND=json.dumps([*command(case.program), name]),
         TEST_DATABASE_URL=create_database(server_url),
         PYTHONPATH=os.pathsep.join(filter(None, [str(RUNTIME), os.environ.get("PYTHONPATH")])),

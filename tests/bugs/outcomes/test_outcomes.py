@@ -1,6 +1,7 @@
 """Exploration gives each service of this collection the verdict that its outcome calls for."""
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,10 @@ import pytest
 from harness.postgres import running_postgres
 from tests.bugs.outcomes.services import BUGS, SERVICES, TWINS, run_test
 
-pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
+
+SAMPLE = ("commits_first", "serial_keys")
+"""The services of the extended tier. All others are slow."""
 
 
 @pytest.fixture(scope="session")
@@ -35,7 +39,10 @@ def found(name, tmp_path, postgres):
 
 def each(names):
     """Parametrize by service. Any worker can take any of them."""
-    cases = [pytest.param(name, marks=pytest.mark.xdist_group(f"outcomes-{name}")) for name in names]
+    cases = []
+    for name in names:
+        tier = pytest.mark.extended if name in SAMPLE else pytest.mark.slow
+        cases.append(pytest.param(name, marks=[tier, pytest.mark.xdist_group(f"outcomes-{name}")]))
     return pytest.mark.parametrize("name", cases)
 
 
@@ -51,10 +58,10 @@ def test_a_bug_is_found_by_its_kind_with_its_cause(name, found):
 @each(TWINS)
 def test_a_twin_is_judged_and_gets_no_finding(name, found):
     assert (found.code, found.findings) == (0, []), found.output
-    if name == "only_produces":  # without calls, nothing shows which side is the service
-        assert "uncertain: the service may be" in found.output, found.output
-        assert (": safe" in found.output) == ("output: payments" in found.output), found.output
-    elif name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
+    if name == "only_produces":
+        assert "output: payments, from a producer without input in Kafka" in found.output, found.output
+        assert re.search(r"refuse_output,topic=payments\S*: safe", found.output), found.output
+    if name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
         assert ": safe" in found.output, found.output
 
 
@@ -64,6 +71,7 @@ def test_waiting_at_a_permanent_refusal_is_not_called_going_on(name, found):
     assert ("the service goes on" in line, "lifted" in line) == (False, True), found.output
 
 
+@pytest.mark.slow
 @pytest.mark.exhaustive
 @each(TWINS)
 def test_a_whole_exploration_reports_nothing_about_a_twin(name, tmp_path, postgres):
