@@ -46,7 +46,7 @@ LONGEST_FIRST = (
     "clients", "interop", "cluster-faults", "oracle", "transactions", "groups", "crash", "net", "golden",
     "compaction", "power_loss", "testing-exploration", "cluster-simulation", "unit-cli-doctor-doctor_command",
     "server-route_loads",
-    "server-most_partitions",
+    "server-most_partitions", "backup-running_clients",
 )  # fmt: skip
 """Groups that take 30 s or more start first and unit tests last, so that the workers finish together."""
 

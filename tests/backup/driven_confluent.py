@@ -9,10 +9,9 @@ import os
 import queue
 import sys
 import threading
-import traceback
 from contextlib import closing
 
-from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 
@@ -25,7 +24,7 @@ POLL_S = 0.2
 def describe(error):
     if isinstance(error, KafkaException):
         error = error.args[0]
-    if isinstance(error, Exception) and not hasattr(error, "fatal"):
+    if not isinstance(error, KafkaError):
         return f"{type(error).__name__}: {error}"
     return f"{error.name()}: {error.str()}"
 
@@ -51,8 +50,7 @@ class DrivenClient:
                 self.share()
             else:
                 self.consume(subscribes=role == "consumer")
-        except Exception as error:
-            traceback.print_exc()
+        except (Exception, KafkaError) as error:  # flush raises a bare KafkaError, which is no Exception
             self.report("failed", describe(error))
         self.report("closed")
 
