@@ -15,6 +15,7 @@ from harness.kafka import ApacheKafka, running
 from tests.areas import AREAS, area_of
 from tests.cpu_times import CpuTimes
 from tests.interop import matrix
+from tests.support.efforts import EFFORT
 from tests.tiers import quick_tier
 
 # No deadlines: timing on a busy machine says nothing about the code.
@@ -86,6 +87,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--area") or config.getoption("--exhaustive"):
         config.option.slow = True
+    EFFORT.set(config.getoption("--slow") + config.getoption("--exhaustive"))
     toolchain.PYTHON_ONLY.set(config.getoption("--tier") == "quick")
     if shown := config.getoption("--cpu-times"):
         config.pluginmanager.register(CpuTimes(shown))
@@ -238,9 +240,9 @@ def slow(request: pytest.FixtureRequest) -> bool:
 
 
 @pytest.fixture(scope="session")
-def effort(request: pytest.FixtureRequest) -> int:
+def effort() -> int:
     """An index into three amounts: 0 normally, 1 with --slow, 2 with --exhaustive."""
-    return request.config.getoption("--slow") + request.config.getoption("--exhaustive")
+    return EFFORT.get()
 
 
 @pytest.fixture(scope="session")

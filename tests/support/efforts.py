@@ -3,15 +3,26 @@
 A test that only needs a number for each takes the `effort` fixture instead.
 """
 
+from contextvars import ContextVar
+
 import pytest
+
+EFFORT = ContextVar("effort", default=2)
+"""The effort of this run: 0 normally, 1 with --slow, 2 with --exhaustive. conftest.py sets it."""
 
 
 def seeds(normal: int, slow: int, exhaustive: int) -> list:
-    """Return seeds from 0. The arguments say how many each effort runs."""
+    """Return seeds from 0. The arguments say how many each effort runs.
+
+    A higher effort than this run's gets only its first seed. Each worker would otherwise collect thousands of
+    cases, only to leave them out.
+    """
+    slow_seeds = range(normal, slow)[: None if EFFORT.get() >= 1 else 1]
+    exhaustive_seeds = range(slow, exhaustive)[: None if EFFORT.get() >= 2 else 1]
     return [
         *range(normal),
-        *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(normal, slow)),
-        *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(slow, exhaustive)),
+        *(pytest.param(seed, marks=pytest.mark.slow) for seed in slow_seeds),
+        *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in exhaustive_seeds),
     ]
 
 
