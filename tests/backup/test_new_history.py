@@ -252,6 +252,7 @@ def test_the_epoch_of_the_replaced_data_counts_if_the_clock_was_set_back(node):
     node.assert_new_history(BACKUP_S + DAY_S + 1)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("keep_all", [True, False], ids=["kill", "power loss"])
 def test_a_failure_before_any_disk_operation_of_that_startup_changes_nothing(node, keep_all):
     machine = node.machine

@@ -114,6 +114,7 @@ def test_no_broker_registers_the_feature_that_lets_a_leader_of_release_0_4_overl
         ] * 3
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("kind", [JavaProducer, LibrdkafkaProducer])
 def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
     with Stage() as stage, ExitStack() as hanging:
@@ -139,6 +140,7 @@ def test_a_producer_survives_leaders_that_freeze_one_after_another(kind):
         assert producer.overtaken == []
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("how", ["kill", "stop"])
 def test_retries_older_than_five_batches_are_out_of_order_across_leader_restarts(how):
     with Stage() as stage:

@@ -36,6 +36,7 @@ def delete(stage, name):
     assert stage.result(2, request).error_code == 0
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("first", "second"), [("orders", "Orders"), ("Orders", "orders")])
 @pytest.mark.parametrize("how", ["stop", "kill"])
 def test_the_second_topics_replica_is_offline_and_the_other_brokers_keep_both(first, second, how, caplog):

@@ -107,6 +107,7 @@ def test_r28_without_a_controller_a_held_log_is_not_compacted_again_and_again(ta
     table.run_until(lambda: not table.tombstones(1), every_ms=200)
 
 
+@pytest.mark.extended
 def test_r28_a_replica_that_loses_what_it_has_just_fetched_gets_the_tombstone_again(table):
     delete_while_broker_3_is_away(table)
     before = table.backup(3)
@@ -149,7 +150,7 @@ def test_r28_a_healthy_cluster_removes_tombstones_and_logs_no_warning(table, cap
     assert "keeps tombstones" not in caplog.text
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(2, 40, 300))
 def test_all_replicas_have_the_same_latest_values_after_long_absences(seed):
     def write(count, *, ends_all):

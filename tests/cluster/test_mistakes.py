@@ -277,6 +277,7 @@ def test_r21_an_unclean_election_of_a_shorter_log_does_not_truncate_a_live_repli
     assert stage.values(2) == [b"a", b"b", b"c"]
 
 
+@pytest.mark.extended
 def test_r21_followers_keep_records_that_an_uncleanly_elected_leader_loses_later(stage):
     crash_all(stage)
     stage.stop(3)
@@ -290,6 +291,7 @@ def test_r21_followers_keep_records_that_an_uncleanly_elected_leader_loses_later
     assert stage.values(1) == stage.values(3) == [b"a", b"b"]
 
 
+@pytest.mark.extended
 def test_r21_followers_keep_committed_records_that_the_last_leader_silently_lost(stage, caplog):
     crash_all(stage)
     stage.disks[1] = stage.running_copy
@@ -340,6 +342,7 @@ def test_r22_brokers_refuse_controllers_that_have_lost_metadata(stage, mistake):
     assert_nothing_is_lost(stage)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("restarts", [True, False])
 def test_r22_restored_controllers_that_lack_a_registration_or_a_record_are_refused(stage, restarts):
     """Each case leaves one sign: a snapshot hides the missing record; without a restart, epochs agree."""
@@ -400,6 +403,7 @@ def test_a_broker_that_learns_of_a_topic_deletion_from_a_snapshot_keeps_the_log_
     assert suffixes == [["delete"], ["stray"]]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_topic_id", [True, False], ids=["now", "as an earlier release left it"])
 def test_a_recreated_topic_does_not_reuse_the_old_topics_empty_log_with_a_nonzero_start(stage, has_topic_id):
     stage.ask(1, requests.delete_records(TOPIC, 2))

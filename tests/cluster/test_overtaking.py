@@ -88,6 +88,7 @@ def topic_not_known_yet(stage):
     stage.produce(b"used")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("trouble", [below_min_isr, not_leading, topic_not_known_yet])
 def test_r29_the_retries_store_all_batches_in_order(stage, trouble):
     producer = Producer(stage)
@@ -113,6 +114,7 @@ def test_r29_the_halves_of_an_oversized_batch_come_first(stage):
     assert producer.send(2, 0, 1, 2) == [HELD, E.NONE, E.NONE, E.NONE]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("was_refused_before", [False, True])
 def test_r29_after_a_transactions_oversized_batch_the_error_is_kafkas(stage, was_refused_before):
     stage.ask(1, requests.find_coordinator("x", 1)), stage.run_for(500)

@@ -92,7 +92,7 @@ def elect_uncleanly(stage):
 # Consent
 
 
-@pytest.mark.quick(cases=4)
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("restarts", [0, 1, 3])
 @pytest.mark.parametrize("has_snapshot", [False, True])
 def test_r21_loss_consent_from_an_unclean_election_outlasts_crashes_and_snapshots(
@@ -155,6 +155,7 @@ def test_r21_automatically_reelecting_the_last_leader_is_no_consent_to_lose_reco
     assert (stage.state.isr, stage.values(2), stage.values(3)) == ((1,), [b"a", b"b"], [b"a", b"b"])
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_still_allowed", [True, False])
 def test_r21_followers_truncate_after_an_automatic_unclean_election_and_a_snapshot(stage, is_still_allowed):
     restart_controller(stage, **ALLOW_UNCLEAN)
@@ -362,7 +363,7 @@ def test_r24_recovery_chooses_again_if_the_old_leader_commits_more_records_meanw
     assert_continues_with(stage, b"a", b"x", b"y", b"z")
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("steps", [1, 2, 3])
 @pytest.mark.parametrize("victim", [None, 1, 3, CONTROLLER])
 def test_r24_an_interrupted_recovery_can_be_run_again(stage, steps, victim):
@@ -444,6 +445,7 @@ def run_command(stage, *arguments):
         return CliRunner().invoke(cluster_command.recover, arguments, catch_exceptions=False)
 
 
+@pytest.mark.extended
 def test_the_command_lists_the_choices_and_recovers_only_with_execute(stage):
     lose_power(stage)
     assert [line.split() for line in run_command(stage).stdout.splitlines()] == [

@@ -176,6 +176,7 @@ def test_r11_a_leader_that_wrote_nothing_can_follow_again(stage):
     assert stage.replica(2).log.leader_epochs.entries == stage.replica(1).log.leader_epochs.entries
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("start", [3, 4, 6])
 def test_r12_r17_a_follower_behind_the_log_start_restarts_there_kafka_9491(stage, start):
     stage.stop(3)

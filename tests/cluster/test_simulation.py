@@ -27,12 +27,13 @@ def test_nothing_acknowledged_is_lost(seed):
     assert history.acknowledged
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(5, 60, 300))
 def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
     assert simulate(seed, mistakes=True).acknowledged
 
 
+@pytest.mark.extended
 def test_the_simulation_exercises_pipelined_produce_requests():
     with mock.patch.object(Served, "deliver_ahead", autospec=True, side_effect=Served.deliver_ahead) as ahead:
         simulate(0)
@@ -56,7 +57,7 @@ BROKEN = {
 }
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("rule", BROKEN)
 def test_the_checker_reports_a_violation_when_a_replication_rule_is_patched_out(rule, monkeypatch):
     *patch, violation = BROKEN[rule]

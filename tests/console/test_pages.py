@@ -84,6 +84,7 @@ def test_paging_shows_each_record_once_and_in_order(get, query, numbers):
     assert [one for page in pages(get, f"/records?topic=t&{query}") for one in page] == list(numbers)
 
 
+@pytest.mark.extended
 def test_a_long_search_continues_on_the_next_page(broker, get):
     with Wire(broker.port, 60) as wire:
         wire.make_topic("long")

@@ -135,6 +135,7 @@ def test_r26_a_replica_that_lost_a_segment_fills_in_the_leaders_corrupt_batch():
         wait_until_healed(stage)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 8), (9, 16), (3, 4)])
 def test_r27_a_shifted_batch_of_the_leader_replaces_no_good_one(offset, bit):
     with filled((1, 2)) as stage:
@@ -146,7 +147,7 @@ def test_r27_a_shifted_batch_of_the_leader_replaces_no_good_one(offset, bit):
         wait_until_healed(stage)
 
 
-@pytest.mark.quick(cases=3)
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(("offset", "bit"), [(4, 1), (4, 64), (9, 16), (9, 64), (19, 4), (29, 2)])
 @pytest.mark.parametrize("fetch_bytes", [1, 150, 1 << 20])  # 150 ends within the second batch
 def test_r27_a_new_follower_does_not_copy_a_shifted_batch(offset, bit, fetch_bytes):
@@ -212,6 +213,7 @@ def test_r26_a_damaged_replica_whose_range_the_leader_has_deleted_is_told_to_cop
         wait_until_healed(stage, VALUES[20:])
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("others", [(2, 3), (2,)], ids=["enough others", "one other"])
 def test_r26_a_leader_that_cannot_write_its_repair_hands_over_unless_writes_would_stop(others):
     with filled() as stage:
@@ -238,6 +240,7 @@ def test_r26_a_new_follower_that_cannot_pass_a_batch_makes_the_leader_check_it()
         wait_until_healed(stage)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("knows_high_watermark", [True, False])
 def test_r26_the_only_eligible_replica_is_repaired_from_the_others_and_leads(knows_high_watermark):
     with filled(min_insync_replicas=1) as stage:
@@ -252,6 +255,7 @@ def test_r26_the_only_eligible_replica_is_repaired_from_the_others_and_leads(kno
         wait_until_healed(stage)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("restarts", [False, True])
 def test_r26_a_replica_that_lost_its_end_is_not_elected_before_it_is_repaired(restarts):
     with filled((1, 2)) as stage:
@@ -371,6 +375,7 @@ def test_r26_an_unprovable_range_stays_until_the_operator_follows_the_advice(vic
         wait_until_healed(stage, expected)
 
 
+@pytest.mark.extended
 def test_r26_two_damaged_replicas_pass_the_partition_to_the_intact_one_and_stay_in_sync(caplog):
     with compacted() as stage:
         corrupt(stage, 2, 6, at=0, content=bytes(30))
@@ -395,6 +400,7 @@ def test_r26_no_partition_is_handed_to_a_replica_that_would_serve_the_same_corru
         assert stage.state.leader == 1
 
 
+@pytest.mark.extended
 def test_r26_no_partition_is_handed_to_replicas_that_lack_their_first_segments(caplog):
     with Stage() as stage:
         keyed(stage, (1, 2, 3), "compact")
@@ -437,6 +443,7 @@ def test_r26_a_follower_that_ends_within_the_leaders_hole_gets_in_sync(policy, e
         stage.wait_for_isr(1, 2)
 
 
+@pytest.mark.extended
 def test_r26_the_last_message_has_the_current_advice(caplog):
     with compacted((1, 2), min_insync_replicas=1) as stage:
         stage.stop(2), unprovable(stage, 1), stage.run_for(2000)
@@ -570,6 +577,7 @@ def test_r26_recover_counts_and_keeps_the_records_of_an_interrupted_copy():
         wait_until_healed(stage)
 
 
+@pytest.mark.extended
 def test_r26_an_interrupted_copy_that_is_stuck_at_the_leaders_corrupt_batch_heals_both():
     with filled((1, 2)) as stage:
         corrupt(stage, 2, 14)
@@ -594,6 +602,7 @@ def test_r26_records_that_are_put_back_are_quarantined_again_if_the_leader_lacks
         assert VALUES[20:] in [values_of(one) for one in kept(stage, 2)]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("restarts", [False, True])
 def test_r26_an_unfinished_copy_is_not_elected_before_it_has_caught_up(restarts):
     with filled() as stage:
@@ -611,6 +620,7 @@ def test_r26_an_unfinished_copy_is_not_elected_before_it_has_caught_up(restarts)
         wait_until_healed(stage)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_leader", [True, False])
 def test_r26_an_unfinished_copy_of_an_unprovable_range_comes_back_whole(has_leader):
     with compacted() as stage:
@@ -682,6 +692,7 @@ def test_r26_segments_that_every_replica_lacks_cause_no_handover_and_stop_no_new
         assert [stage.values(one) for one in (1, 2, 3)] == [VALUES[10:]] * 3
 
 
+@pytest.mark.extended
 def test_r26_a_follower_does_not_copy_the_gap_of_segments_that_a_stopped_replica_has():
     with filled((1, 2), min_insync_replicas=1) as stage:
         stage.stop(2), stage.stop(1)

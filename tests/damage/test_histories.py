@@ -114,7 +114,7 @@ def heal(world, node_id, caplog, tmp_path):
     assert world.services(node_id).logs.registry.damaged() == {}
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", [Standalone, World])
 @pytest.mark.parametrize("seed", seeds(2, 60, 600))
 def test_every_served_record_is_the_acknowledged_one(kind, seed, tmp_path, caplog):

@@ -86,6 +86,7 @@ def test_retention_compaction_policy_changes_and_kills_raise_no_alarm(kind, seed
         assert_no_alarm(world, caplog)
 
 
+@pytest.mark.extended
 def test_a_new_replica_of_a_topic_that_is_no_longer_compacted_copies_and_serves_its_gaps(caplog):
     world = World()
     world.settings |= QUICK | {"fetch.verify.crc": "true"}
@@ -134,6 +135,7 @@ def test_the_rest_is_served_after_an_operator_deletes_the_oldest_segments(world,
     assert [f"offsets 0 to {second - 1} are missing" in one for one in problems(world)] == [True]
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("name", ["orders-0/leader-epoch-checkpoint", "log-start-offset-checkpoint"])
 @pytest.mark.parametrize("digit", [b"1", b"7"])
 def test_one_bit_in_a_copy_of_the_log_start_offset_changes_no_record(world, name, digit):

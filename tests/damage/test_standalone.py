@@ -114,7 +114,7 @@ def check_loss(case, seen, expected, outcome, warned):
     return outcome
 
 
-@pytest.mark.quick(cases=5)
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("case", campaign(FILES, SAMPLE), ids=name_of)
 def test_no_fault_in_one_file_of_a_standalone_broker_goes_wrong(case, tmp_path, caplog, record_property):
     record_property("outcome", run_case(case, tmp_path, caplog))

@@ -57,6 +57,7 @@ def _mutated(data: bytes, rng: random.Random) -> bytes:
     return bytes(made)
 
 
+@pytest.mark.extended
 def test_a_truncated_message_of_any_type_and_version_raises_decode_error() -> None:
     rng = random.Random(SEED)
     for name, version in message_values.every_version():
@@ -66,6 +67,7 @@ def test_a_truncated_message_of_any_type_and_version_raises_decode_error() -> No
             assert _decode(name, version, data[:length]) is None, (name, version, data.hex(), length)
 
 
+@pytest.mark.extended
 def test_mutated_bytes_give_a_message_or_a_decode_error(slow: bool) -> None:
     rng = random.Random(SEED)
     for name, version in message_values.every_version():

@@ -29,7 +29,7 @@ def sessions(broker: BarnabasBroker) -> dict[str, int]:
     return found
 
 
-@pytest.mark.quick(matching="librdkafka|kafka-python|aiokafka")
+@pytest.mark.quick(matching="kafka-python")
 @pytest.mark.parametrize("name", USES_SESSIONS)
 def test_f34_f37_each_client_gets_all_records_and_uses_fetch_sessions_if_it_supports_them(
     name: str,

@@ -168,7 +168,7 @@ def exchange(kafka, command, topic, files, write, read):
     return [base64.b64decode(one) for one in result["written"]], result["read"]
 
 
-@pytest.mark.quick
+@pytest.mark.extended
 def test_confluents_python_client_exchanges_protobuf_maps_and_nested_messages(kafka, files, java_records):
     pool, context = descriptor_pool.DescriptorPool(), SerializationContext("python", MessageField.VALUE)
     for one in files:

@@ -56,7 +56,7 @@ def test_duplicates_are_judged_by_what_is_sent(kafka, topic, is_quarkus, runs, s
     assert values(kafka, origin)[1:] == ([b"a", b"b"] if is_quarkus else sent)  # it has no timestamp
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("writer", ["spring", QUARKUS, "__connect.errors.", "__dlq.errors."])
 def test_the_consoles_defaults_send_a_correction(kafka, topic, writer):
     origin, dlq, get = topic(), topic(), Visitor(kafka.console_url)

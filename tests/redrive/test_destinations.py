@@ -37,7 +37,7 @@ def recreate(kafka, name):
     kafka.create_topic(name)
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("sender", ["command", "console", "resend", "--to"])
 def test_only_the_letters_of_a_recreated_destination_are_sent_again(kafka, topic, sender):
     healthy, lost, dlq, get = topic(), topic(), topic(), Visitor(kafka.console_url)

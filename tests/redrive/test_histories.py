@@ -183,7 +183,7 @@ class History:
         assert preview.get("unsent_letters", 0) >= len(unsent)
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 40))]

@@ -41,6 +41,7 @@ def descriptor_set(protos, name, *arguments):
     return protos.parent / name
 
 
+@pytest.mark.extended
 def test_a_file_a_folder_and_a_descriptor_set_decode_alike(protos):
     for paths in (
         [protos / "shop/order.proto"],

@@ -99,6 +99,7 @@ def test_either_version_of_a_record_can_be_sent(kafka, topic, monkeypatch):
     ]
 
 
+@pytest.mark.extended
 def test_the_same_bytes_are_sent_once_across_groups_partitions_and_redrives(kafka, topic):
     origin, dlq = topic(), topic(2)
 

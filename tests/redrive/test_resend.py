@@ -84,6 +84,7 @@ def test_a_record_with_a_schema_id_is_edited_as_json_and_keeps_its_schema(kafka,
     assert {one.value[:5] for one in kafka.records(name)} == {first.to_bytes(5)}
 
 
+@pytest.mark.extended
 def test_json_is_not_stored_in_place_of_a_record_that_cannot_be_decoded(kafka, topic, get):
     kafka.schemas.register("any", '"int"')
     kafka.produce(name := topic(), b"\0\0\0\xff\xffunknown schema")

@@ -97,7 +97,7 @@ INT, STRING = {"type": "integer"}, {"type": "string"}
 PART = {"properties": {"a": INT}, "required": ["a"]}
 
 
-@pytest.mark.quick(cases=33)
+@pytest.mark.quick(cases=16)
 @pytest.mark.parametrize(
     ("kind", "writer", "reader", "words"),
     [
@@ -414,6 +414,7 @@ def test_json_that_does_not_fit_avro_is_rejected_with_its_path(change, words):
         parse("AVRO", ORDER).encode(json.dumps(ORDER_JSON | change))
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("source", [RICH_PROTO2, RICH_PROTO3, EDITION], ids=["proto2", "proto3", "edition"])
 def test_a_protobuf_descriptor_round_trips_through_proto_text(source):
     given = parse("PROTOBUF", source)
@@ -679,6 +680,7 @@ def test_the_patterns_of_a_new_schema_are_limited_together_and_a_stored_one_stil
         assert "more than 200,000 characters" in str(defects(*patterns))
 
 
+@pytest.mark.extended
 def test_nested_groups_do_not_multiply_the_memory_for_a_pattern():
     def nested(count):
         return "(" * 150 + "$" * count + ")" * 150

@@ -107,7 +107,7 @@ def test_a_lost_schema_can_be_imported_with_its_id_and_version():
     assert topic.register("a", 1, 2, 2) == (2, 2)
 
 
-@pytest.mark.quick(cases=12)
+@pytest.mark.quick(cases=6)
 @pytest.mark.parametrize("seed", range(40))
 def test_no_id_or_version_is_issued_twice_whatever_is_lost(seed):
     rng, topic, ids, versions = random.Random(seed), Topic(), set(), set()
@@ -133,6 +133,7 @@ def test_no_id_or_version_is_issued_twice_whatever_is_lost(seed):
             versions.add((subject, version))
 
 
+@pytest.mark.extended
 def test_an_id_that_doctor_dropped_is_not_issued_again_after_compaction(tmp_path):
     def register(broker, subject, number):
         with Cluster([("127.0.0.1", broker.port)]) as client:

@@ -23,7 +23,7 @@ def content(api):
     return [api("GET", path) for path in ("/schemas?deleted=true", "/config", "/mode", *subjects)]
 
 
-@pytest.mark.quick(cases=3)
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("spelling", ["reordered", "old", "numbered"])
 @pytest.mark.parametrize("seed", range(3))
 def test_every_operation_has_the_same_effect_on_other_registries_key_formats(spelling, seed):

@@ -147,6 +147,7 @@ def test_lookups_are_served_while_every_thread_for_changes_is_busy(kafka, monkey
         cluster.close()
 
 
+@pytest.mark.extended
 def test_large_schemas_are_checked_in_a_child_process_that_is_replaced_if_it_dies():
     local = Parser()
     parser, state = WorkerParser(local), State()
@@ -255,7 +256,7 @@ def test_the_registry_accepts_a_bearer_token_or_basic_auth_and_rejects_malformed
             assert [http("/subjects", Authorization=one)[0] for one in headers] == [200, 200, 401, 401, 401]
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("address", "setting", "words"),
     [

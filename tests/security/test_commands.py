@@ -75,6 +75,7 @@ def test_the_producer_and_consumer_options_of_acls_add_grant_what_produce_and_co
     )
 
 
+@pytest.mark.extended
 def test_consume_shares_a_group_with_librdkafka(secured):
     secured.admin.make_topic("t", 2)
     bootstrap = f"127.0.0.1:{secured.running.port}"

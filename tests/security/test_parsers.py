@@ -137,6 +137,7 @@ def test_fuzzed_jaas_mapping_rules_and_key_sets_parse_or_raise_their_declared_er
     )
 
 
+@pytest.mark.extended
 def test_a_fuzzed_sasl_message_is_accepted_only_if_its_credentials_are_intact(accepted, tmp_path):
     def user_after(server, message):
         server.prepare(message, lambda: None)

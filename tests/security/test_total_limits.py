@@ -252,6 +252,7 @@ def fill(wire, add):
     return codes.count(0)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("add", [heartbeat, share_heartbeat, share_offsets, join])
 def test_new_groups_and_members_get_policy_violation_at_the_coordinators_state_limit(tmp_path, add):
     with small_coordinators(tmp_path) as secured:
@@ -348,6 +349,7 @@ def test_the_partitions_of_a_finished_transaction_no_longer_count_against_the_st
         wait_until(lambda: limit.used_bytes < before + 100, "the completion")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("group", ["existing", "new"])
 @pytest.mark.parametrize("ending", ["abort", "commit", "delete, then commit"])
 def test_transactional_offsets_count_against_the_state_limit_until_aborted_or_deleted(

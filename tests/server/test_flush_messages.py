@@ -224,6 +224,7 @@ def test_a_disconnect_cancels_every_waiting_produce(scene):
     eventually(lambda: statistics().produce_purgatory.cancelled == 5, "the cancellations")
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("is_throttled", [False, True])
 def test_f33_pipelined_produces_with_random_topics_acks_and_codecs_are_appended_in_order(scene, is_throttled):
     scene.disk.gate.set()

@@ -277,6 +277,7 @@ def test_a_local_client_waits_while_the_sockets_backlog_is_full(served):
             assert asked.result()["ready"]
 
 
+@pytest.mark.extended
 def test_the_local_socket_works_in_a_data_directory_with_a_long_path(tmp_path):
     deep = tmp_path / ("d" * 100) / "data"
     with BarnabasBroker(tmp_path / "broker", data_dir=deep) as broker:
@@ -307,6 +308,7 @@ def test_the_metrics_process_has_its_own_process_group_so_ctrl_c_reaches_only_th
     assert os.getpgid(served.child) != os.getpgid(served.broker.pid)
 
 
+@pytest.mark.extended
 def test_a_metrics_port_in_use_fails_startup_with_a_clear_error(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -316,6 +318,7 @@ def test_a_metrics_port_in_use_fails_startup_with_a_clear_error(tmp_path):
             BarnabasBroker(tmp_path, overrides={"metrics.listener": address}).start()
 
 
+@pytest.mark.extended
 def test_the_request_log_is_switched_on_and_off_like_any_logger(tmp_path):
     with BarnabasBroker(tmp_path) as broker, Wire(broker.port) as asking:
         for level, expected in (("DEBUG", True), ("INFO", False)):

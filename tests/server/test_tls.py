@@ -53,6 +53,7 @@ def alter(running: ThreadedBroker, **configs: str) -> tuple[int, str]:
     return answer.responses[0].error_code, answer.responses[0].error_message or ""
 
 
+@pytest.mark.extended
 def test_a_keystore_is_reloaded_by_altering_its_config_and_the_change_survives_a_restart(
     tmp_path: Path,
 ) -> None:

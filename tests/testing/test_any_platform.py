@@ -78,6 +78,7 @@ def test_brokers_die_with_the_process_that_started_them_even_if_paused():
         kill_and_wait_for_its_brokers(owner)
 
 
+@pytest.mark.extended
 def test_the_brokers_of_cluster_up_die_with_it(tmp_path):
     command = ["cluster", "up", "--controller=embedded", "--brokers=2", "--port=0", f"--data-dir={tmp_path}"]
     with subprocess.Popen([sys.executable, "-m", "barnabas", *command], **PIPES) as launcher:

@@ -115,6 +115,7 @@ def test_a_late_response_is_for_records_that_are_stored(broker):
         assert (len(broker.wait_for_records("a")), wire.is_readable(0.2)) == (1, False)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("has_records", [True, False])
 def test_a_history_has_keys_and_hashes_unless_its_reader_is_older(broker, tmp_path, has_records):
     broker.produce("a", "before")
@@ -308,6 +309,7 @@ def test_the_history_and_a_filtered_fault_continue_through_a_kill(broker, tmp_pa
     )
 
 
+@pytest.mark.extended
 def test_a_history_with_long_names_ends_at_its_size_limit(tmp_path):
     with closing(Recorder(str(path := tmp_path / "history"), 0)) as recorder:
         for _ in range(2000):

@@ -26,7 +26,7 @@ def wire(broker):
         yield connected
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("match", "failures"),
     [
@@ -146,6 +146,7 @@ def test_a_fault_rule_hits_a_throttled_request_only_after_its_quota_delay(broker
     assert (wire.receive_or_none(), rule.hits) == (None, 1)
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("acks", [0, -1])
 @pytest.mark.parametrize(("action", "stored"), [("drop_request", 0), ("drop_response", 1)])
 def test_drop_request_and_drop_response_both_disconnect_but_only_drop_response_stores_the_record(

@@ -102,6 +102,7 @@ def test_acls_apply_to_clients_but_not_to_the_fixtures_own_produce_and_records()
         assert (topic.error.name(), values(kafka)) == ("TOPIC_AUTHORIZATION_FAILED", [b"seeded"])
 
 
+@pytest.mark.extended
 def test_the_wait_methods_and_the_report_account_for_open_and_aborted_transactions(broker):
     broker.produce("a", "1", "2")
     broker.produce("c", "1")

@@ -91,7 +91,7 @@ def test_a_feature_that_is_off_by_default_fails_its_requests_until_an_upgrade():
             kafka.reset()
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize(("release", "letters"), [("4.3", 0), ("4.4", 1)])
 def test_rejected_records_reach_a_dead_letter_queue_only_from_4_4_on(release, letters):
     queue = {"config": {"errors.deadletterqueue.group.enable": True}}
@@ -130,6 +130,7 @@ def test_a_cluster_of_the_oldest_release_replicates_transactions_through_a_failo
             assert answer_to(node.port, m.DescribeQuorumRequest(), 1) == "closed"  # a forwarded API
 
 
+@pytest.mark.extended
 def test_serve_limits_its_listener_and_the_fast_path(tmp_path):
     broker = BarnabasBroker(tmp_path)
     plain = broker.command()

@@ -117,6 +117,7 @@ def test_a_failed_call_never_arrives_and_one_without_a_response_does(broker, ech
     assert (b"".join(echo.received), failure.hits) == (b"01345", 1)
 
 
+@pytest.mark.extended
 def test_an_outage_and_a_hold_last_until_their_time_or_their_rule_ends(broker, echo):
     address = broker.proxy(echo.address)
     with broker.faults.fail_calls(1000):

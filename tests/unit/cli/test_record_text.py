@@ -29,6 +29,7 @@ def record(key: bytes | None = b"k", value: bytes | None = b"v", headers: tuple 
     return ConsumedRecord("t", 3, 42, 1_700_000_000_123, False, key, value, headers)
 
 
+@pytest.mark.extended
 @given(contents, contents, st.lists(st.tuples(header_names, contents), max_size=3))
 def test_records_round_trip_through_json_lines(
     key: bytes | None, value: bytes | None, headers: list[tuple[str, bytes | None]]
@@ -148,6 +149,7 @@ documents = st.recursive(
 )
 
 
+@pytest.mark.extended
 @seed(1)
 @given(st.sampled_from(["key", "headers", "partition", "timestamp_ms", "other"]), documents, documents)
 def test_the_value_field_of_a_json_line_is_kept_verbatim_whatever_field_precedes_it(field, before, inner):

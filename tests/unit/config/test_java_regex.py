@@ -89,6 +89,7 @@ def test_random_patterns_compile_or_raise_value_error():
     assert 200 < len(translated_at_random(1000)) < 900
 
 
+@pytest.mark.extended
 def test_the_registrys_search_agrees_with_re():
     rng, search = random.Random(2), Search(Budget("it", 10**9))
     pieces = "a b . ^ $ | ( ( ) ) (?= (?! (?> (?<=a) * + ? *? ++ {2} {0,2}".split()  # noqa: SIM905

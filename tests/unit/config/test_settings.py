@@ -182,6 +182,7 @@ _KEYS = ["listeners", "advertised.listeners", "listener.security.protocol.map", 
 _PIECES = ["SSL://", "${env:", "${file:", "${dir:", "/secrets/a", "\\u0000", "\\ud800", *"}:,[]\\1-²a \n"]
 
 
+@pytest.mark.extended
 @seed(1)
 @given(
     st.sampled_from(["", "listener.name.ssl."]),

@@ -362,6 +362,7 @@ def test_startup_after_an_unclean_shutdown_bumps_leader_epochs() -> None:
     assert node.start().image.topics["t"].partitions[0].leader_epoch == 1
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("seed", range(12))
 def test_acknowledged_changes_survive_power_loss(seed: int) -> None:
     node = Node(seed=seed, config=SNAPSHOT_OFTEN)

@@ -30,6 +30,7 @@ def is_homogeneous(members: Mapping[str, MemberSpec]) -> bool:
     return len({member.topic_ids for member in members.values()}) == 1
 
 
+@pytest.mark.quick(cases=20)
 @pytest.mark.parametrize("name", ASSIGNORS)
 @pytest.mark.parametrize("seed", range(40))
 def test_every_partition_is_assigned_to_exactly_one_subscriber(name: str, seed: int) -> None:

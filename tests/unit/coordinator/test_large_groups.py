@@ -19,6 +19,7 @@ from tests.support.streams_application import Application
 NAMES = ["t1", "t2", "t3", "t4"]
 
 
+@pytest.mark.quick(cases=8)
 @pytest.mark.parametrize("seed", range(40))
 def test_consumers_get_all_their_partitions_once_the_topics_stop_changing(monkeypatch, seed):
     if seed % 2:  # all targets then need a batch of their own

@@ -243,6 +243,7 @@ def test_a_callback_that_raises_costs_the_others_nothing(caplog):
     assert "ZeroDivisionError" in caplog.text
 
 
+@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", range(20))
 def test_the_state_is_that_of_the_acknowledged_operations_whatever_is_shared_or_fails(seed):
     chance, toy, acknowledged = random.Random(seed), Sharing(LogConfig(max_message_bytes=900)), {"first": "0"}

@@ -62,6 +62,7 @@ def test_unusable_partition_counts_are_reported_and_create_nothing(parts):
     assert (layout.problem[0], layout.missing) == (Status.INCORRECTLY_PARTITIONED_TOPICS, ())
 
 
+@pytest.mark.quick(cases=8)
 @pytest.mark.parametrize("seed", range(40))
 def test_sticky_assignments_are_complete_separate_balanced_and_stable(seed):
     draw = random.Random(seed)

@@ -316,6 +316,7 @@ def test_f31_a_disconnect_frees_the_parked_fetch_without_a_response() -> None:
     assert single_outcome(stays).records_bytes == BATCH_BYTES
 
 
+@pytest.mark.extended
 def test_f31_ten_thousand_parked_fetches_schedule_no_event_loop_work() -> None:
     broker = Broker()
     for number in range(10_000):
@@ -381,6 +382,7 @@ def test_an_internal_error_during_completion_returns_unknown_server_error(
     assert single_outcome(outcomes).results[0].error_code == ErrorCode.UNKNOWN_SERVER_ERROR
 
 
+@pytest.mark.quick(cases=5)
 @pytest.mark.parametrize("seed", range(25))
 def test_f28_under_random_events_each_fetch_completes_exactly_once_unless_disconnected(seed: int) -> None:
     rng = random.Random(seed)

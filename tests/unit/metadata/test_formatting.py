@@ -108,6 +108,7 @@ def test_meta_properties_without_a_directory_id_gets_one() -> None:
     assert found.directory_id == directory_id
 
 
+@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", range(20))
 def test_power_loss_while_formatting_leaves_a_directory_that_can_be_formatted(seed: int) -> None:
     chance = random.Random(seed)

@@ -49,6 +49,7 @@ def test_frames_fed_one_byte_at_a_time_are_reassembled() -> None:
     assert drive(stream, list(range(1, len(stream)))) == bodies
 
 
+@pytest.mark.quick(cases=4)
 @pytest.mark.parametrize("seed", range(20))
 def test_large_and_small_frames_split_at_random_are_reassembled(seed: int) -> None:
     rng = random.Random(seed)

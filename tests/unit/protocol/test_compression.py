@@ -165,7 +165,7 @@ def test_the_decompressed_size_limit_holds_for_every_readable_framing() -> None:
             decompress(framing.codec, framing.stored, decompressed_bytes_max=len(SECTION) - 1)
 
 
-@pytest.mark.quick(cases=2)
+@pytest.mark.quick(cases=1)
 @given(data=st.data())
 @settings(max_examples=150, deadline=None)
 @pytest.mark.parametrize("codec", COMPRESSED)
@@ -205,11 +205,12 @@ def peak_memory_growth_mib(prepare: str, work: str) -> int:
     return int(done.stdout)
 
 
+@pytest.mark.extended
 def test_an_allocation_is_measured_after_a_higher_peak() -> None:
     assert peak_memory_growth_mib("b'x' * (100 << 20)", "b'x' * (50 << 20)") >= 48
 
 
-@pytest.mark.quick(cases=1)
+@pytest.mark.extended
 @pytest.mark.parametrize("name", BOMBS)
 def test_decompression_bombs_are_refused_with_peak_memory_near_the_size_limit(name: str) -> None:
     """A megabyte that decompresses to 240 MiB or more."""

@@ -250,6 +250,7 @@ def _flat(parts):
     return [list(run) if is_slice else b"".join(run) for is_slice, run in runs]
 
 
+@pytest.mark.extended
 @examples
 @given(st.lists(st.tuples(st.sampled_from("ab"), int32, int64, slices, st.integers(-1, 2))), st.booleans())
 def test_f8_the_fast_multi_partition_fetch_response_encoders_match_the_generated_one(rows, is_long):

@@ -40,6 +40,7 @@ def _class(name: str) -> type[Message]:
     return found
 
 
+@pytest.mark.extended
 def test_every_version_of_every_message_round_trips() -> None:
     rng = random.Random(SEED)
     for name, version in message_values.every_version():

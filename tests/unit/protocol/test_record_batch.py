@@ -35,6 +35,7 @@ RECORDS = st.lists(
 )
 
 
+@pytest.mark.extended
 @given(rows=RECORDS, codec=st.sampled_from(list(Codec)), base_offset=st.integers(0, 1 << 50))
 @settings(max_examples=120, deadline=None)
 def test_built_batches_round_trip_through_the_parser(rows: list, codec: Codec, base_offset: int) -> None:

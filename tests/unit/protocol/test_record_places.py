@@ -27,6 +27,7 @@ def section_of(random: Random, count: int, *, is_dense: bool, same: bool) -> byt
     return b"".join(parts)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("same", [True, False])
 @pytest.mark.parametrize("is_dense", [True, False])
 @pytest.mark.parametrize("count", [0, 1, 15, 16, 17, 300, 9000])

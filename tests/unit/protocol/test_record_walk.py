@@ -47,6 +47,7 @@ ROW = st.tuples(
 )
 
 
+@pytest.mark.extended
 @given(st.lists(st.tuples(ROW, st.integers(1, 90)), min_size=1, max_size=6), st.booleans())
 @settings(max_examples=200, deadline=None)
 def test_the_summary_of_runs_of_equal_shape_matches_the_parser(groups: list, rising: bool) -> None:
@@ -58,7 +59,7 @@ def test_the_summary_of_runs_of_equal_shape_matches_the_parser(groups: list, ris
     check(b"".join(parts), len(parts))
 
 
-@pytest.mark.quick(cases=15)
+@pytest.mark.quick(cases=7)
 @pytest.mark.parametrize("count", LAST_INDEX_OF_WIDTH)
 @pytest.mark.parametrize("misplaced", [None, 0, 40, -1])
 def test_the_summary_matches_the_parser_for_offset_deltas_of_one_to_three_bytes(
@@ -131,6 +132,7 @@ def walked_in_python(section: bytes, count: int) -> bool:
         return False
 
 
+@pytest.mark.extended
 @given(st.data())
 @settings(max_examples=400, deadline=None)
 def test_the_walk_and_the_parser_accept_and_refuse_the_same_mutated_records(data: st.DataObject) -> None:

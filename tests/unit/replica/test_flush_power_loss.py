@@ -26,6 +26,7 @@ def reopened(broker: FlushedBroker, number: int = 0) -> Log:
     return open_log(opening).log
 
 
+@pytest.mark.quick(cases=16)
 @pytest.mark.parametrize("flush_messages", [1, 4])
 @pytest.mark.parametrize("seed", range(40))
 def test_power_loss_loses_at_most_flush_messages_minus_1_acknowledged_or_visible_records(

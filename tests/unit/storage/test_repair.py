@@ -53,7 +53,7 @@ def without_epochs(content):
     return [(header[:2], header[3:]) for _, header, _ in Verifier(reader_of(content), len(content)).batches()]
 
 
-@pytest.mark.quick(cases=100)
+@pytest.mark.quick(cases=50)
 @pytest.mark.parametrize("is_open", [True, False], ids=["running", "at startup"])
 @pytest.mark.parametrize("seed", range(100))
 def test_any_flipped_bit_is_restored_without_another_copy(seed, is_open):
@@ -97,7 +97,7 @@ def with_large_batch(size):
     return machine, machine.disk.open(f"{PATH}/{0:020d}.log"), position
 
 
-@pytest.mark.quick(cases=4)
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize(
     ("size", "source", "is_repaired"),
     [
@@ -230,6 +230,7 @@ def test_a_repair_that_is_interrupted_at_any_step_is_finished_by_the_next(lost, 
     assert step > 10
 
 
+@pytest.mark.quick(cases=20)
 @pytest.mark.parametrize("seed", range(100))
 def test_a_survey_of_any_bytes_ends_and_accounts_for_all_of_them(seed):
     chance = Random(seed)

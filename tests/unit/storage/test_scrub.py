@@ -34,6 +34,7 @@ def whole_pass(scrub, budget=1 << 20):
     return steps
 
 
+@pytest.mark.quick(cases=12)
 @pytest.mark.parametrize("seed", range(60))
 def test_any_flipped_bit_is_found_and_outlasts_a_restart(seed):
     chance = Random(seed)
@@ -61,6 +62,7 @@ def test_a_sound_log_is_read_whole_and_nothing_is_written():
     assert (manager.scrub.checked_bytes, log.damage, operations) == (log.size, None, {"read"})
 
 
+@pytest.mark.extended
 def test_small_batches_count_as_more_than_their_size():
     _, manager, _ = started(20_000, segment_bytes=1 << 30)
     assert whole_pass(manager.scrub, 8 << 20) > 3

@@ -60,6 +60,7 @@ def change(rng: random.Random, disk: Disk, step: int) -> None:
         file.close()
 
 
+@pytest.mark.quick(cases=8)
 @pytest.mark.parametrize("seed", range(40))
 def test_the_overlay_behaves_as_a_disk_and_leaves_the_underlying_one_unchanged(seed: int) -> None:
     below, twin = filled(), filled()

@@ -134,7 +134,7 @@ def test_a_path_is_made_absolute_and_extended(path, extended):
     assert extended_path(path, lambda: "C:\\work") == extended
 
 
-@pytest.mark.quick(cases=2)
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("topic", ["orders", "con.x", "NUL", "x" * 249], ids=lambda name: name[:8])
 def test_a_cluster_rolls_truncates_restarts_and_deletes_a_topic_of_any_name(topic):
     stage = Stage(log_segment_delete_delay_ms=100)

@@ -325,6 +325,7 @@ def test_a_restore_syncs_only_on_worker_threads(world):
     assert set(synced) == {True}
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("seed", range(5))
 def test_power_loss_during_a_restore_leaves_the_new_log_start_only_with_its_epochs_and_producers(world, seed):
     follower, copies, ends = restoring_follower(world), [], set()

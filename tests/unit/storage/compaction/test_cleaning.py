@@ -186,7 +186,7 @@ def with_right_crc(batch: bytearray) -> bytes:
     return bytes(batch)
 
 
-@pytest.mark.quick(cases=2)
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("codec", list(Codec))
 def test_garbage_with_a_valid_checksum_is_cleaned_or_reported_as_corrupt(codec: Codec) -> None:
     random = Random(codec)

@@ -3,6 +3,7 @@
 import struct
 from bisect import bisect_right
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -20,6 +21,7 @@ def content(disk: MemoryDisk, path: str) -> bytes:
     return file.read_at(0, file.size())
 
 
+@pytest.mark.extended
 @given(offsets=ascending, probes=st.lists(st.integers(-5, 2**31), max_size=20), cut=st.integers(-1, 2**31))
 def test_offset_index_bytes_lookups_and_truncation_match_a_sorted_list(
     offsets: list[int], probes: list[int], cut: int
@@ -52,6 +54,7 @@ def test_offset_index_bytes_lookups_and_truncation_match_a_sorted_list(
         assert len(content(disk, path)) == known.size
 
 
+@pytest.mark.extended
 @given(entries=ascending, deltas=st.lists(st.integers(0, 5), max_size=40))
 def test_the_time_index_accepts_only_increasing_timestamps(entries: list[int], deltas: list[int]) -> None:
     disk = MemoryDisk()

@@ -89,6 +89,7 @@ def state(log: Log) -> object:
     return producers, segments, log.leader_epochs.entries, log.log_end_offset
 
 
+@pytest.mark.quick(cases=2)
 @pytest.mark.parametrize("seed", range(12))
 def test_recovery_rebuilds_the_same_state_that_the_appends_built(seed: int) -> None:
     harness = LogHarness(config=LogConfig(segment_bytes=4000, index_interval_bytes=300, retention_ms=-1))

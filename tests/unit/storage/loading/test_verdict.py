@@ -95,7 +95,7 @@ def test_every_combination_of_facts_matches_exactly_one_case(table):
     assert {names[0] for names in matches} == {case.name for case in table}
 
 
-@pytest.mark.quick(cases=66)
+@pytest.mark.quick(cases=33)
 @pytest.mark.parametrize("seed", range(200))
 def test_lost_writes_never_pass_for_a_flipped_bit(seed):
     chance, harness = Random(seed), LogHarness()
@@ -173,6 +173,7 @@ def test_a_rebuild_keeps_a_producer_that_only_a_later_snapshot_knows():
     assert list(harness.open(clean=True, log_start_offset=4).producers.producers) == [7]
 
 
+@pytest.mark.quick(cases=6)
 @pytest.mark.parametrize("seed", range(30))
 def test_no_content_of_the_notes_keeps_a_sound_log_from_opening(seed):
     chance, (harness, log) = Random(seed), filled()

@@ -452,6 +452,7 @@ class SimulatedCrash(BaseException):
     """Simulates a kill or a power loss at this point."""
 
 
+@pytest.mark.quick(cases=1)
 @pytest.mark.parametrize("keep_all", [True, False], ids=["killed", "power-lost"])
 def test_a_crash_at_any_step_leaves_one_log_with_all_records(keep_all: bool, slow: bool) -> None:
     for stop_at in range(keep_all, operations_of_a_move() + 1, 1 if slow else 3):

@@ -47,6 +47,7 @@ def test_after_a_restart_the_last_five_batches_are_duplicates_although_the_snaps
     assert recognized(harness.open(clean=True)) == [2, 3, 4, 5, 6]
 
 
+@pytest.mark.quick(cases=8)
 @pytest.mark.parametrize("seed", range(20))
 @pytest.mark.parametrize("is_checkpointed", [False, True])
 def test_synced_batches_are_recognized_after_a_roll_and_a_power_loss(seed, is_checkpointed):
