@@ -166,6 +166,12 @@ func (b *Broker) DeleteTopic(t testing.TB, name string) {
 	b.must(t, "delete_topic", Params{"name": name}, nil)
 }
 
+// WaitUntilReading waits until a group has a position in each partition of the topics, by default its own.
+func (b *Broker) WaitUntilReading(t testing.TB, group string, topics ...string) {
+	t.Helper()
+	b.wait(t, "wait_until_reading", Params{"group": group, "topics": append([]string{}, topics...)}, nil)
+}
+
 // WaitUntilConsumed waits until a group has committed past every record of the topics, by default its own.
 func (b *Broker) WaitUntilConsumed(t testing.TB, group string, topics ...string) {
 	t.Helper()

@@ -162,6 +162,8 @@ export interface Broker extends Controls, ClientSettings, AsyncDisposable {
   waitForRecords(topic: string, count?: number, options?: WaitOptions): Promise<KafkaRecord[]>;
   /** Waits until a group has committed past every record of the topics, by default its own. */
   waitUntilConsumed(group: string, options?: WaitOptions & { topics?: string[] }): Promise<void>;
+  /** Waits until a group has a position in each partition of the topics, by default its own. */
+  waitUntilReading(group: string, options?: WaitOptions & { topics?: string[] }): Promise<void>;
   /** A group's committed offsets, by topic and partition. */
   committedOffsets(group: string): Promise<Record<string, Record<number, number>>>;
   /** Runs the retention and compaction that are due, as after `faults.advanceClock`. */

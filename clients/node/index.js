@@ -338,6 +338,7 @@ async function start(options, test) {
     records: async (topic, options) => (await call("records", toParams(options, { topic }))).map(toRecord),
     waitForRecords: async (topic, count, options) =>
       (await call("wait_for_records", toParams(options, { topic, count }))).map(toRecord),
+    waitUntilReading: async (group, options) => call("wait_until_reading", toParams(options, { group })),
     waitUntilConsumed: async (group, options) => call("wait_until_consumed", toParams(options, { group })),
     committedOffsets: (group) => call("committed_offsets", { group }),
     waitForCleanup: async (options) => call("wait_for_cleanup", toParams(options)),

@@ -41,17 +41,23 @@ class Exploration:
         return list(zip(kinds, [cause for _, cause in found], strict=True))
 
     @property
+    def acceptances(self):
+        """Those that it needed, and those that it still asks for."""
+        texts = re.findall(r"(?m)^ *(?:accepted:|Accept: \S+) '?(.*?)'?$", self.output)
+        return sorted(set(texts))
+
+    @property
     def reruns(self):
         return int(re.search(r"in (\d+) rerun", self.output)[1])
 
     @property
     def faults(self):
-        return int(re.search(r"(\d+) fault.s. injected", self.output)[1])
+        return int(re.search(r"(\d+) fault.s. tried", self.output)[1])
 
 
 def pytest_on(directory, service, *arguments):
     write_python_test(directory, service)
-    done = run_pytest(directory, *arguments)
+    done = run_pytest(directory, "-v", *arguments)
     return Exploration(done.returncode, done.stdout)
 
 
@@ -59,7 +65,7 @@ def explore(directory, language, service, kinds="default", budget=50):
     if language == "python":
         options = [f"--kafka-explore-kinds={kinds}", f"--kafka-explore-budget={budget}"]
         return pytest_on(directory, service, "--kafka-explore", *options)
-    options = ["--explore", f"--explore-kinds={kinds}", f"--explore-budget={budget}", *TOPICS]
+    options = ["--explore", "-v", f"--explore-kinds={kinds}", f"--explore-budget={budget}", *TOPICS]
     done = run(
         sys.executable,
         "-m",

@@ -120,16 +120,21 @@ def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
 @pytest.mark.extended
 def test_a_correct_service_that_stops_at_a_refusal_gets_no_finding(tmp_path):
     found = explore(tmp_path, "python", "plain correct once", "refuse_output", 1)
-    assert (found.code, "not judged: the input of the missing output" in found.output) == (
-        0,
-        True,
-    ), found.output
+    assert (found.findings, found.code) == ([], 1), found.output
+    assert re.search("(?s)not judged: the input of the missing output.*it judged no run", found.output)
 
 
 def check_found(directory, language, service, kinds):
     """Explore until the fault that shows the bug has had its turn, and return the number of reruns."""
     bug = service.split()[-2]
-    unplanned = ("refuse_alone", "calls", "crash", "deploy", "backlog")  # no keys, and no declared service
+    unplanned = (
+        "refuse_alone",
+        "calls",
+        "crash",
+        "deploy",
+        "backlog",
+        "traffic",
+    )  # no keys, and no declared service
     chosen = parse_kinds(kinds)
     order = [one for one in chosen if one not in unplanned and PROGRESS_KINDS.get(one) not in chosen]
     position = order.index(FOUND_BY[bug][0]) + 1 + len(order) * (bug in BY_A_SECOND_FAULT)

@@ -56,7 +56,7 @@ MARKED = "pytestmark = pytest.mark.barnabas(topics=%r)\n"
 def explore(directory, text, *options):
     shutil.copy(FOLDER / "python/billing.py", directory)
     (directory / "test_it.py").write_text(SERVICE + text)
-    done = run_pytest(directory, "--kafka-explore", *options)
+    done = run_pytest(directory, "--kafka-explore", "-v", *options)
     return Exploration(done.returncode, done.stdout)
 
 
@@ -149,7 +149,7 @@ def test_something_else(service):
 def test_the_output_of_another_test_on_the_same_broker_is_no_finding(tmp_path):
     shutil.copy(FOLDER / "python/billing.py", tmp_path)
     (tmp_path / "test_it.py").write_text(SERVICE + TWO_TESTS % sys.executable)
-    options = "--topic orders --topic invoices --explore --explore-kinds hold_output --explore-topic audit"
+    options = "--topic orders --topic invoices --explore -v --explore-kinds hold_output --explore-topic audit"
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "test_it.py"]
     done = run(
         sys.executable,
@@ -171,7 +171,16 @@ def test_barnabas_run_judges_and_replays_on_a_broker_that_the_command_starts(tmp
         SERVICE + text % {"fixture": "kafka_broker", "settings": {}, "bug": "commits_first"}
     )
     barnabas = [sys.executable, "-m", "barnabas", "run"]
-    command = ["--explore", "--explore-budget=1", sys.executable, "-m", "pytest", "-p", "no:cacheprovider"]
+    command = [
+        "--explore",
+        "-v",
+        "--explore-budget=1",
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "no:cacheprovider",
+    ]
     done = run(*barnabas, *command, cwd=tmp_path)
     assert Exploration(done.returncode, done.stdout).findings == [("hold_output", "early_commit")], (
         done.stdout
@@ -207,7 +216,7 @@ def test_a_rerun_ends_once_it_repeats_a_verdict(tmp_path, driver):
         text = text.replace("== 2", "in (2, 5)")
         shutil.copy(FOLDER / "python/billing.py", tmp_path)
         (tmp_path / "test_it.py").write_text(SERVICE + text)
-        command = ["--explore", *(f"--{one}" for one in options), sys.executable, "-m", "pytest"]
+        command = ["--explore", "-v", *(f"--{one}" for one in options), sys.executable, "-m", "pytest"]
         done = run(sys.executable, "-m", "barnabas", "run", *command, cwd=tmp_path)
         found = Exploration(done.returncode, done.stdout)
     assert found.findings == [("refuse_output", "lost")], found.output

@@ -9,7 +9,7 @@ from tests.support.user_commands import run_pytest
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/testing-exploration.md").read_text()
 SERVICE, TEST, FIX = re.findall(r"(?s)```python\n(.*?)```", PAGE)
-FINDING, SAFE, ROLES = re.findall(r"(?s)```text\n(.*?)```", PAGE)
+FINDING, SAFE, DIFFERENCE, ROLES = re.findall(r"(?s)```text\n(.*?)```", PAGE)
 FIXED = re.sub(r"def send_invoice.*\n.*\n", FIX, SERVICE)
 
 pytestmark = pytest.mark.timeout(900)
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(900)
 def explore(directory, service, *options, test=TEST):
     (directory / "billing.py").write_text(service)
     (directory / "test_billing.py").write_text(test)
-    return run_pytest(directory, "--kafka-explore", *options)
+    return run_pytest(directory, "--kafka-explore", "-v", *options)
 
 
 def check_shown(text, output):
@@ -33,10 +33,19 @@ def test_the_bug_is_found(tmp_path):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("budget", [1, pytest.param(50, marks=pytest.mark.slow)])
-def test_the_fix_is_safe(tmp_path, budget):
-    done = explore(tmp_path, FIXED, f"--kafka-explore-budget={budget}")
+def test_the_fix_is_safe(tmp_path):
+    done = explore(tmp_path, FIXED, "--kafka-explore-budget=1")
     check_shown(SAFE, done.stdout)
+    assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.slow
+def test_the_fix_passes_strict_mode_once_its_difference_is_accepted(tmp_path):
+    done = explore(tmp_path, FIXED, "--kafka-explore-strict", "--kafka-explore-kinds=take_partitions,crash")
+    check_shown(DIFFERENCE, done.stdout)
+    assert done.returncode == 1
+    (tmp_path / "barnabas.toml").write_text(re.search(r"(?s)```toml\n(.*?)```", PAGE)[1])
+    done = explore(tmp_path, FIXED, "--explore-strict")
     assert done.returncode == 0, done.stdout
 
 

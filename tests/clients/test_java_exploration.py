@@ -7,6 +7,7 @@ import shutil
 import pytest
 
 from harness import toolchain
+from harness.libraries import ROOT
 from tests.clients.java_projects import ONE_FAULT, PROJECTS, dependency, spring_project
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
@@ -52,7 +53,7 @@ def test_fields_and_singletons_are_explored_and_no_other_test_breaks(clone, vers
     output = clone.shell(f"mvn -B test -Dsurefire.runOrder=alphabetical {ONE_FAULT}", project)
     assert "Tests run: 5, Failures: 0, Errors: 0, Skipped: 0\n" in output, output
     assert re.findall(r"explore: (\w+Test)\.", output) == ["FieldTest"] * 3 + ["SingletonTest"]
-    assert output.count("1 fault(s) injected") == 4
+    assert output.count("fault(s) tried") == 4
     assert re.findall("new JVM, because (.*)", output) == ["its broker stays open for other tests"]
 
 
@@ -67,7 +68,7 @@ def test_a_finding_fails_a_parallel_build_with_modules_and_its_replay_works(clon
     output = clone.shell(
         f"mvn -B test -pl project -Dtest=Duplicates,FieldTest {TWO_FAULTS}", tmp_path, code=1
     )
-    assert output.count("2 fault(s) injected") == 4, output
+    assert output.count("fault(s) tried") == 4, output
     assert "[order, order]" in clone.shell(replay_command(output), tmp_path, code=1)
 
 
@@ -95,7 +96,7 @@ def test_gradle_forks_reruns_and_replays_in_a_build_with_modules(clone, version,
     define = f"""gradle() {{ '{program}' --no-daemon -g '{home}' "$@"; }}"""
     command = f"gradle :services:orders:test --tests Duplicates --tests SingletonTest {TWO_FAULTS}"
     output = clone.shell(f"{define}; {command}", tmp_path, code=1)
-    assert (output.count("2 fault(s) injected"), output.count("new JVM")) == (2, 1), output
+    assert (output.count("fault(s) tried"), output.count("new JVM")) == (2, 1), output
     assert "[order, order]" in clone.shell(f"{define}; {replay_command(output)}", tmp_path, code=1)
 
 
@@ -114,10 +115,10 @@ def test_a_jvm_that_explored_no_test_fails_and_its_advice_works(clone, version, 
     assert advice, output
     if boot >= "3":
         command = f"{advice[1]} --explore-kinds requests --explore-budget 1 -- {test}"
-        assert "1 fault(s) injected" in clone.shell(command, project)
+        assert "fault(s) tried" in clone.shell(command, project)
         source = project / "src/test/java/SingletonTest.java"
         source.write_text(source.read_text().replace("class Single", "@barnabas.junit.Explore class Single"))
-        assert "1 fault(s) injected" in clone.shell(f"{test} {ONE_FAULT}", project)
+        assert "fault(s) tried" in clone.shell(f"{test} {ONE_FAULT}", project)
 
 
 @pytest.mark.parametrize("boot", ["4.2.0", "3.3.1"])
@@ -128,7 +129,7 @@ def test_a_service_connection_works_on_a_field_and_on_a_bean(clone, version, tmp
 
 def test_a_database_outage_loses_a_record_unless_the_error_handler_is_patient(clone, version, tmp_path):
     project = payments(tmp_path, version, "3.5.6")
-    command = "mvn -B test -Dbarnabas.explore -Dbarnabas.explore.kinds=calls"
+    command = "mvn -B test -Dbarnabas.explore -Dbarnabas.explore.kinds=calls -Dbarnabas.explore.verbose"
     output = clone.shell(f"{command} -Dtest=HastyTest", project, code=1)
     assert ("[lost]" in output, "fail_calls" in replay_command(output)) == (True, True), output
     kept = tmp_path / "histories"
@@ -142,3 +143,22 @@ def test_a_database_outage_loses_a_record_unless_the_error_handler_is_patient(cl
         None,
         "bookkeeping",
     }
+
+
+def test_the_recipe_for_http_calls_fails_strict_mode_until_its_repeat_is_accepted(clone, version, tmp_path):
+    project, sources = spring_project("notifier", tmp_path, version, "3.5.6", False)
+    page = (ROOT / "docs/guides/testing-java.md").read_text()
+    packages = (
+        "barnabas.junit",
+        "org.junit.jupiter.api",
+        "org.springframework.boot.test.context",
+        "org.springframework.test.context",
+    )
+    header = "package example;" + "".join(f"import {name}.*;" for name in packages)
+    (sources / "NotifierTest.java").write_text(
+        header + re.search(r"(?s)# HTTP calls.*?```java\n(.*?)```", page)[1]
+    )
+    command = "mvn -B test -Dbarnabas.explore.strict -Dbarnabas.explore.kinds=take_partitions"
+    assert "accept='repeated,table=POST /orders'" in clone.shell(command, project, code=1)
+    (project / "barnabas.toml").write_text('[explore]\naccept = ["repeated,table=POST /orders"]')
+    assert "accepted: repeated,table=POST /orders" in clone.shell(command, project)

@@ -99,7 +99,7 @@ def test_the_recipe_for_a_service_connection_works(clone, version, tmp_path, boo
     header = "package example;" + "".join(f"import {name};" for name in imports)
     (sources / "KafkaConfiguration.java").write_text(header + recipe("Spring Boot's `@ServiceConnection`"))
     output = clone.shell(f"mvn -B test -Dtest=ServiceConnectionTest {ONE_FAULT}", project)
-    assert "1 fault(s) injected" in output, output
+    assert "fault(s) tried" in output, output
     assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in output
 
 
@@ -107,7 +107,7 @@ def test_the_recipe_for_quarkus_works(clone, version):
     example = clone.path / "examples/quarkus"
     assert recipe("Quarkus") in (example / "src/test/java/example/KafkaResource.java").read_text()
     assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0\n" in clone.shell("mvn -B test", example)
-    assert "1 fault(s) injected" in clone.shell(f"mvn -B test {ONE_FAULT}", example)
+    assert "fault(s) tried" in clone.shell(f"mvn -B test {ONE_FAULT}", example)
 
 
 def test_the_library_passes_its_tests_on_junit_5_8(clone, version):

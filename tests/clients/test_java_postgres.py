@@ -43,7 +43,7 @@ def jdbc_url(url):
 
 def test_tables_are_read_as_on_h2(clone, version, server):
     command = f"mvn -B test -Dtest=JdbcTablesTest '-Djdbc.url={jdbc_url(create_database(server.url))}'"
-    assert "Tests run: 1, Failures: 0, Errors: 0" in clone.shell(command, "clients/java")
+    assert "Tests run: 2, Failures: 0, Errors: 0" in clone.shell(command, "clients/java")
 
 
 @pytest.mark.parametrize(

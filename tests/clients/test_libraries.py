@@ -49,7 +49,7 @@ def node(clone, tmp_path_factory):
 
 def test_ci_java_library_and_example_pass_their_tests(clone, java):
     strict = "rm -r target/classes target/test-classes; mvn -B test -Dmaven.compiler.failOnWarning"
-    assert "Tests run: 29, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
+    assert "Tests run: 30, Failures: 0, Errors: 0, Skipped: 0" in clone.shell(strict, "clients/java")
     assert "Tests run: 2, Failures: 0, Errors: 0, Skipped: 0" in clone.shell("mvn -B test", java)
 
 
@@ -152,7 +152,7 @@ def command(request, clone, tmp_path):
 @pytest.mark.parametrize("command", ["java", "go", "go library", "node"], indirect=True)
 def test_fault_exploration_finds_a_duplicate_record_only_without_idempotence(clone, command):
     text, folder = command
-    explore = f"barnabas run --topic orders --explore -- {text}"
+    explore = f"barnabas run --topic orders --explore -v -- {text}"
     output = clone.shell(f"IDEMPOTENT=false {explore}", folder, code=1)
     assert re.findall(r"(\S+): BROKE IT", output) == ["drop_response:Produce", "restart:Produce"], output
     replay = re.findall(r"Replay: (.*)", output)[0]

@@ -1,14 +1,17 @@
 """The readers of outcomes, against real PostgreSQL, MariaDB or MySQL, and SQLite."""
 
+import json
 import os
 import secrets
 import socket
 import sqlite3
 import subprocess
 import sys
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
@@ -20,6 +23,7 @@ import trustme
 from barnabas.exploration.observing import tables
 from barnabas.exploration.observing.databases import reader as databases
 from barnabas.exploration.observing.databases.reader import read_sqlite, reader_for
+from barnabas.exploration.observing.rows import rows_of
 from barnabas.exploration.observing.tables import UnreadableError
 from harness.mariadb import running_mariadb
 from harness.postgres import create_database, running_postgres
@@ -36,6 +40,9 @@ KEYS = """
     INSERT INTO orders VALUES (1, 'é'); INSERT INTO details VALUES (1); INSERT INTO items VALUES (7, 1)
 """
 WITHOUT_KEYS = {"orders": [{'a "b" :c %s': "é"}], "details": [{}], "items": [{"number": 7}]}
+SHARED_CASES = json.loads(
+    (Path(__file__).parents[2] / "clients/java/src/test/resources/tables.json").read_text()
+)
 PAIR = "CREATE TABLE a (n int); CREATE TABLE b (n int); INSERT INTO a VALUES (0); INSERT INTO b VALUES (0)"
 ZEROS = {"a": [{"n": 0}], "b": [{"n": 0}]}
 TRANSFER = "BEGIN; UPDATE a SET n = n + 1; UPDATE b SET n = n + 1; COMMIT"
@@ -106,7 +113,9 @@ def test_generated_keys_and_references_to_them_are_left_out(database):
     assert database.read() == {}
     database.run(KEYS.format(generated="serial" if database.is_postgres else "int AUTO_INCREMENT"))
     assert database.read() == WITHOUT_KEYS
-    database.run("CREATE SEQUENCE ids" if database.is_postgres else "CREATE TABLE ids (next_val bigint)")
+    database.run(
+        "CREATE SEQUENCE items_seq" if database.is_postgres else "CREATE TABLE items_seq (next_val bigint)"
+    )
     assert database.read() == WITHOUT_KEYS | {"items": [{}]}
 
 
@@ -126,7 +135,22 @@ def test_schemas_partitions_and_variables_of_postgres(database, monkeypatch):
         reader_for(f"{bare}?sslmode=require")()
 
 
-def test_a_table_that_cannot_be_read_is_an_error_only_if_it_can_be_written(database):
+@pytest.mark.parametrize("database", [POSTGRES], indirect=True)
+@pytest.mark.parametrize("case", SHARED_CASES, ids=lambda case: case["name"])
+def test_the_cases_that_the_java_library_passes_too(database, case):
+    database.run(case["sql"])
+    if "role" in case:
+        database.run(f"ALTER DATABASE {urlsplit(database.url).path[1:]} SET ROLE {case['role']}")
+    expected = Counter((table, json.dumps(row)) for table, rows in case["rows"].items() for row in rows)
+    assert rows_of("db", database.read(), datetime.now()) == expected
+
+
+@pytest.mark.parametrize("scheme", ["postgis", "mysql2"])
+def test_the_schemes_of_django_and_rails_have_a_reader(scheme):
+    assert reader_for(f"{scheme}://user@127.0.0.1/shop")
+
+
+def test_a_table_that_cannot_be_read_is_named_only_if_it_can_be_written(database):
     database.run(PAIR)
     user, scheme, rest = database.add_reader_of("a")
     password = quote(PASSWORD, safe="")
@@ -136,8 +160,7 @@ def test_a_table_that_cannot_be_read_is_an_error_only_if_it_can_be_written(datab
     )
     assert [reader_for(url)() for url in urls] == [{"a": [{"n": 0}]}] * 2
     database.run(f"GRANT INSERT ON b TO {user}")
-    with pytest.raises(UnreadableError, match=r"denied.* table .*b"):
-        reader_for(urls[0])()
+    assert reader_for(urls[0])() == {"a": [{"n": 0}], "b": [{tables.UNREADABLE: True}]}
     with pytest.raises(UnreadableError, match=r"denied|authentication failed") as raised:
         reader_for(f"{scheme}://{user}:{user}@{rest}")()
     assert user not in str(raised.value)
@@ -196,9 +219,14 @@ def test_a_silent_server_and_a_missing_driver_are_explained(scheme, driver, monk
 def test_sqlite_files_that_are_missing_valid_and_invalid(tmp_path):
     path = tmp_path / "a ?#.db"
     assert (read_sqlite(path), path.exists()) == ({}, False)
+    script = KEYS.format(generated="integer").replace("PRIMARY KEY", "PRIMARY KEY AUTOINCREMENT", 1)
     with closing(sqlite3.connect(path)) as connection:
-        connection.executescript(KEYS.format(generated="integer").replace("orders (id))", "ORDERS)"))
-    assert read_sqlite(path) == WITHOUT_KEYS
+        connection.executescript(script.replace("orders (id))", "ORDERS)"))
+        assert read_sqlite(path) == WITHOUT_KEYS
+        connection.executescript(
+            "CREATE TABLE parked (id INTEGER PRIMARY KEY); INSERT INTO parked VALUES (7)"
+        )
+    assert read_sqlite(path)["parked"] == [{"id": 7}]
     path.write_text("text" * 100)
     with pytest.raises(UnreadableError, match="not a database"):
         read_sqlite(path)

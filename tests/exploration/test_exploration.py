@@ -68,10 +68,14 @@ class TestCorrect:
 
 def explore(directory, *arguments):
     kinds = "--kafka-explore-kinds=requests"
-    done = run_pytest(directory, "--kafka-explore", "--strict-markers", kinds, *arguments)
+    done = run_pytest(directory, "--kafka-explore", "--strict-markers", "-v", kinds, *arguments)
     summary = done.stdout.partition("= kafka-explore =")[2]
-    broken = re.findall(r"^\S+::(\S+)\n((?:  kafka_.*\n)+)", summary, re.MULTILINE)
-    return done, {name: re.findall(r"^  (.*?)  #", lines, re.MULTILINE) for name, lines in broken}
+    tests = re.findall(r"(?m)^\S+::(\S+)\n((?:  .*\n)+)", summary)
+    broken = {
+        name: re.findall(r"broke, by .*\n(?:.*Fix.*\n)?.*Replay.*\n.*first line: (.*)", lines)
+        for name, lines in tests
+    }
+    return done, {name: faults for name, faults in broken.items() if faults}
 
 
 def test_the_fault_plan_targets_the_first_request_of_each_api_before_later_ones():
@@ -176,11 +180,11 @@ def test_exploration_under_xdist_blames_a_hang_and_skips_exempt_failing_and_unre
     ), done.stdout
     for text in (
         "it did not finish within",
-        'test_correct [1/1] kafka_broker.faults.drop_request("Produce", times=1): safe',
-        "not explored: 6 more fault(s) exceed",
+        'test_correct [1/2] kafka_broker.faults.drop_request("Produce", times=1): safe',
+        "not explored: 5 more fault(s) exceed",
         "not explored further",
-        "2 fault(s) injected into 3 test(s)",
-        "2 failed, 3 passed",
+        "rerun(s) of 3 test(s)",
+        "3 failed, 2 passed",
     ):
         assert text in done.stdout, done.stdout
     assert (tmp_path / "teardowns").read_text() == "x"
@@ -373,9 +377,9 @@ def test_exploration_finds_the_bugs_of_the_example(tmp_path, selection, budget):
 def test_exploration_passes_the_corrected_applications(tmp_path, repetition):
     shutil.copy(EXAMPLE, tmp_path)
     done, _ = explore(tmp_path, "-k", "fix", "--kafka-explore-kinds=default")
-    left_out = [line for line in done.stdout.splitlines() if "not explored" in line]
+    left_out = [line for line in done.stdout.splitlines() if "not explored" in line and "budget" not in line]
     assert (done.returncode, len(left_out)) == (0, 1), done.stdout
     apis = set(left_out[0].removeprefix("not explored: requests that get no faults: ").split(", "))
     repeated = {f"{api} after the first" for api in ("Fetch", "FindCoordinator", "Heartbeat")}
     assert apis - repeated == {"LeaveGroup", "Metadata"}
-    assert int(re.search(r"(\d+) fault.s. injected into 3", done.stdout)[1]) >= 30
+    assert int(re.search(r"(\d+) fault.s. tried in \d+ rerun.s. of 3", done.stdout)[1]) >= 30

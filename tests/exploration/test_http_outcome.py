@@ -83,11 +83,21 @@ def test_mutated_traffic_gives_rows_or_a_clear_error():
         (b'[{"k":1,"e":[]}]', [b'{"k":1,"e":[]}', b'{"e":[]}'], [{"k": 1, "e": []}]),
         (b"cpu v=1\r\ncpu v=2\n", [b"cpu v=1", b"cpu v=2"], ["cpu v=1", "cpu v=2"]),
         (b"a=%41&b=&b=2", [b"b=&b=2&a=A"], [{"a": "A", "b": ["", "2"]}]),
+        (b'{"ids":[1,2]}', [b'{"ids":[1]}', b'{"ids":[2]}'], [{"ids": 1}, {"ids": 2}]),
         (b"", [b"\n"], [""]),
     ],
 )
 def test_batching_and_compression_do_not_matter(batch, singles, expected):
     assert bodies(batch) == bodies(gzip.compress(batch)) == bodies(*singles) == expected
+
+
+def test_only_a_request_with_the_same_idempotency_key_and_body_counts_once():
+    keyed = [
+        message(body, headers=b"Idempotency-Key: %d\r\n" % key)
+        for body, key in [(b"1", 7), (b"1", 7), (b"1", 8), (b"2", 8)]
+    ]
+    rows = recorded([*keyed, message(b"3"), message(b"3")], [OK] * 6).read()["POST /a"]
+    assert [row["body"] for row in rows] == [1, 1, 2, 3, 3]
 
 
 def test_other_bodies_are_one_row_each():

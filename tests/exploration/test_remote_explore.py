@@ -64,7 +64,10 @@ def test_a_finding_fails_the_test_with_its_replay_and_a_page_on_which_text_stays
 def test_an_accepted_finding_is_listed_and_does_not_fail(control):
     failure, lines = explore(control, sends_once, **LOST_RESPONSE, accept=["duplicates", "lost"])
     assert failure is None
-    assert "accepted: drop_response:Produce\naccepting lost matched no finding" in lines
+    assert ("accepted: drop_response:Produce\n" in lines, "accepting lost matched no" in lines) == (
+        True,
+        True,
+    )
 
 
 def test_a_test_that_cannot_be_repeated_or_starts_no_broker_is_pointed_to_run(control):

@@ -18,7 +18,7 @@ from tests.support.user_commands import run
 
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 
-REQUESTS = "--explore --explore-kinds requests"
+REQUESTS = "--explore -v --explore-kinds requests"
 
 SEND = """
 import os, sys, confluent_kafka as ck
@@ -77,7 +77,7 @@ def test_an_exploration_failure_is_shown_with_a_command_that_replays_it(tmp_path
         "    first line\n",
         "    stored at offset 1\n",
         f"  Replay: {replay}\n",
-        "2 fault(s) injected; 1 broke the command",
+        "1 safe, 0 differ, 1 broke it, 0 not judged",
         "2 more fault(s) exceed",
     ):
         assert (done.returncode, text in done.stdout) == (1, True), done.stdout
@@ -141,7 +141,7 @@ def test_requests_are_counted_and_the_fault_stays_across_restarts():
 @pytest.mark.timeout(600)
 def test_exploration_finds_a_bug_after_a_restart_and_accepts_it_once_known(tmp_path):
     (tmp_path / "app.py").write_text(ACROSS_A_RESTART)
-    done = shell(tmp_path, "barnabas run --explore python app.py")
+    done = shell(tmp_path, "barnabas run --explore -v python app.py")
     found = re.findall(r"(\S+): BROKE IT", done.stdout)
     assert (done.returncode, found) == (1, ["drop_response:Produce,after=1", "restart:Produce,after=1"])
     accept = f"--explore-accept {found[0]} --explore-accept 'restart:Produce*' --explore-accept rebalance"
@@ -250,7 +250,7 @@ def test_a_rerun_ends_when_the_exploration_is_killed(tmp_path):
     ("arguments", "code", "text"),
     [
         ("--explore true", 1, "sent no request"),
-        ("--explore sh -c 'exit 7'", 7, ""),
+        ("--explore-strict sh -c 'exit 7'", 7, ""),
         ("--fault restart:Produce true", 0, "no request met the fault"),
         ("--fault restart:Prodce true", 2, "did you mean PRODUCE"),
         ("--explore-budget 1 true", 2, "need --explore"),
@@ -275,7 +275,7 @@ def test_the_html_report_has_the_summary_the_replay_and_a_timeline(tmp_path):
     options = "--explore --explore-kinds requests --explore-budget 2 --explore-report r.html"
     assert shell(tmp_path, f"barnabas run --topic orders {options} python app.py bug").returncode == 1
     text = (tmp_path / "r.html").read_text()
-    for part in "2 fault(s) injected", "barnabas run --topic orders --fault drop_resp", "<mark>repeated":
+    for part in "2 fault(s) tried", "barnabas run --topic orders --fault drop_resp", "<mark>repeated":
         assert part in text
 
 
@@ -313,7 +313,7 @@ while order := consumer.poll():
         (
             "restart_waiting,topic=orders",
             0,
-            "no finding; the run is safe: nothing is lost, the service goes on",
+            "no finding; the run is safe: nothing is lost, each effect happens once, the service goes on",
         ),
         ("drop_request:Fetch,compare=yes", 0, "the run is safe: nothing is lost, each effect happens once"),
         ("drop_request:Fetch", 0, "the test passed with the fault"),

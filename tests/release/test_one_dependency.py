@@ -443,7 +443,7 @@ def test_one_property_finds_a_listener_that_logs_a_failed_send_and_nothing_in_it
     }
     lines = "\n".join(re.findall("explore: .*", output))
     # The lasting refusal is not judged if the listener joined before its first record was written.
-    assert re.search(r"3 fault\(s\) injected; 0 broke it, for 0 cause\(s\); [23] safe", lines), lines
+    assert re.search(r"3 fault\(s\) tried .* 0 broke it, [01] not judged", lines), lines
     assert "<mark>lost: key ann</mark>" in (folder / "report.html").read_text()
     (failure,) = (one.text for suite in suites for one in suite.iter("failure"))
     replay = failure.partition(f"Replay: {tool} ")[2].partition("\n")[0]

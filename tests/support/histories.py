@@ -44,6 +44,9 @@ class Database:
         if verb == "observe":
             self.source = fields.get("source", "tables")
             return self.read("before")
+        if verb == "truncate":
+            self.rows = [row for row in self.rows if row[0] != table]
+            return []
         for key, value in words:
             if verb == "update":
                 self.rows = [row for row in self.rows if row[:2] != (table, key)]
@@ -74,7 +77,8 @@ def history(text, suffix=""):
     An underscore in a kind of event is a space.
 
     After `observe`, the run has an outcome. `insert a1` and `update a2` change its table `rows` or `>name`,
-    and `held` and `released` read it. It is also read at the end.
+    `truncate` empties it, and `working`, `held`, `released` and `after` read it.
+    It is also read at the end.
     """
     events, ends, now_ms, database = [], Counter(), 0, Database()
     for verb, *words in map(str.split, text.split(",")):
@@ -84,7 +88,7 @@ def history(text, suffix=""):
         is_output = verb in ("store", "refuse")
         topic = marks.get(">", "invoices" if is_output else "orders") + suffix
         now_ms += 1 + 1000 * int(marks.get("+", 0))
-        if verb in ("observe", "insert", "update", "held", "released"):
+        if verb in ("observe", "insert", "update", "held", "released", "working", "after", "truncate"):
             events += database.step(verb, words, marks.get(">", "rows"), fields)
             continue
         event = Event(
@@ -115,7 +119,7 @@ def history(text, suffix=""):
                 "digest": request,
             }
             event = Event(kind=CALLS[verb], time_ms=now_ms, **call)
-        elif verb in ("ended", "test_ended", "settled", "exited", "started", "lifted"):
+        elif verb in ("ended", "test_ended", "settled", "exited", "started", "lifted", "probed", "no_input"):
             event = replace(event, group="")
         elif verb == "quoted":
             records = tuple(map(tuple, words))
@@ -140,9 +144,13 @@ def verdicts(fault, run, base, *, has_failed=False):
     return judge(Fault.parse(fault), [history(run)], [baseline(base)], has_failed=has_failed)
 
 
-def ending(fault, run, base, *, has_failed=False, roles=()):
-    """Return the causes, or else `safe` or `not judged` with the reason."""
-    found = assess(
+def assessment(fault, run, base, *, has_failed=False, roles=()):
+    return assess(
         Fault.parse(fault), [history(run)], [baseline(base)], has_failed=has_failed, roles=parse_roles(roles)
     )
+
+
+def ending(fault, run, base, **options):
+    """Return the causes, or else `safe`, `differs` or `not judged` with the reason."""
+    found = assessment(fault, run, base, **options)
     return " ".join(verdict.cause for verdict in found.verdicts) or str(found.clearance)

@@ -99,7 +99,9 @@ def test_every_public_member_of_the_python_api_works_and_is_documented(server):
         server.send("wait_until_consumed", broker=started["broker"], group="g", topics=["a"], timeout=0)
     )
     assert late["error"]["data"] == {"type": "TimeoutError"}
-    called.add("wait_until_consumed")
+    late = server.receive(server.send("wait_until_reading", broker=started["broker"], group="g", timeout=0))
+    assert late["error"]["data"] == {"type": "TimeoutError"}
+    called.update(["wait_until_consumed", "wait_until_reading"])
 
     assert call("schemas.register", subject="s-value", schema={"type": "string"}) == 1
     call("schemas.produce", topic="s", values=["x"], key="k")

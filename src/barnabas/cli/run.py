@@ -39,16 +39,22 @@ from barnabas.testing.seed import command_topics
 
 Kafka = KafkaBroker | KafkaCluster
 
-_OF_EXPLORATION = (
-    "explore_accept",
-    "explore_budget",
-    "explore_timeout",
-    "explore_kinds",
-    "explore_topic",
-    "explore_client",
-    "explore_jobs",
-    "explore_report",
-)
+_OPTION_NAMES = {
+    "explore_accept": "accept",
+    "explore_budget": "budget",
+    "explore_timeout": "timeout",
+    "explore_kinds": "kinds",
+    "explore_topic": "topics",
+    "explore_client": "clients",
+    "explore_role": "roles",
+    "explore_jobs": "jobs",
+    "explore_report": "report",
+    "explore_strict": "strict",
+    "verbose": "verbose",
+}
+"""The parameters of an exploration, with their names in the configuration file."""
+
+_OF_EXPLORATION = tuple(name for name in _OPTION_NAMES if name != "explore_role")
 _NOT_REPLAYED = ("arguments", "explore", *_OF_EXPLORATION)
 _OF_ANY_BROKER = (*_NOT_REPLAYED, "fault", "report", "explore_role")
 # A command that needs one of these fails without it. Without any other option, it may pass and prove nothing.
@@ -149,12 +155,18 @@ _SPLIT_HINT = (
     help="If the command passes, rerun it once for each fault that it must survive.",
 )
 @click.option(
+    "--explore-strict",
+    is_flag=True,
+    help="Explore, and also fail for each difference and each gap that is not accepted.",
+)
+@click.option("-v", "--verbose", is_flag=True, help="While exploring, show the result of each run.")
+@click.option(
     "--explore-budget",
     type=click.IntRange(1),
     default=50,
     show_default=True,
     metavar="N",
-    help="The most faults to try.",
+    help="The most runs to plan. Faults that share a run count once.",
 )
 @click.option(
     "--explore-timeout",
@@ -168,7 +180,8 @@ _SPLIT_HINT = (
     "--explore-accept",
     multiple=True,
     metavar="FINDING",
-    help="A cause or fault that does not fail the run. FAULT* covers every position. May be repeated.",
+    help="A cause, fault, difference or gap that does not fail the run. FAULT* covers every position. "
+    "May be repeated.",
 )
 @click.option(
     "--explore-kinds",
@@ -219,15 +232,6 @@ def command(
     proxies: tuple[str, ...] = (),
     observers: tuple[str, ...] = (),
     explore: bool = False,
-    explore_role: tuple[str, ...] = (),
-    explore_budget: int = 50,
-    explore_timeout: float = 60,
-    explore_accept: tuple[str, ...] = (),
-    explore_kinds: str = "default",
-    explore_topic: tuple[str, ...] = (),
-    explore_client: tuple[str, ...] = (),
-    explore_jobs: int = 1,
-    explore_report: str | None = None,
     fault: str | None = None,
     arguments: tuple[str, ...],
     **given: Any,
@@ -247,9 +251,12 @@ def command(
       barnabas run --topic orders:3 -- npm test
       barnabas run --brokers 3 -- go test ./...
       barnabas run --port 9092 --seed seed.toml -- mvn verify
-      barnabas run --explore -- go test -count=1 ./...
+      barnabas run --explore-strict -- go test -count=1 ./...
     """
-    _check_combinations(click.get_current_context().params)
+    explored = {option: given.pop(name, None) for name, option in _OPTION_NAMES.items()}
+    explored = {option: explored[option] for name, option in _OPTION_NAMES.items() if _is_given(name)}
+    explore |= "strict" in explored
+    _check_combinations(click.get_current_context().params | {"explore": explore})
     try:
         declared = command_topics(parse_topics(topics), os.environ, brokers, _warn)
         options = {key: value for key, value in given.items() if value is not None}
@@ -259,20 +266,15 @@ def command(
         make = partial(KafkaBroker, **options) if brokers == 1 else partial(KafkaCluster, brokers, **options)
         make()
         injected = None if fault is None else Fault.parse(fault)
-        explored = parse_options(
-            COMMAND,
-            kinds=explore_kinds,
-            topics=explore_topic,
-            clients=explore_client,
-            roles=explore_role,
-            accept=explore_accept,
-            budget=explore_budget,
-            timeout=explore_timeout,
-            jobs=explore_jobs,
-            report=explore_report,
-        )
-        if explore and explored.report_path:
-            page.prepare(str(explored.report_path))
+        exploration = parse_options(COMMAND, **explored) if explore or fault else Options(spelling=COMMAND)
+        if explore and exploration.report_path:
+            page.prepare(str(exploration.report_path))
+        if (
+            explore
+            and exploration.jobs > 1
+            and (given.get("port") or ":" in (given.get("container_listener") or ""))
+        ):
+            raise ValueError("--explore-jobs cannot be combined with a fixed port")
     except ValueError as error:
         raise click.UsageError(str(error)) from None
     is_judged = injected is not None and injected.needs_comparison
@@ -287,9 +289,9 @@ def command(
     runs.observers = [_words("--observe", text) for text in observers]
     try:
         if injected and is_judged:
-            code = _replay(runs, arguments, injected, explored.scope.roles)
+            code = _replay(runs, arguments, injected, exploration.scope.roles)
         else:
-            code = _run(runs, arguments, explored if explore else None, injected)
+            code = _run(runs, arguments, exploration if explore else None, injected)
     except StartupError as error:
         raise CommandFailed(str(error)) from None
     click.get_current_context().exit(code)
@@ -300,11 +302,7 @@ def _check_combinations(given: Mapping[str, Any]) -> None:
     if explore and fault:
         raise click.UsageError("--fault cannot be combined with --explore")
     if not explore and (any(map(_is_given, _OF_EXPLORATION)) or (given.get("explore_role") and not fault)):
-        raise click.UsageError("the --explore-* options need --explore")
-    if given.get("explore_jobs", 1) > 1 and (
-        given.get("port") or ":" in (given.get("container_listener") or "")
-    ):
-        raise click.UsageError("--explore-jobs cannot be combined with a fixed port")
+        raise click.UsageError("--verbose and the --explore-* options need --explore")
     for name in given.get("proxies", ()):
         if name not in os.environ:
             raise click.UsageError(

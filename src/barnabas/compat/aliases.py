@@ -467,14 +467,13 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "exploration.judging.ledger": {".compat.exploration": "weight"},
     "exploration.running.settling": {".compat.exploration": "reaches_zero_lag"},
-    "exploration.reporting.page": {".exploration.reporting.summary": "totals"},
     "testing.exploration.safety": {
         ".compat.exploration": "clear",
         ".exploration.judging.verdicts": "Clearance",
     },
     "exploration.running.search": {".compat.exploration": "clearance_of verdicts_of"},
     "exploration.judging.verdicts": {
-        ".compat.exploration": "judge",
+        ".compat.exploration": "judge other_difference",
         ".exploration.judging.properties": "ONCE",
         ".testing.events": "OLD_TIMESTAMPS",
     },

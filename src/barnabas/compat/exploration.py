@@ -10,6 +10,7 @@ from importlib import import_module
 from typing import Any, Final, Literal, NamedTuple
 
 from barnabas.exploration.judging import verdicts
+from barnabas.exploration.judging.differences import differences_of
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.properties import order
 from barnabas.exploration.judging.properties.result import Verdict, Violated
@@ -71,6 +72,10 @@ skipped = _rule("skipped")
 split_key = _rule("split_key")
 transactions = _rule("bypassed_transaction", "visible_twice")
 uncommitted = _rule("uncommitted")
+
+
+def other_difference(run: Ledger) -> str:
+    return next((found.text for found in differences_of(run, "") if found.table and not found.is_lacking), "")
 
 
 def weight(attempt: Any) -> int:

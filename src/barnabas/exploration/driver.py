@@ -6,19 +6,23 @@ A front end has run the test once without a fault. It says how to run it again, 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
+from typing import TextIO
 
 from barnabas.exploration.judging.roles import GivenRoles
 from barnabas.exploration.judging.verdicts import Assessment
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.options import Options
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.planning.plan import choose
-from barnabas.exploration.reporting.findings import Outcome
+from barnabas.exploration.planning.plan import Plan, choose
+from barnabas.exploration.reporting.findings import Findings, Outcome
+from barnabas.exploration.reporting.progress import ProgressLine
 from barnabas.exploration.reporting.summary import Summary
-from barnabas.exploration.running.expectation import Expectation, repeated
+from barnabas.exploration.running.baselines import NoBaselineError, baselines_of
+from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.search import IsCertain, assess_outcome, search
 from barnabas.exploration.running.trial import Seen
 
@@ -31,6 +35,7 @@ class PassedTest:
         histories, seen: of that run.
         rerun: runs it again. It may end the run as a failure once its last argument returns True.
         show: prints a line while the runs are under way.
+        terminal: where a line of progress can be rewritten.
         is_one_test: no other test writes to its brokers.
     """
 
@@ -38,11 +43,11 @@ class PassedTest:
     seen: Seen
     rerun: Callable[[Expectation, Fault | None, IsCertain | None], Outcome]
     show: Callable[[str], None]
+    terminal: TextIO | None = None
     is_one_test: bool = True
 
-
-def _baselines(test: PassedTest) -> list[History]:
-    return repeated(test.histories, partial(test.rerun, Expectation.of(test.histories), None, None))
+    def without_fault(self, expectation: Expectation) -> Outcome:
+        return self.rerun(expectation, None, None)
 
 
 def explore(
@@ -52,29 +57,58 @@ def explore(
     fault_name: Callable[[Fault], str] = attrgetter("option"),
 ) -> Summary:
     """Plan the faults of a test, and run it with each."""
-    baselines = _baselines(test)
-    rerun = partial(test.rerun, Expectation.of(baselines))
-    plan = choose(test.seen, baselines, options.scope)
-    findings = search(
-        plan.faults,
-        options.budget,
-        run=lambda fault: rerun(fault, None),
-        run_until=rerun,
-        name=fault_name,
-        replay=replay_command,
-        show=test.show,
-        accepted=options.accepted,
-        baselines=baselines,
-        scope=options.scope,
-        is_one_test=test.is_one_test,
-        jobs=options.jobs,
+    lines: list[str] = []
+
+    def show(text: str) -> None:
+        lines.append(text.partition("\n")[0])
+        if options.is_verbose:
+            test.show(text)
+        else:
+            progress.update(lines[-1])
+
+    with closing(ProgressLine(test.show, test.terminal)) as progress:
+        try:
+            baselines, expectation = baselines_of(
+                test.histories, test.without_fault, options.scope.roles, is_strict=options.is_strict
+            )
+        except NoBaselineError as error:
+            plan, findings = Plan([], []), Findings(is_repeatable=False, stop_reason=str(error))
+        else:
+            plan = choose(test.seen, baselines, options.scope)
+            findings = search(
+                plan.faults,
+                options.budget,
+                run=lambda fault: test.rerun(expectation, fault, None),
+                run_until=partial(test.rerun, expectation),
+                name=fault_name,
+                replay=replay_command,
+                show=show,
+                accepted=options.accepted,
+                baselines=baselines,
+                scope=options.scope,
+                is_one_test=test.is_one_test,
+                jobs=options.jobs,
+                is_strict=options.is_strict,
+            )
+    return Summary(
+        findings,
+        plan,
+        test.seen,
+        options.scope,
+        *options.spelling,
+        options.accepted,
+        options.is_strict,
+        lines,
     )
-    return Summary(findings, plan, test.seen, options.scope, *options.spelling)
 
 
 def replay(test: PassedTest, fault: Fault, roles: GivenRoles) -> tuple[Outcome, Assessment]:
     """Run a test with one fault, and judge that run."""
-    baselines = _baselines(test)
+    try:
+        baselines, expectation = baselines_of(test.histories, test.without_fault, roles)
+    except NoBaselineError as error:  # the run is then not judged, but a debugger can still follow it
+        test.show(str(error))
+        baselines, expectation = list(test.histories), Expectation.of(test.histories)
     test.show(f"now with {fault.option}")
-    outcome = test.rerun(Expectation.of(baselines), fault, None)
+    outcome = test.rerun(expectation, fault, None)
     return outcome, assess_outcome(fault, outcome, baselines, roles)

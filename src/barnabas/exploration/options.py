@@ -1,8 +1,9 @@
-"""The options of an exploration, checked in the same way for every front end."""
+"""The options of an exploration, from a front end and from the project's configuration file."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import tomllib
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -14,15 +15,28 @@ from barnabas.testing import arguments
 
 
 class Spelling(NamedTuple):
-    """How the user of a front end writes an option, with `{}` for its name, and what precedes a role."""
+    """How the user writes an option, with `{}` for its name, and what precedes a role and an acceptance."""
 
     option: str
     role_option: str
+    accept_option: str
 
 
-PYTEST: Final = Spelling("--kafka-explore-{}", "--kafka-explore-role ")
-COMMAND: Final = Spelling("--explore-{}", "--explore-role ")
-JUNIT: Final = Spelling("-Dbarnabas.explore.{}", "-Dbarnabas.explore.roles=")
+PYTEST: Final = Spelling("--kafka-explore-{}", "--kafka-explore-role ", "--kafka-explore-accept ")
+COMMAND: Final = Spelling("--explore-{}", "--explore-role ", "--explore-accept ")
+JUNIT: Final = Spelling("-Dbarnabas.explore.{}", "-Dbarnabas.explore.roles=", "-Dbarnabas.explore.accept=")
+
+_LISTS: Final = ("topics", "clients", "roles", "accept")
+_DEFAULTS: Final = {
+    "kinds": "default",
+    "budget": 50,
+    "timeout": 60,
+    "jobs": 1,
+    "report": None,
+    "strict": False,
+    "verbose": False,
+}
+_FILES: Final = {"barnabas.toml": ("explore",), "pyproject.toml": ("tool", "barnabas", "explore")}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,9 +44,11 @@ class Options:
     """What the user has asked for.
 
     Attributes:
-        budget: the most faults to try on one test.
+        budget: the most planned runs of one test.
         timeout_s: a rerun may take this long plus twice the time of the first run.
-        accepted: known findings, which do not fail a test.
+        accepted: known findings, differences and gaps, which do not fail a test.
+        is_strict: any other difference or gap fails it.
+        is_verbose: each run is shown.
     """
 
     spelling: Spelling
@@ -42,29 +58,70 @@ class Options:
     accepted: Sequence[str] = ()
     jobs: int = 1
     report_path: Path | None = None
+    is_strict: bool = False
+    is_verbose: bool = False
 
 
 def _texts(name: str, value: object) -> list[str]:
     return [arguments.text(f"each of {name}", text) for text in arguments.items(name, value)]
 
 
-def parse_options(spelling: Spelling, **given: Any) -> Options:
-    """Check options by the names of `explore.start`, or raise ValueError or TypeError."""
-    timeout_s = arguments.seconds("timeout", given["timeout"])
+def _table_of(path: Path) -> dict[str, Any] | None:
+    """Return the checked options of a file, or None if it has none."""
+    table: Any = tomllib.loads(path.read_text("utf-8"))
+    for key in _FILES[path.name]:
+        table = table.get(key) if isinstance(table, dict) else None
+    if table is None:
+        return None
+    options = arguments.fields(".".join(_FILES[path.name]), table, (*_DEFAULTS, *_LISTS))
+    _checked(COMMAND, {**_DEFAULTS, **options})
+    if "report" in options:
+        options["report"] = str(path.parent / options["report"])
+    return options
+
+
+def _project_options(start: Path) -> dict[str, Any]:
+    """Return the options of the nearest file that has any, from a folder up to the root of its repository."""
+    for folder in (start, *start.parents):
+        for path in (folder / name for name in _FILES):
+            try:
+                if path.is_file() and (options := _table_of(path)) is not None:
+                    return options
+            except (OSError, ValueError, TypeError) as error:
+                raise ValueError(f"{path}: {error}") from None
+        if (folder / ".git").exists():
+            break
+    return {}
+
+
+def _checked(spelling: Spelling, given: Mapping[str, Any]) -> Options:
+    timeout_s, report = arguments.seconds("timeout", given["timeout"]), given["report"]
     if not 0 < timeout_s <= 86_400:
         raise ValueError("timeout must be positive and within a day")
-    report = given["report"]
+    topics, clients, roles, accepted = (_texts(name, given.get(name, ())) for name in _LISTS)
+    kinds = parse_kinds(arguments.text("kinds", given["kinds"]))
     return Options(
         spelling=spelling,
-        scope=Scope(
-            kinds=parse_kinds(arguments.text("kinds", given["kinds"])),
-            topics=_texts("topics", given["topics"]),
-            clients=_texts("clients", given["clients"]),
-            roles=parse_roles(_texts("roles", given["roles"])),
-        ),
+        scope=Scope(kinds=kinds, topics=topics, clients=clients, roles=parse_roles(roles)),
         budget=arguments.integer("budget", given["budget"], 1),
         timeout_s=timeout_s,
-        accepted=[check_acceptance(text) for text in _texts("accept", given["accept"])],
-        jobs=given.get("jobs", 1),
+        accepted=[check_acceptance(text) for text in accepted],
+        jobs=arguments.integer("jobs", given["jobs"], 1, 64),
         report_path=None if report is None else Path(arguments.text("report", report)).absolute(),
+        is_strict=arguments.flag("strict", given["strict"]),
+        is_verbose=arguments.flag("verbose", given["verbose"]),
     )
+
+
+def parse_options(spelling: Spelling, **given: Any) -> Options:
+    """Check options by their names in the configuration file, or raise ValueError.
+
+    A given list adds to that of the file. Any other value replaces the file's, unless it is None.
+    """
+    merged: dict[str, Any] = {**_DEFAULTS, **_project_options(Path.cwd())}
+    for name, value in given.items():
+        if name in _LISTS:
+            merged[name] = [*merged.get(name, ()), *_texts(name, value)]
+        elif value is not None:
+            merged[name] = value
+    return _checked(spelling, merged)

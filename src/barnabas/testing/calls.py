@@ -2,7 +2,8 @@
 
 A proxy and a library's wrapper of a data source both report here. A request is kept only as its size and a
 short hash. A call is *work* if it follows the delivery of a record, and its request was not seen before
-that. Others, such as health checks, are *background*, at which an exploration aims no fault.
+that. In a service without input, it is work if its request is new. Others, such as
+health checks, are *background*, at which an exploration aims no fault.
 Neither says anything about effects, which only the outcome shows.
 """
 
@@ -119,6 +120,8 @@ class Calls:
                 self.journal.close()
             self.journal, self.is_recording = journal, journal is not None
             self._work.clear()
+            if journal and not journal.has_input:
+                self._background.clear()
 
     def add_rule(self, fields: Mapping[str, Any]) -> dict[str, Any]:
         from barnabas.testing.rules import FaultRule  # noqa: PLC0415 - it imports the broker's routes
@@ -190,11 +193,14 @@ class Calls:
             call.opening = request
         elif previous.opening and len(previous.opening) <= _LOGIN_CALLS_MAX:
             call.opening = (*previous.opening, call.size_bytes)
-        if not self.journal.has_delivery():
+        has_delivery = self.journal.has_input and self.journal.has_delivery()
+        is_new = request not in self._background and call.opening not in self._background
+        if not has_delivery:
             keep(self._background, request, None, _KEPT_MAX)
             keep(self._background, call.opening or request, None, _KEPT_MAX)
-            return
-        call.is_new = request not in self._background and call.opening not in self._background
+            if self.journal.has_input:
+                return
+        call.is_new = is_new
         may_commit = previous is not None and previous.is_new
         if call.is_new or may_commit or is_write:
             self._work[call.target] += 1

@@ -40,7 +40,13 @@ _OPTIONAL_ADDRESSES: Final = (
 _NODE_FIELDS: Final = ("node_id", "port", "data_dir", "log_dirs")
 _EXPLORE: Final = ("explore.start", "explore.next", "explore.poll", "explore.cancel")
 _OBSERVER: Final = ("observe", "observer.open", "observer.start", "observer.next")
-_PYTHON_ONLY: Final = ("aiokafka_config", "schemas", "wait_for_records_async", "wait_until_consumed_async")
+_PYTHON_ONLY: Final = (
+    "aiokafka_config",
+    "schemas",
+    "wait_for_records_async",
+    "wait_until_consumed_async",
+    "wait_until_reading_async",
+)
 
 
 def _public(kind: type, prefix: str = "") -> set[str]:

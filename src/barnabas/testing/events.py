@@ -10,10 +10,11 @@ Kind = Literal[
     "call held", "called", "call failed", "call unanswered", "unreachable",
     "declared", "exited", "test ended", "backlog", "settled", "stalled", "still working",
     "started", "lifted", "reading", "observed", "unobserved", "traced", "quoted",
+    "probed", "no replica", "no input",
 ]  # fmt: skip
 
-Moment = Literal["", "before", "held", "released", "after"]
-"""When an outcome is read: before the input, at the end of a hold, soon after that, or after the test."""
+Moment = Literal["", "before", "working", "held", "released", "after"]
+"""When an outcome is read: before the input, during the test, at the end of a hold, soon after, or last."""
 
 Source = Literal["", "tables", "requests", "function"]
 """What reads an outcome: a proxy from its database or its HTTP traffic, or a function of the test."""
@@ -75,7 +76,7 @@ class Event:
         digest, size_bytes: of a call's request.
         ending: how a transaction ended.
         added, removed: each table and row by which a reading differs from the one before.
-        offsets: of the marked copies that show in a topic or table.
+        offsets: of the marked copies that show in a topic or table, once for each of its rows.
     """
 
     kind: Kind

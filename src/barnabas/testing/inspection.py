@@ -101,6 +101,42 @@ def _collector(client: Cluster, nodes: Sequence[Node]) -> Collector:
     return Collector(LiveSource(client, sockets))
 
 
+def not_reading(client: Cluster, nodes: Sequence[Node], group: str, topics: Collection[str]) -> str | None:
+    """Describe why a group would miss a record that is written now, or return None if it would not.
+
+    A member that starts at the end has fixed its position only once it fetches.
+    """
+    try:
+        info = groups.describe_group(client, group)
+        assigned = {partition for member in info.members for partition in member.partitions or ()}
+        wanted = {
+            (topic, number)
+            for topic in topics or {name for name, _ in assigned}
+            for number in _bounds(client, topic)
+        }
+    except BrokerError as error:
+        if error.code not in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
+            raise
+        return str(error)
+    if not assigned or info.state != "Stable":
+        return f"group {group!r} is {info.state}, with {len(assigned)} assigned partition(s)"
+    for topic, number in sorted(wanted - assigned):
+        return f"group {group!r} is not assigned {topic}-{number}"
+    if info.kind == "share":
+        reading = set(share_groups.share_offsets(client, group))
+    else:
+        evidence = _collector(client, nodes).collect(group, topics=topics).partitions
+        reading = {
+            key
+            for key, partition in evidence.items()
+            if partition.committed is not None
+            or any(reader.is_open and reader.is_of_group is not False for reader in partition.readers)
+        }
+    for topic, number in sorted(wanted - reading):
+        return f"group {group!r} has not fetched {topic}-{number}"
+    return None
+
+
 def why_stuck(
     nodes: Sequence[Node], connect: Callable[[], Cluster], group: str, topics: Collection[str]
 ) -> list[str]:

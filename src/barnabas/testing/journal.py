@@ -32,9 +32,11 @@ class Journal:
 
     Attributes:
         is_used: whether it has written any.
+        has_input: False if the service reads no topic, so that its work follows no delivery.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, has_input: bool = True) -> None:
+        self.has_input = has_input
         self._recorder, self._tail = Recorder(str(path), 0), Tail(path)
         self._lock = threading.Lock()
         self._has_delivery = self.is_used = False

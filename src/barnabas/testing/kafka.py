@@ -580,6 +580,7 @@ class KafkaBase:
             return len(found) < count and f"{topic!r} has {len(found)} of {count} records"
 
         self._wait(missing, timeout)
+        self._read_early()
         return found
 
     def wait_until_consumed(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
@@ -597,6 +598,25 @@ class KafkaBase:
         except TimeoutError as error:
             lines = inspection.why_stuck(self.brokers, lambda: self._client(timeout_s=6), group, topics)
             raise TimeoutError("\n".join([str(error), *lines])) from None
+        self._read_early()
+
+    def _read_early(self) -> None:
+        """Let an exploration read the outcome, since a test may clean up once its wait is over."""
+        if self._recording:
+            self._recording.read_early()
+
+    def wait_until_reading(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
+        """Wait until a group has all partitions and a position in each, or raise TimeoutError.
+
+        It then gets every later record, even with `auto.offset.reset=latest`.
+
+        Args:
+            topics: by default those that the group is assigned.
+        """
+        self._used.note("group", arguments.text("group", group))
+        for topic in topics:
+            self._use_topic("each of topics", topic)
+        self._wait(lambda client: inspection.not_reading(client, self.brokers, group, topics), timeout)
 
     def committed_offsets(self, group: str) -> dict[str, dict[int, int]]:
         """Return a group's committed offsets by topic and partition; none for a group that does not exist."""
@@ -640,6 +660,10 @@ class KafkaBase:
     async def wait_until_consumed_async(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
         """As `wait_until_consumed`, without blocking the event loop."""
         await in_thread(partial(self.wait_until_consumed, group, *topics, timeout=timeout))
+
+    async def wait_until_reading_async(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
+        """As `wait_until_reading`, without blocking the event loop."""
+        await in_thread(partial(self.wait_until_reading, group, *topics, timeout=timeout))
 
     def proxy(self, address: str, name: str | None = None) -> str:
         """Put a TCP proxy before a database or another server, and return the address for the service.

@@ -2,7 +2,7 @@
 
 A class has a fault's arguments and description, and injects it. `Faults`, the test server, `barnabas faults`
 and the libraries of other languages derive from the table. An instance is the state of one rule in one
-broker. Where exploration places a fault is in `exploration/placement.py`.
+broker. Where exploration places a fault is in `exploration/planning/placement.py`.
 """
 
 from __future__ import annotations
@@ -169,7 +169,7 @@ class DiskFull(FaultKind):
 
 
 class _Retried(FaultKind):
-    """A fault that clients retry, which `exploration/request_plan.py` places by API."""
+    """A fault that clients retry, which exploration places by API."""
 
     arguments: ClassVar[tuple[Argument, ...]] = (_API,)
     explored_as, is_retried, is_once, file = REQUESTS, True, True, "fault-2"
@@ -363,6 +363,20 @@ class Crash(Redeliver):
     signal, variant_of = "SIGKILL", ()
 
     def interrupt(self, broker: FaultDispatcher, incoming: Incoming) -> None:
+        broker.postpone(incoming, self.rule, incoming.now_ms + _STOPPING_MS, partial(broker.drop, incoming))
+
+
+class CrashAtOutput(FaultKind):
+    """Kill the declared service at a produce request, which is not stored. Once."""
+
+    action, explored_as, signal, times = "crash_at_output", Crash.explored_as, "SIGKILL", 1
+    filters: ClassVar[tuple[str, ...]] = _BUT_GROUP
+    errors: ClassVar = {ApiKey.PRODUCE: ErrorCode.NONE}
+
+    def fires(self, incoming: Incoming) -> bool:
+        return incoming.is_from_service and super().fires(incoming)
+
+    def inject(self, broker: FaultDispatcher, incoming: Incoming) -> None:
         broker.postpone(incoming, self.rule, incoming.now_ms + _STOPPING_MS, partial(broker.drop, incoming))
 
 
@@ -574,7 +588,7 @@ class RebalanceHeld(CallFault):
 
 
 class Backlog(FaultKind):
-    """After the test's body, write copies of a topic's records. `exploration/_staging.py` injects it."""
+    """After the test's body, write copies of a topic's records. A script of exploration injects it."""
 
     action = explored_as = "backlog"
     arguments = (_TOPIC, Argument("records", int, 600, "How many.", (1, 100_000)))
@@ -593,6 +607,13 @@ class RestartWaiting(Backlog):
 
     action, explored_as, file = "restart_waiting", Deploy.explored_as, ""
     arguments = (_TOPIC, Argument("records", int, 5, "How many.", (1, 10_000)))
+
+
+class Traffic(Backlog):
+    """After the test's body, start a second instance of the service, and write marked copies steadily."""
+
+    action = explored_as = "traffic"
+    arguments, file = (_TOPIC, Argument("records", int, 50, "At least how many.", (1, 10_000))), ""
 
 
 class NoFault(FaultKind):
@@ -618,7 +639,7 @@ METHODS: Final = ACTIONS | _by_action(HoldCalls, FailCall, FailCalls, DropCallRe
 """The faults that a test can set."""
 
 ALL_KINDS: Final = METHODS | _by_action(
-    Crash, CrashAtCall, Deploy, DeployAtCall, RestartWaiting, RebalanceHeld, Backlog, MarkedBacklog,
-    PoisonProgress, PartitionsProgress, DeliverOne, NoFault,
+    Crash, CrashAtCall, CrashAtOutput, Deploy, DeployAtCall, RestartWaiting, RebalanceHeld, Backlog,
+    MarkedBacklog, Traffic, PoisonProgress, PartitionsProgress, DeliverOne, NoFault,
 )  # fmt: skip
 """Those, and the ones that only exploration has."""

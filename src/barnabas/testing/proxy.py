@@ -22,7 +22,7 @@ _ADDRESS: Final = re.compile(
 )
 _DEFAULT_PORTS: Final = {
     "http": 80, "https": 443, "postgres": 5432, "postgresql": 5432, "mysql": 3306, "mariadb": 3306,
-    "redis": 6379, "mongodb": 27017,
+    "postgis": 5432, "mysql2": 3306, "redis": 6379, "mongodb": 27017,
 }  # fmt: skip
 _CONNECTIONS_MAX: Final = 500
 """Each takes two threads. More are closed at once."""
@@ -106,6 +106,8 @@ class _Relay:
                     call, self._call = self._call, None
                 if call:
                     self._calls.end(call.id, has_succeeded=True)
+                    if call.number:
+                        self._calls.observers.read_early()
                     if call.outcome == "drop_response":
                         self._drop_responses()
                         return

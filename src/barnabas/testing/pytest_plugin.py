@@ -24,11 +24,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="rerun each passing test that uses a broker fixture, once for each fault that it must survive",
     )
-    add("--kafka-explore-budget", type=int, default=50, metavar="N", help="faults per test (default: 50)")
+    add(
+        "--kafka-explore-strict",
+        "--explore-strict",
+        action="store_true",
+        help="explore, and also fail for each difference and each gap that is not accepted",
+    )
+    add("--kafka-explore-budget", type=int, metavar="N", help="planned runs per test (default: 50)")
     add(
         "--kafka-explore-timeout",
         type=float,
-        default=60.0,
         metavar="SECONDS",
         help="a rerun fails after this long plus twice the time of the first run (default: 60)",
     )
@@ -37,11 +42,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="append",
         default=[],
         metavar="FINDING",
-        help="a cause or fault that fails no test; FAULT* covers every position; may be repeated",
+        help="a cause, fault, difference or gap that fails no test; FAULT* covers every position; "
+        "may be repeated",
     )
     add(
         "--kafka-explore-kinds",
-        default="default",
         metavar="KINDS",
         help="the kinds of faults, separated by commas, all, or !KIND to leave one out "
         "(default: all but aborted, tombstones, poison, gaps and partitions)",
@@ -78,6 +83,8 @@ def pytest_configure(config: pytest.Config) -> None:
         "barnabas(**arguments): the arguments of KafkaBroker or KafkaCluster, for the kafka_broker and "
         "kafka_cluster fixtures",
     )
+    if config.getoption("kafka_explore_strict", False):
+        config.option.kafka_explore = True
     if config.getoption("kafka_fault", None) or config.getoption("kafka_explore", False):
         config.pluginmanager.register(_fault_plugin(config.option), "barnabas-faults")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 import shlex
@@ -66,12 +67,27 @@ class Service:
             name: with_own_listener(text) for name, text in (os.environ | kafka._variables() | given).items()
         }
         self._kafka, self._cwd = kafka, os.getcwd() if cwd is None else os.path.abspath(_text("cwd", cwd))
+        self._begin(is_replica=False)
+
+    def _begin(self, *, is_replica: bool) -> None:
+        self._is_replica = is_replica
         self._output = bytearray()
         self._lock = threading.RLock()
         self._is_stopped = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
         self._kill_at_s: float | None = None
         self._start()
+
+    def _replicate(self) -> Service:
+        """Start a second instance. It is not restarted, and its start and exit are not in the history."""
+        replica = copy.copy(self)
+        replica._begin(is_replica=True)
+        self._kafka._services.append(replica)
+        return replica
+
+    def _note(self, event: Event) -> None:
+        if not self._is_replica:
+            self._kafka._note(event)
 
     @property
     def output(self) -> str:
@@ -130,7 +146,7 @@ class Service:
         except OSError as error:
             raise StartupError(f"cannot run the service {self._command[0]}: {error}") from None
         self._kill_at_s = None
-        self._kafka._note(Event(kind="started"))
+        self._note(Event(kind="started"))
         return self._process
 
     def _supervise(self, process: subprocess.Popen[bytes]) -> None:
@@ -142,9 +158,9 @@ class Service:
             )
             if not self._is_stopped.is_set():
                 self._append(f"[the service exited with {ending}]\n".encode())
-                self._kafka._note(Event(kind="exited", detail=ending))
+                self._note(Event(kind="exited", detail=ending))
             self._evict_members()
-            if not self._kafka.is_explored or self._is_stopped.wait(pause_s):
+            if self._is_replica or not self._kafka.is_explored or self._is_stopped.wait(pause_s):
                 return
             pause_s = min(2 * pause_s, _RESTART_S_MAX)
             with self._lock:

@@ -66,6 +66,15 @@ TWINS = {
 
 SERVICES = {name: TWINS[bug.twin] for name, bug in BUGS.items()} | TWINS
 
+ACCEPTED = {
+    "retry_topic": ["extra,topic=payments-retry"],
+    "times_out": ["repeated,table=POST /payments"],
+    "keeps_buffer": ["repeated,table=POST /payments"],
+    "outbox": ["repeated,topic=payments"],
+    "skips_too_large": ["repeated,topic=payments"],
+}
+"""A twin -> the acceptances with which it passes strict mode, if it needs any."""
+
 
 def spring_classpath():
     jars = toolchain._jars("spring-jdbc-jars", FOLDER / "spring/pom.xml")
@@ -89,6 +98,7 @@ def run_test(name, directory, server_url, *options, test=None, **variables):
     done = run_pytest(
         directory,
         f"triggers.py::{test}" if test else f"test_payments.py::{ordinary_test}",
+        "-v",
         *options,
         SERVICE_COMMAND=json.dumps([*command(program), name]),
         TEST_DATABASE_URL=create_database(server_url),

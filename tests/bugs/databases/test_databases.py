@@ -8,7 +8,7 @@ import pytest
 from barnabas.exploration.planning.plan import DEFAULT_KINDS
 from harness.postgres import create_database, running_postgres
 from harness.toolchain import TESTS
-from tests.bugs.databases.services import BUGS, TWINS, run_test
+from tests.bugs.databases.services import ACCEPTED, BUGS, TWINS, run_test
 from tests.support.user_commands import run_pytest
 
 pytestmark = pytest.mark.timeout(1800)
@@ -98,13 +98,17 @@ def test_a_twin_gets_no_false_alarm(name, tmp_path, postgres):
     found = run_test(name, tmp_path, postgres, *exploring(kinds, TWIN_FAULTS))
     assert (found.code, found.findings) == (0, []), found.output
     has_input = TWINS[name][1] != "test_publishes"
-    assert found.output.count(": safe: ") >= (6 if has_input else 3), found.output
+    assert len(re.findall(": (safe|differs): ", found.output)) >= (6 if has_input else 3), found.output
 
 
 @pytest.mark.exhaustive
 @each([*TWINS, *MISSED])
 def test_a_whole_exploration_reports_nothing_about_a_twin_or_a_missed_bug(name, tmp_path, postgres):
-    found = run_test(name, tmp_path, postgres, "--kafka-explore")
+    accepted = [f"--kafka-explore-accept={text}" for text in ACCEPTED.get(name, ())]
+    found = run_test(
+        name, tmp_path, postgres, "--kafka-explore" if name in MISSED else "--kafka-explore-strict", *accepted
+    )
+    assert len(accepted) <= 2
     assert (found.code, found.findings) == (0, []), found.output
     assert found.faults >= 15, found.output
 

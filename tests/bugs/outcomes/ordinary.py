@@ -11,8 +11,9 @@ import subprocess
 import threading
 import time
 import uuid
-from contextlib import closing
+from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.request import urlopen
 
 import psycopg2
 import pytest
@@ -80,9 +81,13 @@ def api():
 
 
 @pytest.fixture
-def redis_url(tmp_path):
+def port():
     with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+        return probe.getsockname()[1]
+
+
+@pytest.fixture
+def redis_url(tmp_path, port):
     command = [os.environ["REDIS_SERVER"], "--bind", "127.0.0.1", "--port", str(port), "--save", ""]
     with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.PIPE) as server:
         assert any(b"Ready to accept" in line for line in server.stdout)
@@ -151,6 +156,33 @@ def test_sends_receipts_with_a_database(sql, kafka_broker, tmp_path):
     assert paid(kafka_broker, "receipts") == {10, 20, 30}
 
 
+def test_sends_receipts_and_cleans_up(sql, kafka_broker, tmp_path):
+    try:
+        start_with_database(kafka_broker, tmp_path)
+        pay(kafka_broker)
+        assert paid(kafka_broker, "receipts") == {10, 20, 30}
+    finally:
+        sql("TRUNCATE payments")
+
+
+def test_stores_with_a_port(sql, kafka_broker, port):
+    kafka_broker.service(COMMAND, env={"DATABASE_URL": kafka_broker.proxy(DATABASE_URL), "PORT": port})
+    pay(kafka_broker)
+    assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES
+
+
+def test_takes_payments_over_http(sql, kafka_broker, port):
+    kafka_broker.service(COMMAND, env={"DATABASE_URL": kafka_broker.proxy(DATABASE_URL), "PORT": port})
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while time.monotonic() < deadline_s:
+        with suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
+            break
+        time.sleep(0.05)
+    for payment in PAYMENTS:
+        urlopen(f"http://127.0.0.1:{port}", json.dumps(payment).encode()).close()
+    assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
 def test_sends_prices(kafka_broker):
     kafka_broker.service(COMMAND)
     pay(kafka_broker)
@@ -190,6 +222,18 @@ def test_credits_in_sqlite(kafka_broker, tmp_path):
         kafka_broker.service(COMMAND, cwd=tmp_path)
         pay(kafka_broker)
         assert when_complete(lambda: dict(connection.execute("SELECT * FROM wallets"))) == BALANCES
+
+
+def test_credits_in_sqlite_and_cleans_up(kafka_broker, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "wallets.db")) as connection:
+        connection.executescript(
+            f"CREATE TABLE wallets ({TABLES['wallets']}); CREATE TABLE seen (payment UNIQUE)"
+        )
+        kafka_broker.observe("wallets", tmp_path / "wallets.db")
+        kafka_broker.service(COMMAND, cwd=tmp_path)
+        pay(kafka_broker)
+        kafka_broker.wait_until_consumed("accounts", "payments")
+        connection.executescript("DELETE FROM wallets; DELETE FROM seen")
 
 
 def publish(producer, payment):

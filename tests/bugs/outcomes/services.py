@@ -52,6 +52,12 @@ BUGS = {
     "redis_again": Case("others.py", "test_credits_in_redis", "crash", 1, "duplicates"),
     "sqlite_again": Case("others.py", "test_credits_in_sqlite", "crash", 1, "duplicates"),
     "longer_repeat": Case("others.py", "test_charges", "calls", 6, "duplicates"),
+    "sends_without_row": Case("unseen.py", "test_sends_receipts_and_cleans_up", "calls", 1, "lost"),
+    "keeps_buffer_full": Case("unseen.py", "test_stores", "backlog", 1, "duplicates"),
+    "drops_rejected": Case("unseen.py", "test_stores", "backlog", 1, "lost"),
+    "own_offsets": Case("unseen.py", "test_stores", "poison_progress", 1, "poison"),
+    "each_replica_reads_all": Case("unseen.py", "test_charges", "traffic", 1, "duplicates"),
+    "stores_then_sends": Case("unseen.py", "test_takes_payments_over_http", "refuse_output,crash", 3, "lost"),
 }
 
 TWINS = {
@@ -73,8 +79,23 @@ TWINS = {
     "only_produces": Case("none", "test_publishes", "default", 6, role="output=payments"),
 }
 
-SERVICES = BUGS | TWINS | {"resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 2)}
-"""Waiting at a permanent refusal may be a design, so the last is neither a bug nor a twin."""
+OTHERS = {
+    "resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 2),
+    "has_fixed_port": Case("unseen.py", "test_stores_with_a_port", "traffic,crash", 2),
+}
+"""Waiting at a permanent refusal may be a design, and so may a single instance."""
+
+SERVICES = BUGS | TWINS | OTHERS
+
+ACCEPTED = {
+    "audited": ["changed,table=payments,column=attempts"],
+    "error_table": ["extra,table=errors", "repeated,topic=receipts"],
+    "wrapped_dead_letter": ["extra,topic=dead-letters", "repeated,topic=receipts"],
+    "sqlite_once": ["changed,table=seen,column=id,kind=partitions_progress"],
+    "same_repeat": ["repeated,table=POST /charges"],
+    "idle_kafkajs": ["repeated,topic=receipts"],
+}
+"""A twin -> the acceptances with which it passes strict mode, if it needs any."""
 
 
 @functools.cache
@@ -86,7 +107,7 @@ def command(program):
     return [sys.executable, str(FOLDER / "python" / program)]
 
 
-def run_test(name, directory, server_url, *options, **variables):
+def run_test(name, directory, server_url, *options, test=None, **variables):
     """Run a service's ordinary test with options of pytest, in a new database."""
     case = SERVICES[name]
     if "redis" in case.test:
@@ -95,7 +116,8 @@ def run_test(name, directory, server_url, *options, **variables):
     shutil.copy(FOLDER / "ordinary.py", directory / "test_payments.py")
     done = run_pytest(
         directory,
-        f"test_payments.py::{case.test}",
+        f"test_payments.py::{test or case.test}",
+        "-v",
         *options,
         *([f"--kafka-explore-role={case.role}"] if case.role else []),
         SERVICE_COMMAND=json.dumps([*command(case.program), name]),

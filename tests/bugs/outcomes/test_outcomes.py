@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from harness.postgres import running_postgres
-from tests.bugs.outcomes.services import BUGS, SERVICES, TWINS, run_test
+from tests.bugs.outcomes.services import ACCEPTED, BUGS, SERVICES, TWINS, run_test
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -61,8 +61,9 @@ def test_a_twin_is_judged_and_gets_no_finding(name, found):
     if name == "only_produces":
         assert "output: payments, from a producer without input in Kafka" in found.output, found.output
         assert re.search(r"refuse_output,topic=payments\S*: safe", found.output), found.output
-    if name != "audited":  # a redelivery changes its count of attempts, so it need not be called safe
-        assert ": safe" in found.output, found.output
+    assert set(found.acceptances) <= {*ACCEPTED.get(name, ()), *re.findall(r"unjudged,\S+", found.output)}, (
+        found.output
+    )
 
 
 @each(["resends_for_ever"])
@@ -71,9 +72,27 @@ def test_waiting_at_a_permanent_refusal_is_not_called_going_on(name, found):
     assert ("the service goes on" in line, "lifted" in line) == (False, True), found.output
 
 
+@each(["has_fixed_port"])
+def test_a_second_instance_that_cannot_start_is_a_gap_with_advice(name, found):
+    assert (found.code, found.findings) == (0, []), found.output
+    assert "unjudged,kind=traffic,target=payments" in found.acceptances
+    assert re.search("could not start: .*already in use.* port 0", found.output), found.output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "findings"), [("sqlite_again", [("crash", "duplicates")]), ("sqlite_once", [])]
+)
+def test_a_file_that_the_test_empties_is_read_before_that(name, findings, tmp_path, postgres):
+    options = "--kafka-explore", "--kafka-explore-kinds=crash"
+    found = run_test(name, tmp_path, postgres, *options, test="test_credits_in_sqlite_and_cleans_up")
+    assert (found.code, found.findings) == (len(findings), findings), found.output
+
+
 @pytest.mark.slow
 @pytest.mark.exhaustive
 @each(TWINS)
-def test_a_whole_exploration_reports_nothing_about_a_twin(name, tmp_path, postgres):
-    found = run_test(name, tmp_path, postgres, "--kafka-explore")
-    assert (found.code, found.findings) == (0, []), found.output
+def test_a_twin_passes_strict_mode_with_at_most_two_acceptances(name, tmp_path, postgres):
+    accepted = [f"--kafka-explore-accept={text}" for text in ACCEPTED.get(name, ())]
+    found = run_test(name, tmp_path, postgres, "--kafka-explore-strict", *accepted)
+    assert (found.code, found.findings, accepted[2:]) == (0, [], []), found.output

@@ -23,7 +23,8 @@ REBALANCE = "rebalance_mid_batch:1,topic=orders,group=billing"
 START = "seed a1 b2 a3, joined, read 0 3"
 SERIAL = f"{START}, store a1, commit 1, store b2, commit 2, store a3, commit 3, left"
 FILTER = f"{START}, commit 1, store b2, commit 2, commit 3, left"
-DEAD_LETTER = "safe: nothing is lost (what is missing went to"
+DEAD_LETTER = "differs: {}: 1 record(s) unexpected ({} without a fault); what is missing went to"
+MISSING, REPEATED = (f"differs: invoices: 1 record(s) {how}" for how in ("missing", "repeated"))
 NOT_COMMITTED = "not judged: the input of the missing"
 TICKING = f"{SERIAL}, store -x >ticks"
 
@@ -34,31 +35,33 @@ TICKING = f"{SERIAL}, store -x >ticks"
         (NONE, SERIAL, "store a1, store b2, store a3, commit 3", "safe"),
         (NONE, SERIAL, "store b2, commit 2, store a1, store a3, commit 3", "commit_ahead"),
         (NONE, SERIAL, "commit 1, store a1, store b2, store a3, commit 3", "early_commit"),
-        (HOLD, SERIAL, "fault, store a3, store b2, commit 3", "not judged: invoices has 2 of 3"),
+        (HOLD, SERIAL, "fault, store a3, store b2, commit 3", MISSING),
         (REFUSE, SERIAL, "fault, refuse a1, store b2, commit 2, left", "lost"),
         (REFUSE, SERIAL, "fault, refuse a1, read 0 3, commit 1, left", "dropped_on_retry"),
-        (REFUSE, SERIAL, "fault, refuse a1, store a1 >dead, store b2 a3, commit 3", DEAD_LETTER),
+        (REFUSE, SERIAL, "fault, refuse a1, store a1 >dead, store b2 a3, commit 3",
+         DEAD_LETTER.format("dead", 0)),
         (REFUSE, SERIAL, "store a1, commit 1, fault, refuse b2, left", NOT_COMMITTED),
         (REFUSE, FILTER, "commit 1, fault, refuse b2, left", NOT_COMMITTED),
         (REFUSE, FILTER, "commit 1, fault, refuse b2, commit 2, left", "lost"),
         (ALONE, SERIAL, "fault, refuse a1, store b2 a3, store a1, commit 3", "reordered"),
         (ALONE, SERIAL, "fault, refuse ax, store by az, store ax, commit 3", "reordered"),
-        (ALONE, SERIAL, "fault, refuse ax, store by az, store aw, commit 3", "not judged: the values differ"),
+        (ALONE, SERIAL, "fault, refuse ax, store by az, store aw, commit 3", "differs: invoices: 3"),
         (ALONE, SERIAL, "fault, refuse a1, store b2, store a1 a3, commit 3", "safe"),
-        (ALONE, SERIAL, "fault, refuse a1, store a3, read 0 3, store a1 b2 a3, commit 3", "safe"),
-        (ALONE, SERIAL, "fault, refuse a1, store a1 >retry, store b2 a3 a1, commit 3", "safe"),
+        (ALONE, SERIAL, "fault, refuse a1, store a3, read 0 3, store a1 b2 a3, commit 3", REPEATED),
+        (ALONE, SERIAL, "fault, refuse a1, store a1 >retry, store b2 a3 a1, commit 3", "differs: retry"),
         (TAKE, SERIAL, "fault, store a1 b2 a3, commit 3", "not judged: no record was delivered again"),
-        (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 b2 a3, commit 3", "safe"),
+        (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 b2 a3, commit 3", REPEATED),
         (REBALANCE, SERIAL, "store a1, fault, joined, store a3, commit 3", "lost"),
-        (LATE, SERIAL, "fault, store a1, store a1, store b2 a3, commit 3", "safe"),
+        (LATE, SERIAL, "fault, store a1, store a1, store b2 a3, commit 3", REPEATED),
         (TAKE, SERIAL, "store a1, fault, read 0 3, store a1 a3, commit 3", "lost"),
         (TAKE, SERIAL, "store a1 a3, fault, read 0 3, store a1 a3, commit 3", "lost"),
-        (HOLD, SERIAL, "fault, store a1 a1 b2, read 0 3, commit 3", "not judged: the count is complete"),
-        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, commit 3, store -x -y >ticks", "not judged"),
-        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, store -x -1 >ticks, commit 3", DEAD_LETTER),
+        (HOLD, SERIAL, "fault, store a1 a1 b2, read 0 3, commit 3", MISSING),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, commit 3, store -x -y >ticks", MISSING),
+        (REFUSE, TICKING, "fault, refuse a1, store b2 a3, store -x -1 >ticks, commit 3",
+         DEAD_LETTER.format("ticks", 1)),
     ],
 )  # fmt: skip
-def test_a_run_ends_in_a_finding_or_safe_or_not_judged(fault, base, run, expected):
+def test_a_run_ends_in_a_finding_or_safe_or_differs_or_not_judged(fault, base, run, expected):
     assert ending(fault, f"{START}, {run}", base).startswith(expected)
 
 
@@ -126,7 +129,7 @@ def test_a_producer_without_input_in_kafka(fault, run, has_failed, expected):
 @pytest.mark.parametrize("values", ["111", "123"])
 def test_a_producer_on_a_timer_has_not_sent_again(values):
     base, run = (", ".join(f"store a{one}" for one in each) for each in (values[:2], values))
-    assert ending(LATE, f"fault, {run}", base).startswith("safe")
+    assert ending(LATE, f"fault, {run}", base).startswith("differs")
 
 
 DROP = "drop_request:Produce"
@@ -205,7 +208,7 @@ def test_a_redelivery_that_the_test_stages_itself_is_no_finding():
 
 def test_the_checking_consumer_is_not_blamed_for_unusual_input():
     passed_on = f"{START}, fault, store -x -1 -2 -3, commit 3, read 0 4 >invoices @test"
-    assert ending(POISON, passed_on, KEYLESS, has_failed=True).startswith("not judged")
+    assert ending(POISON, passed_on, KEYLESS, has_failed=True).startswith("differs")
     plan = choose({}, [history("store a1, read 0 1 >invoices @test")], Scope(kinds=["poison"]))
     assert (plan.faults, plan.notes) == (
         [],

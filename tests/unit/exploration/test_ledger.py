@@ -69,7 +69,7 @@ def test_a_service_without_a_visible_effect_is_not_judged_and_the_summary_says_s
 
 @pytest.mark.parametrize(
     ("first", "second", "expected"),
-    [("out-123456", "out-98765", "safe"), ("out-xyz", "out-pqr", "not judged")],
+    [("out-123456", "out-98765", "safe"), ("out-xyz", "out-pqr", "differs")],
 )
 def test_a_topic_with_a_new_name_in_each_run_is_no_dead_letter_topic(first, second, expected):
     base, run = (f"{START}, fault, store a1 b2 >{topic}, commit 2" for topic in (first, second))
@@ -88,7 +88,7 @@ def test_a_producer_is_not_taken_for_the_test_because_its_reader_has_a_fixed_gro
     ]
 
 
-@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "not judged")])
+@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "differs")])
 def test_a_live_producer_must_retry_a_send_or_report_its_error(wait, expected):
     run = f"declared @, fault, refuse a1, test_ended +{wait}, settled"
     assert ending(REFUSE, run, f"declared @, {PRODUCER}", has_failed=True).startswith(expected)
@@ -213,8 +213,10 @@ def test_a_service_that_stays_alive_must_reach_a_lag_of_zero(run, is_stuck):
 
 
 def test_only_progress_is_judged_after_a_backlog():
-    run = f"{SINK}, fault @, backlog, seed a1 b2, read 2 4, commit 4, call a"
-    assert ending("backlog,topic=orders", run, SINK).startswith(
+    base = SINK.replace("call a", "call a, insert a1")
+    run = f"{base}, fault @, backlog, seed a1 b2, read 2 4, commit 4, call a"
+    assert "outcome exploration cannot read" in ending("backlog,topic=orders", run, base)
+    assert ending("backlog,topic=orders", f"observe, {run}", f"observe, {base}").startswith(
         "safe: the service goes on; only progress is judged"
     )
 
@@ -245,7 +247,7 @@ def test_a_replay_may_name_a_topic_that_looks_random():
     assert ending("none,topic=zip-12345", steps, steps) == "early_commit"
 
 
-@pytest.mark.parametrize(("output", "expected"), [("a1 b9", "failure"), ("a8 b9", "not judged")])
+@pytest.mark.parametrize(("output", "expected"), [("a1 b9", "failure"), ("a8 b9", "differs")])
 def test_a_changed_value_explains_a_failed_test_unless_values_may_be_random(output, expected):
     run = f"{START}, fault, store {output}, commit 2"
     assert ending(REBALANCE, run, SERIAL, has_failed=True).startswith(expected)
@@ -277,7 +279,7 @@ def test_the_consumer_of_a_service_that_only_produces_is_the_tests():
 @pytest.mark.parametrize("run", ["fault, refuse a1", "store a1, fault, refuse b2"])
 def test_a_producer_that_is_stuck_at_a_refusal_has_not_gone_on(run):
     steps = f"declared @, {run}, test_ended +10, settled"
-    assert ending(REFUSE, steps, "declared @, store a1, store b2", has_failed=True).startswith("not judged")
+    assert ending(REFUSE, steps, "declared @, store a1, store b2", has_failed=True).startswith("differs")
 
 
 def test_a_service_that_waits_for_a_permanent_refusal_to_end_is_not_said_to_go_on():

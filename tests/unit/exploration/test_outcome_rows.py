@@ -8,6 +8,7 @@ import threading
 import uuid
 from datetime import datetime
 from decimal import Decimal
+from ipaddress import ip_network
 from types import SimpleNamespace
 
 import pytest
@@ -48,6 +49,9 @@ def order(number, **fields):
         ({b"north": 10}, "db", {"key": "north", "value": 10}),
         ({"orders": [{"a": {"b": {2, 1}}}]}, "orders", {"a.b": "[1, 2]"}),
         (3, "db", {"value": 3}),
+        ([Decimal("1234567890123.45670")], "db", {"value": "1234567890123.4567"}),
+        ([0.1 + 0.2], "db", {"value": 0.3}),
+        ([{"net": ip_network("10.0.0.0/8")}], "db", {"net": "10.0.0.0/8"}),
     ],
 )
 def test_any_result_becomes_rows(result, table, row):
@@ -72,6 +76,18 @@ def test_a_balance_that_carries_over_is_compared_by_its_change():
     assert compare(norms, run({"north": 90}, {"north": 60})) == []
     (change,) = compare(norms, run({"north": 100}, {"north": 60}))[0].changed
     assert change[:2] == ({"change of value": 30}, {"change of value": 40})
+
+
+@pytest.mark.parametrize(
+    ("names", "field", "expected"),
+    [("bc", "missing", [{"name": "a"}]), ("aabc", "repeated", [{"name": "a"}]), ("acb", "renumbered", "id")],
+)
+def test_a_counter_that_shifts_makes_no_other_row_wrong(names, field, expected):
+    def numbered(text):
+        return run([{"id": number, "name": name} for number, name in enumerate(text, 1)])
+
+    (found,) = compare(norms_of([numbered("abc")] * 2), numbered(names))
+    assert (getattr(found, field), list(found.changed), list(found.new)) == (expected, [], [])
 
 
 def test_secrets_are_hidden():
@@ -111,7 +127,7 @@ def test_a_mark_keeps_the_type_of_what_it_replaces():
     value = {"id": str(uuid.uuid4()), "order_id": 1, "quantity": 1, "product_id": 7}
     model = Record.of({"key": "1", "value": json.dumps(value)})
     copy = json.loads(marked(model, OWN_IDS, MARK).value)
-    assert marks_in([str(uuid.UUID(copy.pop("id")))]) >= {MARK}
+    assert marks_in([str(uuid.UUID(copy.pop("id")))])[MARK] == 1
     assert copy == {"order_id": MARK, "quantity": 1, "product_id": 7}
     assert json.loads(marked(model, ALL_IDS, MARK).value)["product_id"] == MARK
 
@@ -158,6 +174,6 @@ def test_any_bytes_can_be_parsed_marked_and_looked_for():
         for _, row in rows_of("db", parse_output(data.decode(errors="replace")), NOW):
             assert json.loads(row) == json.loads(row)
         assert marks_in([marked(Record.of({"key": "k1", "value": data}), ALL_IDS, MARK).key.decode()]) == {
-            MARK
+            MARK: 1
         }
         assert Letter([b"k1", data], NOW).has_key_of(Original(b"k1", data, "", NOW))

@@ -11,7 +11,7 @@ from barnabas.exploration.reporting.findings import Outcome, covering, explain
 from barnabas.exploration.reporting.summary import Summary
 from barnabas.exploration.running.search import search
 from barnabas.testing.events import Event, parse_event
-from tests.support.histories import baseline, ending, history, verdicts
+from tests.support.histories import assessment, baseline, ending, history, verdicts
 
 READ = "declared, started, seed a1 b2, request api=JoinGroup, joined assignor=consumer, read 0 2"
 START = f"observe, {READ}"
@@ -19,17 +19,23 @@ A, B = "call a, call C, insert a1", "call b, call C, insert b2"
 WORK = f"{A}, commit 1, {B}, commit 2, test_ended, settled"
 SINK = f"{START}, {WORK}"
 REDELIVER, CRASH = (f"{one}:1,topic=orders,group=billing" for one in ("redeliver", "crash"))
-ASIDE = "safe: nothing is lost (what is missing went to"
+ASIDE = "differs: dead: 1 record(s) unexpected (0 without a fault); what is missing went to dead"
+MISSING = "differs: rows: the row for a is missing"
 
 CASES = {
     "gives up": ("fail_calls", "fail a, fail a, commit 1, fail b", False, "lost"),
     "exits": ("fail_calls", f"fail a, exited, read 0 2, {A}, {B}", False, "safe"),
     "dead letter": ("fail_calls", f"fail a, store a1 >dead, {B}", True, ASIDE),
     "wrapped letter": ("fail_calls", f"fail a, store -x >dead, {B}, quoted a1 >dead", True, ASIDE),
-    "error table": ("fail_call", f"fail a, insert ax >errors, {B}, quoted a1 table=errors", True, ASIDE),
-    "one letter for two": ("fail_calls", "fail a, store a1 >dead, fail b", True, "not judged"),
-    "a letter for another": ("fail_calls", f"fail a, store b2 >dead, {B}", True, "not judged"),
-    "unread alerts": ("fail_calls", "fail a, store y8 z9 >alerts, fail b", True, "not judged"),
+    "error table": (
+        "fail_call",
+        f"fail a, insert ax >errors, {B}, quoted a1 table=errors",
+        True,
+        "differs: errors",
+    ),
+    "one letter for two": ("fail_calls", "fail a, store a1 >dead, fail b", True, MISSING),
+    "a letter for another": ("fail_calls", f"fail a, store b2 >dead, {B}", True, MISSING),
+    "unread alerts": ("fail_calls", "fail a, store y8 z9 >alerts, fail b", True, MISSING),
     "fixed alert": ("fail_calls", f"fail a, store -x >alerts, {B}, quoted >alerts", False, "lost"),
     "outlasts the test": ("fail_calls", f"fail a, test_ended, call a +6, {A}, {B}", True, "not judged"),
     "a mock objects": ("fail_call", f"fail a, read 0 2, {A}, {B}", True, "not judged"),
@@ -40,8 +46,8 @@ CASES = {
     "other calls": ("deploy_at_call", f"{A}, exited, call p, call p", False, "lost"),
     "adds again": (REDELIVER, f"{A}, read 0 2, update a2, {B}", False, "duplicates"),
     "repeats late": (REDELIVER, f"{A}, {B}, test_ended, read 0 2, {A}", False, "duplicates"),
-    "notes a status": (REDELIVER, f"{A}, read 0 2, update ax, {B}", False, "not judged: rows: the row for a"),
-    "sets a duplicate aside": (REDELIVER, f"{A}, read 0 2, store a1 >dead, {B}", False, "not judged"),
+    "notes a status": (REDELIVER, f"{A}, read 0 2, update ax, {B}", False, "differs: rows: the row for a"),
+    "sets a duplicate aside": (REDELIVER, f"{A}, read 0 2, store a1 >dead, {B}", False, "differs: dead"),
     "fails at a unique key": (REDELIVER, f"{A}, read 0 2, fail a, store a1 >dead, {B}", True, "redelivery"),
     "spare connection": (REDELIVER, f"{A}, read 0 2, {B}, commit 2, call h, call n", False, "safe"),
     "commits in the hold": (
@@ -64,7 +70,8 @@ def test_the_outcome_decides_and_calls_alone_never_do(fault, run, has_failed, ex
     steps = f"{READ}, fault @, {run}, commit 2, settled"
     assert ending(fault, f"observe, {steps}", SINK, has_failed=has_failed).startswith(expected)
     if expected != "redelivery":  # its dead letter is a difference in Kafka
-        assert ending(fault, steps, f"{READ}, {WORK}", has_failed=has_failed).startswith("not judged")
+        found = assessment(fault, steps, f"{READ}, {WORK}", has_failed=has_failed)
+        assert (found.verdicts, found.clearance.is_judged) == ([], False)
 
 
 def test_one_record_alone_shows_a_commit_before_its_write():
@@ -96,11 +103,11 @@ def test_rows_that_an_earlier_run_left_prove_nothing():
 @pytest.mark.parametrize(
     ("run", "has_failed", "expected"),
     [
-        (f"{A}, {B}", False, "safe"),
+        (f"{A}, {B}", False, "differs"),
         (f"{A}, {B}", True, "duplicates"),
         (f"call a, insert ax, {B}", True, "duplicates"),
         (f"{A}, test_ended, call b +1, {B}", True, "duplicates"),
-        (f"test_ended +3, call a +1, {A}, {B}", True, "not judged"),
+        (f"test_ended +3, call a +1, {A}, {B}", True, "differs"),
     ],
     ids=["idempotent", "the test objects", "one byte longer", "ends at a duplicate", "times out"],
 )
@@ -142,9 +149,11 @@ def test_a_service_can_be_stuck_after_a_crash(run, expected):
         ("read 5 8, commit 8, traced 2 3 4 5 6 7 >rows", "safe: nothing is lost"),
         ("read 5 8, commit 8, traced 2 3 4 5 7 >rows", "lost"),
         ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 2 3 4 5 6 7 >inbox", "lost"),
-        ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 6 >errors", "safe: nothing is lost"),
-        ("read 5 8, commit 8, traced 2 3 4 5 >rows", "not judged: rows: 2 of 3 marked copies are missing"),
+        ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 6 >errors", "differs: rows: 1 of 3"),
+        ("read 5 8, commit 8, traced 2 3 4 5 >rows", "differs: rows: 2 of 3 marked copies are missing"),
         ("read 5 8, commit 8, traced 7 >latest", "safe: the service goes on; only progress"),
+        ("read 5 8, commit 8, traced 2 3 4 5 5 6 7 >rows", "duplicates"),
+        ("read 5 8, commit 8, traced 2 2 3 3 4 4 5 5 6 6 7 7 >rows", "safe: nothing is lost, each effect"),
         ("sought 6, read 6 8, commit 8", "skipped"),
     ],
 )
@@ -156,7 +165,7 @@ def test_each_marked_copy_must_show(run, expected):
 def test_rows_that_a_restart_erases_are_not_safe():
     probes = "seed c1 d1 e1, read 2 5, commit 5, traced 2 3 4 >rows"
     steps = f"{SINK}, {probes}, exited, fault @, backlog 1, seed f1, read 5 6, commit 6, traced 5 >rows"
-    assert ending("restart_waiting,topic=orders", steps, SINK).startswith("not judged: rows no longer has")
+    assert ending("restart_waiting,topic=orders", steps, SINK).startswith("differs: rows no longer has")
 
 
 def test_a_run_that_never_settled_is_not_safe():
@@ -172,7 +181,7 @@ def test_a_log_of_batches_is_neither_lost_nor_repeated(count):
 def test_a_dead_letter_does_not_excuse_another_record_of_its_key():
     start = START.replace("b2", "a2")
     run = f"{start}, fault @, fail a, {A}, store a1 >dead, commit 2, settled"
-    assert ending("fail_call", run, f"{start}, {A}, insert a2, commit 2, settled").startswith("not judged")
+    assert ending("fail_call", run, f"{start}, {A}, insert a2, commit 2, settled").startswith("differs")
 
 
 def test_a_group_that_never_commits_does_not_turn_off_the_backlog():
@@ -185,7 +194,7 @@ def test_a_group_that_never_commits_does_not_turn_off_the_backlog():
     [
         ("exited, read 0 2, exited, stalled +22", "poison"),
         (", ".join(["store ax >orders, commit 2"] * 12 + ["still_working"]), "poison"),
-        (f"{A}, insert ax, {B}, commit 2, settled", "not judged"),
+        (f"{A}, insert ax, {B}, commit 2, settled", "differs"),
     ],
     ids=["stuck", "grows", "only the test fails"],
 )

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import sys
 import threading
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -22,11 +23,9 @@ from barnabas.exploration.reporting.findings import (
     ENDED_EARLY,
     Outcome,
 )
-from barnabas.exploration.reporting.findings import options as fault_options
-from barnabas.exploration.reporting.summary import totals
 from barnabas.exploration.running import shared_trial
 from barnabas.exploration.running.expectation import Expectation
-from barnabas.exploration.running.search import IsCertain, for_replay
+from barnabas.exploration.running.search import IsCertain
 from barnabas.exploration.running.trial import Seen
 from barnabas.exploration.running.watching import watcher
 from barnabas.testing.kafka import KafkaBase, KafkaCluster
@@ -162,7 +161,12 @@ class Reruns:
         runs = self._runs
         runs.has_old_guest = runs.trial.has_old_guest
         return driver.PassedTest(
-            histories=runs.histories, seen=runs.seen, rerun=self._run, show=show, is_one_test=False
+            histories=runs.histories,
+            seen=runs.seen,
+            rerun=self._run,
+            show=show,
+            terminal=sys.stderr if sys.stderr.isatty() else None,
+            is_one_test=False,
         )
 
     def _run(self, expectation: Expectation, fault: Fault | None, is_certain: IsCertain | None) -> Outcome:
@@ -207,32 +211,27 @@ def explore_command(
         return shlex.join([*start, "--fault", fault.option, "--", *arguments])
 
     def show(text: str) -> None:
-        shown.append(text)
         echo(f"explore: {text}")
 
-    lost, shown = runs.trial.lost, list[str]()
+    lost = runs.trial.lost
     with (
         closing(Reruns(runs, arguments, options.timeout_s + 2 * first_run_s)) as reruns,
         exiting_at_stop_signals(),
     ):
         summary = driver.explore(reruns.passed_test(show), options, replay)
     findings = summary.findings
-    del shown[: None if findings.is_repeatable else -1]  # the page has the summary, and why it had to stop
-    show(totals(findings, "the command"))
-    for fault, *others in findings.by_cause():
-        echo(f"  {findings.headline(fault)}\n    {replay(for_replay(fault, findings.broken[fault]))}")
-        if others:
-            echo(f"    The same cause shows with: {fault_options(others)}")
-    for text in (*summary.notes(options.accepted), *summary.gaps()):
-        show(text)
+    for text in (*summary.explanations(replay), *filter(None, [findings.stop_reason])):
+        echo(text)
     if lost:
         show(f"not explored: {lost} broker(s) that ended without giving their request counts")
-    if findings.is_repeatable and not (findings.tried or findings.broken):
+    for text in summary.lines(replay):
+        show(text)
+    is_empty = findings.is_repeatable and not (findings.tried or findings.broken)
+    if is_empty:
         hint = (
             "choose other kinds or filters" if by_api(runs.seen) and not summary.plan.faults else _CACHE_HINT
         )
         show(f"the command sent no request that a fault could hit; {hint}")
     if options.report_path:
-        section = page.Section(shlex.join(arguments), shown, page.found(findings, replay))
-        page.write(options.report_path, [section.html()])
-    return bool(findings.is_repeatable and findings.tried and not findings.broken)
+        page.write(options.report_path, [page.section_of(shlex.join(arguments), summary, replay).html()])
+    return not (is_empty or summary.why_it_fails)

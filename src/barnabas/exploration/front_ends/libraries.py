@@ -29,7 +29,6 @@ from barnabas.exploration.reporting.findings import (
     excerpt,
     explain,
 )
-from barnabas.exploration.reporting.summary import totals
 from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.search import IsCertain
 from barnabas.exploration.running.shared_trial import SharedTrial
@@ -141,21 +140,19 @@ class _Test:
         self, options: Options, limit_s: float, report: Callable[[page.Section], None] | None
     ) -> str | None:
         test, failure = self.first_run(limit_s), None
-        if isinstance(test, str):
-            section, failure = page.Section(self.name, [f"not explored: {_NOT_REPEATABLE}"]), test
-        elif not self.brokers:
-            note = f"not explored: its rerun started no broker. If it shares one, {_WAY_OUT}"
-            section = page.Section(self.name, [note])
+        if isinstance(test, str) or not self.brokers:
+            why = f"its rerun started no broker. If it shares one, {_WAY_OUT}"
+            if isinstance(test, str):
+                why, failure = _NOT_REPEATABLE, test
+            section = page.Section(self.name, [f"not explored: {why}"])
+            self.lines += section.summary
         else:
             summary = driver.explore(test, options, self.replay_command)
-            findings, self.tried = summary.findings, summary.findings.tried
-            notes = [totals(findings), *summary.notes(options.accepted), *summary.gaps()]
-            section = page.Section(self.name, notes, page.found(findings, self.replay_command))
-            texts = summary.explanations(self.replay_command)
-            if not findings.is_repeatable:
-                texts.append(_NOT_REPEATABLE)
-            failure = "\n".join(texts) or None
-        self.lines += section.summary
+            self.tried, failure = summary.findings.tried, summary.failure(self.replay_command)
+            if not summary.findings.is_repeatable:
+                failure = f"{failure}\n{_WAY_OUT}."
+            self.lines += summary.lines(self.replay_command)
+            section = page.section_of(self.name, summary, self.replay_command)
         if report:
             report(section)
         return failure
@@ -179,16 +176,18 @@ class Explorations:
         test: str,
         *,
         replay: Sequence[str] = ("",),
-        kinds: str = "default",
+        kinds: str | None = None,
         topics: Sequence[str] = (),
         clients: Sequence[str] = (),
         roles: Sequence[str] = (),
         accept: Sequence[str] = (),
-        budget: int = 50,
-        timeout: float = 60,
+        budget: int | None = None,
+        timeout: float | None = None,
         first_run: float = 0,
         report: str | None = None,
         fault: str | None = None,
+        strict: bool | None = None,
+        verbose: bool | None = None,
     ) -> dict[str, Any]:
         """Begin to explore a test that has passed, or to replay `fault`, and return the first step."""
         command = [arguments.text("each of replay", word) for word in arguments.items("replay", replay)]
@@ -203,6 +202,9 @@ class Explorations:
             budget=budget,
             timeout=timeout,
             report=report,
+            strict=strict,
+            verbose=verbose,
+            jobs=1,
         )
         limit_s = options.timeout_s + 2 * max(0, arguments.seconds("first_run", first_run))
         if fault is None:

@@ -11,6 +11,7 @@ import math
 import shlex
 import sys
 import tempfile
+import textwrap
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import replace
@@ -35,9 +36,10 @@ from barnabas.exploration.reporting.findings import (
     explain,
     uncompared,
 )
-from barnabas.exploration.reporting.summary import gaps, totals
+from barnabas.exploration.reporting.summary import gaps
+from barnabas.exploration.reporting.tally import table_lines
 from barnabas.exploration.running.expectation import Expectation
-from barnabas.exploration.running.search import IsCertain, for_replay
+from barnabas.exploration.running.search import IsCertain
 from barnabas.exploration.running.time_limit import time_limit
 from barnabas.exploration.running.trial import Seen, Trial
 from barnabas.exploration.running.watching import watcher
@@ -45,9 +47,7 @@ from barnabas.system.interruption import interrupted_when
 from barnabas.testing.processes import now_s
 
 _FIXTURES: Final = frozenset(("kafka_broker", "kafka_cluster", "kafka_session_broker"))
-_NOT_REPEATABLE: Final = (
-    "it also fails when run again without a fault (a session broker needs reset_after_test)"
-)
+_NOT_REPEATABLE: Final = "the test must pass each time that it runs (a session broker needs reset_after_test)"
 
 
 def _outcome(reports: list[pytest.TestReport], histories: Sequence[History], *, is_hit: bool) -> Outcome:
@@ -262,7 +262,11 @@ class Rerunner(Injector):
 
     def _passed(self, item: pytest.Item, timeout_s: float, show: Callable[[str], None]) -> driver.PassedTest:
         rerun = partial(self._rerun, item, timeout_s)
-        return driver.PassedTest(histories=self._histories, seen=self.seen, rerun=rerun, show=show)
+        has_terminal = sys.stderr.isatty() and not hasattr(item.config, "workerinput")
+        terminal = sys.stderr if has_terminal else None
+        return driver.PassedTest(
+            histories=self._histories, seen=self.seen, rerun=rerun, show=show, terminal=terminal
+        )
 
     def _is_exempt(self, item: pytest.Item) -> bool:
         return _FIXTURES.isdisjoint(getattr(item, "fixturenames", ()))
@@ -344,10 +348,18 @@ class Explorer(Rerunner):
         scope: Scope | None = None,
         *,
         report_path: Path | None = None,
+        is_strict: bool = False,
+        is_verbose: bool = False,
     ) -> None:
         super().__init__(fixtures_of, timeout_s)
         self._options = Options(
-            spelling=PYTEST, scope=scope or Scope(), budget=budget, accepted=accepted, report_path=report_path
+            spelling=PYTEST,
+            scope=scope or Scope(),
+            budget=budget,
+            accepted=accepted,
+            report_path=report_path,
+            is_strict=is_strict,
+            is_verbose=is_verbose,
         )
         self._tests: set[str] = set()
         self._results: dict[str, dict[str, Any]] = {}
@@ -381,47 +393,39 @@ class Explorer(Rerunner):
             alternative = f"\n  or, as the test's first line: {fault}" if is_first_line(fault) else ""
             return _command(item, fault) + alternative
 
-        broken = []
-        for fault, *_ in findings.by_cause():
-            replayed = for_replay(fault, findings.broken[fault])
-            line = str(fault) if is_first_line(replayed) else _command(item, replayed)
-            broken.append(f"  {line}  # {findings.headline(fault)}")
         notes = summary.notes(marked)
         if not findings.is_repeatable:
             notes.append(f"not explored further: {_NOT_REPEATABLE}")
         notes += (
             f"not explored: broker {one}, which was not running when the test began" for one in left_out
         )
-        found = page.found(findings, partial(_command, item)) if self._options.report_path else []
-        section = page.Section(item.nodeid, [totals(findings), *notes, *summary.gaps()], found)
+        section = (
+            page.section_of(item.nodeid, summary, partial(_command, item))
+            if self._options.report_path
+            else None
+        )
         vars(reports[1])["kafka_explore"] = {
-            "html": section.html() if self._options.report_path else "",
+            "html": section.html() if section else "",
             "tried": findings.tried,
             "runs": findings.runs,
-            "breaking": len(findings.broken),
-            "safe": len(findings.safe),
-            "unjudged": len(findings.unjudged),
-            "broken": broken,
-            "note": "\n  ".join(notes) or None,
-            "is_repeatable": findings.is_repeatable,
+            "tally": summary.tally,
+            "lines": [*notes, *summary.results(replay)],
+            "why_it_fails": summary.why_it_fails,
             "unplanned": summary.unplanned,
-            "unneeded": findings.unneeded(self._options.accepted),
+            "unneeded": summary.unneeded(self._options.accepted),
         }
-        if broken:
-            reports[1].outcome, reports[1].longrepr = "failed", "\n".join(summary.explanations(replay))
+        if failure := summary.failure(replay):
+            reports[1].outcome, reports[1].longrepr = "failed", failure
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._tests.add(report.nodeid)
         if result := getattr(report, "kafka_explore", None):
             self._results[report.nodeid] = result
 
-    def _why_inconclusive(self) -> str | None:
-        if not all(result["is_repeatable"] for result in self._results.values()):
-            return "the exploration of a test had to stop"
-        is_empty = self._tests and not any(
-            result["tried"] or result["broken"] for result in self._results.values()
+    def _is_empty(self) -> bool:
+        return bool(self._tests) and not any(
+            result["tried"] or result["why_it_fails"] for result in self._results.values()
         )
-        return "no fault hit a request" if is_empty else None
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_xdist_worker = hasattr(session.config, "workerinput")
@@ -429,23 +433,15 @@ class Explorer(Rerunner):
             page.write(
                 self._options.report_path, [self._results[name]["html"] for name in sorted(self._results)]
             )
-        if not (session.exitstatus or is_xdist_worker) and self._why_inconclusive():
+        if not (session.exitstatus or is_xdist_worker) and self._is_empty():
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         terminalreporter.section("kafka-explore")
+        results = self._results.values()
         for name, result in sorted(self._results.items()):
-            if lines := result["broken"] + ([f"  {result['note']}"] if result["note"] else []):
-                terminalreporter.line("\n".join([name, *lines]))
-        tried, runs, broken, safe, unjudged = (
-            sum(one[key] for one in self._results.values())
-            for key in ("tried", "runs", "breaking", "safe", "unjudged")
-        )
-        causes = sum(len(result["broken"]) for result in self._results.values())
-        terminalreporter.line(
-            f"{tried} fault(s) injected into {len(self._results)} test(s); {broken} broke one, "
-            f"for {causes} cause(s); {safe} safe, {unjudged} not judged, in {runs} rerun(s)"
-        )
+            if result["lines"]:
+                terminalreporter.line("\n".join([name, textwrap.indent("\n".join(result["lines"]), "  ")]))
         for text in self._options.accepted:
             if all(text in result["unneeded"] for result in self._results.values()):
                 terminalreporter.line(f"--kafka-explore-accept {text} matched no finding")
@@ -456,8 +452,16 @@ class Explorer(Rerunner):
         apis = sorted({api for result in self._results.values() for api in result["unplanned"]})
         for line in gaps(self._options.scope, apis, PYTEST.option):
             terminalreporter.line(line)
-        if why := self._why_inconclusive():
-            terminalreporter.line(f"the run fails because {why}", red=True)
+        for line in table_lines(result["tally"] for result in results):
+            terminalreporter.line(line)
+        tried = sum(sum(counts[:-1]) for result in results for counts in result["tally"].values())
+        runs = sum(result["runs"] for result in results)
+        terminalreporter.line(f"{tried} fault(s) tried in {runs} rerun(s) of {len(results)} test(s)")
+        for name, result in sorted(self._results.items()):
+            if result["why_it_fails"]:
+                terminalreporter.line(f"{name} fails because {result['why_it_fails']}", red=True)
+        if self._is_empty():
+            terminalreporter.line("the run fails because no fault hit a request", red=True)
 
 
 def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any) -> Injector:
@@ -472,6 +476,8 @@ def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any)
         budget=given.kafka_explore_budget,
         timeout=given.kafka_explore_timeout,
         report=given.kafka_explore_report or None,
+        strict=given.kafka_explore_strict or None,
+        verbose=given.verbose > 0 or None,
     )
     if given.kafka_fault:
         fault = Fault.parse(given.kafka_fault)
@@ -480,5 +486,12 @@ def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any)
         return Injector(fixtures_of, fault)
     path = page.prepare(str(options.report_path)) if options.report_path else None
     return Explorer(
-        fixtures_of, options.budget, options.timeout_s, options.accepted, options.scope, report_path=path
+        fixtures_of,
+        options.budget,
+        options.timeout_s,
+        options.accepted,
+        options.scope,
+        report_path=path,
+        is_strict=options.is_strict,
+        is_verbose=options.is_verbose,
     )

@@ -117,6 +117,7 @@ class ServiceEntry:
         unsettled: the end of that wait, if it still had lag.
         lifted: the end of a refusal that it could not have outlasted.
         backlog: the start of the copies that followed the test's body.
+        failed_replica: why its second instance did not run.
         lacks_server: a proxy could not reach its server.
     """
 
@@ -136,5 +137,6 @@ class ServiceEntry:
         self.unsettled = history.first("stalled", "still working")
         self.is_settled = self.is_awaited and not self.unsettled
         self.lifted, self.backlog = history.first("lifted"), history.first("backlog")
+        self.failed_replica = history.first("no replica")
         self.makes_calls = bool(history.of("called"))
         self.lacks_server = bool(history.of("unreachable"))

@@ -22,6 +22,9 @@ from barnabas.testing.events import Event, Kind
 _JOIN_MS: Final = 2_000
 """A client that leaves sooner after its JoinGroup has given up, and has not waited for the broker."""
 
+_SESSION_MS_MIN: Final = 6_000
+"""An ordinary rebalance only waits for a heartbeat, which comes sooner."""
+
 _LAST_EFFECT_MS: Final = 250
 """A test that ends this close to an effect has reacted to that, and has not run out of time."""
 
@@ -286,21 +289,24 @@ class Ledger:
 
     @cached_property
     def waiting_group(self) -> str | None:
-        """A group whose last JoinGroup got no response.
+        """A group whose last JoinGroup got no response, or none until the test had given up.
 
         If a client comes back with a new member id, the broker waits for the old one's session timeout.
         """
-        joins = [event for event in self.after_hit("request") if event.api in ("JoinGroup", "SyncGroup")]
-        for group, last in {request.group: request for request in joins}.items():
-            if last.api != "JoinGroup":
+        joins = {event.group: event for event in self.after_hit("request") if event.api == "JoinGroup"}
+        end_ms = (self.service.test_end or self.history.events[-1]).time_ms if joins else 0
+        for group, join in joins.items():
+            later = [event for event in self.history.events[join.number + 1 :] if event.group in (group, "")]
+            sync = next((event for event in later if event.api == "SyncGroup"), None)
+            if sync:
+                if sync.time_ms - join.time_ms > _SESSION_MS_MIN and end_ms - sync.time_ms < _SESSION_MS_MIN:
+                    return group
                 continue
-            for event in self.history.events[last.number + 1 :]:
-                if event.group in (group, "") and (
-                    event.kind in ("left", "ended") or event.api == "JoinGroup"
-                ):
-                    if event.time_ms - last.time_ms > _JOIN_MS:
-                        return group
-                    break
+            stop = next(
+                (one for one in later if one.kind in ("left", "ended") or one.api == "JoinGroup"), None
+            )
+            if stop and stop.time_ms - join.time_ms > _JOIN_MS:
+                return group
         return None
 
     @cached_property

@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
+from barnabas.exploration.observing.marks import ALL_IDS
 from barnabas.exploration.observing.readings import Readings, Table
 from barnabas.exploration.observing.rows import NOW, Scalar
 
@@ -114,13 +115,14 @@ class Change(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Difference:
+class TableDifference:
     """How one table of a run differs from its norm.
 
     Attributes:
         repeated: extra rows that equal an expected one.
         remaining: extra rows that the service deletes without a fault.
         new: the other extra rows.
+        renumbered: a column of ids, if the rows differ in nothing else.
     """
 
     norm: Norm
@@ -129,6 +131,7 @@ class Difference:
     repeated: Sequence[Row] = ()
     remaining: Sequence[Row] = ()
     new: Sequence[Row] = ()
+    renumbered: str = ""
 
     @property
     def lacking(self) -> list[Row]:
@@ -193,7 +196,7 @@ def _closest(row: Row, candidates: Sequence[Row]) -> Row | None:
     return max(candidates[:_PAIRED_MAX], key=likeness, default=None)
 
 
-def _difference(norm: Norm, run: Readings) -> Difference:
+def _difference(norm: Norm, run: Readings) -> TableDifference:
     expected, actual = Counter(norm.rows), norm.project(norm.content(run))
     for timed in norm.timed:
         actual[timed] = expected[timed]
@@ -201,10 +204,10 @@ def _difference(norm: Norm, run: Readings) -> Difference:
     if not (absent or surplus):
         due = {f"change of {column}": gain for column, gain in norm.gains.items()}
         seen = {f"change of {column}": norm.gain(run, column) for column in norm.gains}
-        return Difference(norm, changed=[] if seen == due else [Change({**due}, {**seen}, None)])
+        return TableDifference(norm, changed=[] if seen == due else [Change({**due}, {**seen}, None)])
     if not norm.is_written:  # an earlier run with a fault may have left some
         new = _decoded(run.written(norm.table).elements()) if surplus else []
-        return Difference(norm, missing=absent, new=new)
+        return TableDifference(norm, missing=absent, new=new)
     extra, replaced = _decoded(row for row in surplus if row not in expected), _decoded(norm.replaced)
     missing, changed = absent[_PAIRED_MAX:], []
     unpaired, absent = extra[_PAIRED_MAX:], absent[:_PAIRED_MAX]
@@ -217,7 +220,7 @@ def _difference(norm: Norm, run: Readings) -> Difference:
         if change.columns:
             changed.append(change)
     deleted = set(norm.replaced)
-    return Difference(
+    return TableDifference(
         norm,
         missing=[*absent, *missing],
         changed=changed,
@@ -227,11 +230,39 @@ def _difference(norm: Norm, run: Readings) -> Difference:
     )
 
 
-def compare(norms: Sequence[Norm], run: Readings) -> list[Difference]:
+def _counter(norm: Norm) -> str:
+    """Return a column of ids from 1 up, which the database may have chosen, as SQLite does."""
+    rows = _decoded(norm.rows)
+    for column in filter(
+        ALL_IDS.fullmatch, norm.columns if norm.columns[1:] and not norm.is_requests else ()
+    ):
+        if {row[column] for row in rows} == set(range(1, len(rows) + 1)):
+            return column
+    return ""
+
+
+def _without_shifts(norm: Norm, run: Readings) -> TableDifference:
+    """Compare a table. A lost or repeated row shifts a counter, which must not make the later rows wrong."""
+    found = _difference(norm, run)
+    if not ((found.changed or found.new) and (counter := _counter(norm))):
+        return found
+    rest = replace(norm, columns=[column for column in norm.columns if column != counter])
+    rows, replaced, timed = (
+        list(rest.project(Counter(texts)).elements()) for texts in (norm.rows, norm.replaced, norm.timed)
+    )
+    unshifted = _difference(replace(rest, rows=rows, replaced=replaced, timed=timed), run)
+    if unshifted.changed or unshifted.new:
+        return found
+    return unshifted if unshifted.lacking or unshifted.repeated else TableDifference(norm, renumbered=counter)
+
+
+def compare(norms: Sequence[Norm], run: Readings) -> list[TableDifference]:
     """Return the difference of each table that has one."""
     known = {norm.table: norm for norm in norms}
     for observer, name in run.after:
         is_requests = run.sources[observer] == "requests"
         known.setdefault((observer, name), Norm(observer=observer, name=name, is_requests=is_requests))
-    differences = (_difference(norm, run) for norm in known.values() if norm.is_steady)
-    return [found for found in differences if found.lacking or found.repeated or found.new]
+    differences = (_without_shifts(norm, run) for norm in known.values() if norm.is_steady)
+    return [
+        found for found in differences if found.lacking or found.repeated or found.new or found.renumbered
+    ]

@@ -6,7 +6,8 @@ import json
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from barnabas.exploration.judging.norms import Difference, Norm, Row, compare
+from barnabas.exploration.judging.norms import Norm, Row, TableDifference, compare
+from barnabas.exploration.judging.proportions import Disproportion, disproportions
 from barnabas.exploration.judging.roles import Roles
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.observing.readings import Reading
@@ -71,7 +72,10 @@ class OutcomeEntry:
             return self.unreadable
         # Each of the test's own functions may read any one server.
         own = [name for name in sources if sources[name] == "function" and name not in self._roles.targets]
-        if len(self._roles.targets.keys() - sources.keys()) > len(own):
+        unread = [
+            name for name in self._roles.targets if not (name in sources or self._roles.only_reads(name))
+        ]
+        if len(unread) > len(own):
             return NO_OUTCOME
         for name, error in readings.unknown_before.items():
             return f"{name} could not be read before the service got its input ({error})"
@@ -93,10 +97,34 @@ class OutcomeEntry:
             name
             for name in sources
             if name not in changed and (sources[name] != "requests" or name in has_rows)
+            if not self._roles.only_reads(name)
         ]
 
     @cached_property
-    def differences(self) -> list[Difference]:
+    def unchanged_in_use(self) -> list[str]:
+        """Those that the service calls, or that the test has named as the outcome of its input."""
+        sources = self._base.readings.sources
+        # A library that declares its service also observes each database that it finds.
+        is_named = bool(self._roles.readers) and not self._base.of("declared")
+        return [
+            name
+            for name in self.unchanged
+            if name in self._roles.targets or (is_named and sources[name] == "function")
+        ]
+
+    def has_rows(self, subject: str) -> bool:
+        """Whether something is an observer of stored rows, and neither a topic nor HTTP traffic."""
+        return self._run.readings.sources.get(subject) in ("tables", "function")
+
+    @cached_property
+    def disproportions(self) -> list[Disproportion] | None:
+        found = None if self._run.of("stalled", "still working") else disproportions(self._run.events)
+        left_out = {norm.table for norm in self._base.norms if not norm.is_steady}
+        left_out.update((topic, "") for topic in self._roles.internal)
+        return found and [wrong for wrong in found if wrong.measure[:2] not in left_out]
+
+    @cached_property
+    def differences(self) -> list[TableDifference]:
         if self.unreadable or not self._base.repeats:
             return []
         return compare(self._base.norms, self._run.readings)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import lru_cache
 from typing import Final
@@ -53,6 +53,7 @@ class Roles:
         unsure: the topics of which either the writer or the reader may be the service.
         source: where the roles come from; empty if they are only inferred.
         has_listener: the service is a declared process, so the broker recognises each of its requests.
+        guessed: each group, with its topic, that only seems to be the test's, and may write the outcome.
     """
 
     inputs: Collection[str]
@@ -65,6 +66,7 @@ class Roles:
     source: str
     has_listener: bool
     given: GivenRoles
+    guessed: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def groups(self) -> list[str]:
@@ -82,6 +84,10 @@ class Roles:
 
     def topics_of(self, groups: Collection[str]) -> list[str]:
         return [topic for topic, readers in self.readers.items() if not readers.isdisjoint(groups)]
+
+    def only_reads(self, store: str) -> bool:
+        """Whether the user says that a database or another server is input for the service."""
+        return bool(_given_role(self.given, store, INPUT))
 
     def sender_of(self, event: Event) -> str:
         """Return SERVICE or TEST if the client id or the listener of a request says so."""
@@ -139,8 +145,8 @@ class _Known:
                 self.topics[topic], is_given = role, True
             elif name in _SYSTEM_TOPICS or any(_is_of_streams(name, each) for each in applications):
                 self.topics[topic] = INTERNAL
-        is_declared = self.has_listener or bool(history.of("declared"))
-        self.names_service = is_declared or SERVICE in self.groups.values()
+        self.is_declared = is_declared = self.has_listener or bool(history.of("declared"))
+        self.names_service = is_declared or SERVICE in self.groups.values() or bool(history.of("no input"))
         self.source = "your option" if is_given else "the testing library" if is_declared else ""
 
     def reader(self, topic: str, group: str) -> str:
@@ -306,10 +312,24 @@ def _callers(history: History, readers: Mapping[str, frozenset[str]]) -> dict[st
     for _, event, progress in history.replay():
         if event.kind == "delivered":
             latest = readers.get(event.topic, latest)
-        elif event.kind == "called" and event.sequence and latest:
+        elif event.kind == "called" and event.sequence and (latest or history.of("no input")):
             busy = {group for group, topic, _ in progress.open if group in readers.get(topic, ())}
             callers[event.target] = callers.get(event.target, frozenset()).union(busy or latest)
     return callers
+
+
+def _guessed(history: History, known: _Known, test_readers: Mapping[str, frozenset[str]]) -> dict[str, str]:
+    """Return the consumers of output that calls follow, or that commit where no call can be seen."""
+    guessed: dict[str, str] = {}
+    work = [call for call in history.of("called") if call.sequence]
+    if known.is_declared:
+        return guessed
+    for topic, groups in test_readers.items():
+        is_followed = bool(work) and work[-1].number > history.on_topic(topic, "delivered")[-1].number
+        for group in sorted(groups):
+            if not known.reader(topic, group) and (is_followed if work else group in history.committers):
+                guessed[group] = topic
+    return guessed
 
 
 @lru_cache(maxsize=16)
@@ -368,4 +388,5 @@ def roles_of(history: History, given: GivenRoles = ()) -> Roles:
         source=known.source,
         has_listener=known.has_listener,
         given=given,
+        guessed=_guessed(history, known, test_readers),
     )

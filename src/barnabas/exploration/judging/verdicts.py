@@ -1,4 +1,4 @@
-"""Checks a run for every property, and combines the results: findings, safe, or not judged.
+"""Checks a run for every property, and combines the results: findings, differences, safe, or not judged.
 
 The ledger decides. The test's result only confirms what a correct service might do too.
 """
@@ -10,21 +10,23 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from barnabas.exploration.judging.differences import differences_of
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
 from barnabas.exploration.judging.properties.copies import ONLY_PROGRESS
-from barnabas.exploration.judging.properties.loss import NOT_COMMITTED
+from barnabas.exploration.judging.properties.loss import NOT_COMMITTED, blind_spot
 from barnabas.exploration.judging.properties.progress import LIFTED, UNSETTLED
 from barnabas.exploration.judging.properties.result import (
     NO_EFFECT,
     Basis,
+    Difference,
     Holds,
+    How,
     Result,
     Unknown,
     Verdict,
     Violated,
 )
-from barnabas.exploration.judging.properties.tables import other_difference
 from barnabas.exploration.judging.roles import GivenRoles, roles_of
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import NO_FAULT, PROGRESS_KINDS, Fault
@@ -56,14 +58,24 @@ class Clearance(NamedTuple):
     Attributes:
         has_stopped: the application stopped and a restart would go on, or it waits for the broker.
         is_chance: the application chose at random, so another run may give a finding.
+        differences: those of a service that has settled.
+        is_partial: it has differences, but others could not have shown.
     """
 
     is_safe: bool
     reason: str
     has_stopped: bool = False
     is_chance: bool = False
+    differences: tuple[Difference, ...] = ()
+    is_partial: bool = False
+
+    @property
+    def is_judged(self) -> bool:
+        return self.is_safe or (bool(self.differences) and not self.is_partial)
 
     def __str__(self) -> str:
+        if self.differences:
+            return f"differs: {'; '.join(difference.text for difference in self.differences)}"
         return f"{'safe' if self.is_safe else 'not judged'}: {self.reason}"
 
 
@@ -171,40 +183,59 @@ def _why_replay_shows_nothing(run: Ledger) -> str:
         stored = [batch for batch in run.history.of("stored") if batch.topic in run.roles.outputs]
         if not stored or stored[0].number > run.hit.number:
             return "the service was killed before it tried to commit, and perhaps before its first effect"
-    if end := run.history.first("test ended"):
-        for account, expected in run.beside_base():
-            repeated = [effect for effect in account.effects if effect.number > run.redelivery.number]
-            if account.count > expected.count and repeated and repeated[0].number > end.number:
-                return "an effect was repeated only after the test had ended, so the test could not check it"
-        again = [call for call in run.service.calls if call.number > run.redelivery.number]
-        if run.outcome.differences and again and again[0].number > end.number:
-            return "a request was repeated only after the test had ended, so the test could not check it"
     return ""
 
 
-def _why_not_safe(run: Ledger, note: str) -> str:
-    """Return why a run is not safe although its properties hold. `note` says where missing records went."""
-    placement = PLACEMENTS[run.fault.method]
-    if run.service.unsettled:
-        return UNSETTLED
+def _why_not_safe(run: Ledger) -> str:
+    """Return why a run is not safe although its properties hold and it has no difference."""
     if run.base.service.is_awaited and not run.service.is_awaited:
         return "the run ended before the service had settled"
     if run.service.backlog:
         return ""
-    if run.fault.spec.changes_input and not run.has_all_effects and not note:
-        return run.outcome.doubt or "the result differs with this input, which may be by design"
-    if not run.fault.spec.changes_input and (difference := other_difference(run)):
-        return difference
-    if run.dead_letters and run.has_all_effects and run.outcome.written:
-        return f"a record was handled, and also went to {', '.join(run.dead_letters)}"
-    if run.has_failed and not note and not _is_spread(run):
-        if run.fault.spec.changes_input:
-            return "the application dealt with the input, and the test's own check failed"
+    if run.service.unsettled:
+        return UNSETTLED
+    if run.fault.spec.changes_input and not run.has_all_effects:
+        return "effects are missing with this input, and no commit shows that the service was done"
+    if run.has_failed and not _is_spread(run):
         return _excuse(run) or "the test failed, but its outcome shows nothing wrong"
-    extra = run.detours - set(run.roles.outputs)
-    if extra and run.outcome.written and not (note or run.service.failures or run.fault.spec.changes_input):
-        return f"{run.name(min(extra))} got records although no attempt failed"
-    return _why_replay_shows_nothing(run) if placement.redelivers and not note else ""
+    return _why_replay_shows_nothing(run) if PLACEMENTS[run.fault.method].redelivers else ""
+
+
+def _why_incomplete(run: Ledger) -> str:
+    """Return why a run cannot show all that it should, whatever its service does."""
+    if replica := run.service.failed_replica:
+        return (
+            f"a second instance of the service {replica.detail}. Let each instance choose its own port and "
+            "files, as with port 0"
+        )
+    return blind_spot(run)
+
+
+def _as_uncertain(run: Ledger, verdict: Verdict) -> Difference | None:
+    """Return a verdict as a difference if it rests on an inferred role."""
+    end, name = run.history.end, run.name(verdict.subject)
+    if (
+        verdict.cause in ("lost", "resent")
+        and verdict.subject in run.roles.unsure
+        and verdict.basis is not Basis.FAILED_TEST
+    ):
+        text = f"{verdict.harm} That holds if the producer of {name} is the service"
+        return Difference(How.UNCERTAIN, text, verdict.subject, roles=(f"output={name}", f"input={name}"))
+    if not verdict.table or verdict.cause not in OF_AN_EARLY_COMMIT:
+        return None
+    for group, topic in run.roles.guessed.items():
+        is_done = end.received[topic] >= end.visible[topic] and not end.has_open_input([group])
+        if verdict.cause in EARLY or not is_done:
+            reader = run.name(group) or run.base.topic(topic).deliveries[0].client
+            text = f"{verdict.harm} That holds if {reader}, which reads {run.name(topic)}, is the test's"
+            return Difference(
+                How.UNCERTAIN,
+                text,
+                verdict.subject,
+                verdict.table,
+                roles=(f"service={reader}", f"test={reader}"),
+            )
+    return None
 
 
 def _is_spread(run: Ledger) -> bool:
@@ -217,10 +248,22 @@ def _has_stopped(run: Ledger) -> bool:
     return all(map(run.departure, workers)) and not (run.roles.has_listener or run.history.of("declared"))
 
 
-def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) -> Clearance:
+def _clearance(
+    run: Ledger, results: Mapping[str, Result], established: Causes, uncertain: Sequence[Difference]
+) -> Clearance:
     """A run is safe if the service settled, its outcome is equal, and it could have shown otherwise."""
     if run.has_failed and run.fault.spec.is_retried and run.waiting_group and (excuse := _excuse(run)):
         return Clearance(False, excuse, has_stopped=True)
+    loss, incomplete = results[NO_LOSS], _why_incomplete(run)
+    if isinstance(loss, Violated):
+        loss = loss.otherwise
+    note = loss.note if isinstance(loss, Holds) else ""
+    if differences := (*uncertain, *differences_of(run, note)):
+        return Clearance(
+            False, incomplete or differences[0].text, differences=differences, is_partial=bool(incomplete)
+        )
+    if incomplete:
+        return Clearance(False, incomplete)
     settled: dict[str, Holds | Unknown] = {}
     remark = ""
     for name, result in results.items():
@@ -240,8 +283,7 @@ def _clearance(run: Ledger, results: Mapping[str, Result], established: Causes) 
             return Clearance(False, doubt.reason, has_stopped, doubt.is_chance)
     if settled[PROGRESS] == Unknown(LIFTED):
         return Clearance(False, LIFTED)
-    note = loss.note if isinstance(loss := settled[NO_LOSS], Holds) else ""
-    if reason := _why_not_safe(run, note):
+    if reason := _why_not_safe(run):
         return Clearance(False, reason)
     if isinstance(loss, Unknown) and loss.reason == ONLY_PROGRESS:
         remark = f"; {ONLY_PROGRESS}"
@@ -256,12 +298,16 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
     violations = [
         one for result in results.values() if isinstance(result, Violated) for one in result.verdicts
     ]
-    verdicts, clearance = _findings(run, violations, established), _clearance(run, results, established)
-    has_differences = run.redelivery or run.has_difference
-    if (
-        not (run.accounts or run.base.history.readings.sources)
-        and not clearance.is_safe
-        and not clearance.has_stopped
+    verdicts, uncertain = [], []
+    for verdict in _findings(run, violations, established):
+        if difference := _as_uncertain(run, verdict):
+            uncertain.append(difference)
+        else:
+            verdicts.append(verdict)
+    clearance = _clearance(run, results, established, uncertain)
+    has_differences = run.redelivery or run.has_difference or clearance.differences
+    if not (
+        run.accounts or run.base.history.readings.sources or clearance.has_stopped or clearance.differences
     ):
         clearance = Clearance(False, NO_EFFECT)
     return Assessment(verdicts, clearance, not (run.has_failed or verdicts or has_differences))
@@ -292,7 +338,10 @@ def _agreed(candidates: Sequence[Assessment]) -> Assessment:
     causes = set.intersection(*({verdict.cause for verdict in one.verdicts} for one in candidates))
     return Assessment(
         [verdict for verdict in candidates[0].verdicts if verdict.cause in causes],
-        max((one.clearance for one in candidates), key=lambda clearance: clearance.is_safe),
+        max(
+            (one.clearance for one in candidates),
+            key=lambda clearance: (clearance.is_safe, clearance.is_judged),
+        ),
         all(one.is_undisturbed for one in candidates),
     )
 
@@ -326,5 +375,8 @@ def assess(
             verdicts = [verdict for verdict in verdicts if verdict.basis is not Basis.FAILED_TEST]
     elif has_failed and not (verdicts or is_excused):
         verdicts = [Verdict(cause="failure", subject=fault.option, basis=Basis.FAILED_TEST)]
-    clearance = min((broker.clearance for broker in brokers), key=lambda one: (one.is_safe, one.has_stopped))
+    clearances = [broker.clearance for broker in brokers]
+    clearance = min(clearances, key=lambda one: (one.is_judged, one.is_safe, one.has_stopped))
+    if differences := tuple(difference for one in clearances for difference in one.differences):
+        clearance = clearance._replace(differences=differences, is_partial=not clearance.is_judged)
     return Assessment(verdicts, clearance, all(broker.is_undisturbed for broker in brokers))

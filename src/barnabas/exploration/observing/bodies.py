@@ -38,13 +38,13 @@ def _json_elements(text: str) -> Iterator[object] | None:
 
 
 def _unwrapped(value: object) -> Iterator[object]:
-    """Yield a copy of an envelope for each object in its only list, or else the value itself."""
+    """Yield a copy of an envelope for each element of its only list, or else the value itself."""
     if isinstance(value, dict):
         lists = [(name, items) for name, items in value.items() if isinstance(items, list)]
         if len(lists) == 1:
             name, items = lists[0]
             # An object with other fields and an empty list may be a record, such as an order without tags.
-            if all(isinstance(item, dict) for item in items) and (items or len(value) == 1):
+            if items or len(value) == 1:
                 yield from (value | {name: item} for item in items)
                 return
     yield value

@@ -10,7 +10,7 @@ import re
 import threading
 import zlib
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -33,13 +33,14 @@ class _Request:
     method: str
     target: str
     is_form: bool
+    idempotency_key: bytes
     body: bytearray = field(default_factory=bytearray)
     is_complete: bool = False
     status: int = 0
 
     @property
     def size_bytes(self) -> int:
-        return len(self.method) + len(self.target) + len(self.body)
+        return len(self.method) + len(self.target) + len(self.idempotency_key) + len(self.body)
 
     @property
     def table(self) -> str:
@@ -73,7 +74,7 @@ class Requests:
         tables: Tables = {}
         rows = fields = 0
         bytes_left = BYTES_MAX
-        for request in kept:
+        for request in _without_retries(kept):
             body, table = _decompressed(bytes(request.body), bytes_left + 1), request.table
             bytes_left -= len(body)
             if bytes_left < 0:
@@ -105,6 +106,17 @@ class Requests:
         if self._is_recording():
             with self._lock:
                 self._problem = problem
+
+
+def _without_retries(requests: list[_Request]) -> Iterator[_Request]:
+    """Leave out each request that repeats an earlier one with the same Idempotency-Key."""
+    seen = set()
+    for request in requests:
+        identity = request.idempotency_key, request.method, request.target, bytes(request.body)
+        if identity not in seen:
+            yield request
+        if request.idempotency_key:
+            seen.add(identity)
 
 
 def _decompressed(body: bytes, bytes_max: int) -> bytes:
@@ -181,8 +193,13 @@ class Exchanges:
         if len(self._unanswered) >= _PIPELINED_MAX:
             raise UnreadableError(f"more than {_PIPELINED_MAX:,} of its requests awaited a response")
         self._requests.is_http = True
-        is_form = b"x-www-form-urlencoded" in dict(head.headers).get(b"content-type", b"").lower()
-        self._arriving = _Request(method=head.method.decode(), target=head.target.decode(), is_form=is_form)
+        headers = dict(head.headers)
+        self._arriving = _Request(
+            method=head.method.decode(),
+            target=head.target.decode(),
+            is_form=b"x-www-form-urlencoded" in headers.get(b"content-type", b"").lower(),
+            idempotency_key=headers.get(b"idempotency-key") or headers.get(b"x-idempotency-key", b""),
+        )
         self._unanswered.append(self._arriving)
 
     def _frame_response(self, data: bytes) -> bytes:

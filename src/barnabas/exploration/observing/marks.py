@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, Final
@@ -17,7 +18,7 @@ MARK_MIN: Final = 10**8
 MARK_MAX: Final = 10**9 - 1
 
 PROBES: Final = 3
-"""So many marked copies without a fault show whether marks reach the outcome."""
+"""Two rounds of so many marked copies show where marks appear, and what one copy adds to the outcome."""
 
 OWN_IDS: Final = re.compile(r"(?i)_?id|uuid|(event|message|ce)[_-]?id")
 ALL_IDS: Final = re.compile(r"(?i:(.*[_-])?(uu)?id|idempotency.?key)|.*(Id|ID)")
@@ -70,5 +71,6 @@ def marked(model: Record, ids: re.Pattern[str], mark: int) -> Record:
     return replace(model, key=_marked_bytes(model.key, mark), value=value, headers=headers)
 
 
-def marks_in(texts: Iterable[str]) -> set[int]:
-    return {int(digits) for text in texts for digits in _MARK.findall(text)}
+def marks_in(texts: Iterable[str]) -> Counter[int]:
+    """Return each mark with the number of texts that have it."""
+    return Counter(mark for text in texts for mark in set(map(int, _MARK.findall(text))))

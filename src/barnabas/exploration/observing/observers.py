@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.exploration.observing.rows import rows_of
 from barnabas.testing.events import Event, Moment, Source
+from barnabas.testing.processes import now_s
 
 if TYPE_CHECKING:
     from barnabas.testing.journal import Journal
@@ -20,7 +21,10 @@ READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
 """Other calls wait this long for the reading at the first one. They may be the observer's own."""
 
-_Rows = Counter[tuple[str, str]]
+_EARLY_READINGS_S: Final = 3
+"""In one run, readings during the test's body may hold up the service and the test for this long in all."""
+
+Rows = Counter[tuple[str, str]]
 
 
 @dataclass(eq=False, slots=True)
@@ -35,9 +39,9 @@ class Observer:
     name: str
     function: Callable[[], object]
     source: Source
-    pending: Future[_Rows | None] | None = field(default=None, init=False)
+    pending: Future[Rows | None] | None = field(default=None, init=False)
 
-    def read(self) -> _Rows | None:
+    def read(self) -> Rows | None:
         if self.pending is None or self.pending.done():
             self.pending = Future()
             threading.Thread(target=self._call, args=[self.pending], daemon=True).start()
@@ -45,7 +49,7 @@ class Observer:
                 return self.pending.result()
         raise TimeoutError(f"it did not return within {READ_TIMEOUT_S} s")
 
-    def _call(self, result: Future[_Rows | None]) -> None:
+    def _call(self, result: Future[Rows | None]) -> None:
         try:
             found = self.function()
             is_other_protocol = found is None and self.source == "requests"
@@ -55,13 +59,19 @@ class Observer:
 
 
 class Observers:
-    """The observers of one test broker or cluster. Without a journal it calls none. Any thread may use it."""
+    """The observers of one test broker or cluster. Without a journal it calls none. Any thread may use it.
+
+    Attributes:
+        restore: if set, gets an observer's name and rows, and returns them with those that the test deleted.
+    """
 
     def __init__(self) -> None:
+        self.restore: Callable[[str, Rows], Rows] | None = None
+        self._early_s = 0.0
         self.all: list[Observer] = []
         self._journal: Journal | None = None
         self._lock = threading.Lock()
-        self._rows: dict[str, _Rows] = {}
+        self._rows: dict[str, Rows] = {}
         self._first_calls: dict[str, threading.Event] = {}
         self._has_input = False
 
@@ -71,6 +81,7 @@ class Observers:
 
     def record(self, journal: Journal | None) -> None:
         self._journal, self._rows, self._first_calls, self._has_input = journal, {}, {}, False
+        self.restore, self._early_s = None, 0
         self.read("before")
 
     def add(self, observer: Observer) -> None:
@@ -86,8 +97,8 @@ class Observers:
                     self.read("before", observer.name)
 
     def before_call(self, target: str) -> None:
-        """Read before a target gets its first call after a delivery."""
-        if not (self._journal and self._journal.has_delivery()):
+        """Read before a target gets its first call after a delivery, or without input its very first."""
+        if not self._journal or (self._journal.has_input and not self._journal.has_delivery()):
             return
         done = threading.Event()
         if (first := self._first_calls.setdefault(target, done)) is not done:
@@ -99,21 +110,41 @@ class Observers:
             self.read("before")
         done.set()
 
-    def read(self, moment: Moment, name: str | None = None) -> None:
-        """Read all observers, or one. Of those with one name, the test's latest function counts."""
+    def allow_early_readings(self, *, are_allowed: bool) -> None:
+        self._early_s = _EARLY_READINGS_S if are_allowed else 0
+
+    def read_early(self, wait_for_service: Callable[[], object] = lambda: None) -> None:
+        """Read during the test's body, before the caller goes on, unless the time for that is used up."""
+        if self._early_s > 0:
+            began_s = now_s()
+            wait_for_service()
+            # A reading that is under way may be the one that makes this call.
+            self.read("working", wait_s=_FIRST_CALL_WAIT_S)
+            self._early_s -= now_s() - began_s
+
+    def read(self, moment: Moment, name: str | None = None, *, wait_s: float = -1) -> None:
+        """Read all observers, or one. Of those with one name, the test's latest function counts.
+
+        Args:
+            wait_s: read nothing if another reading takes longer than this.
+        """
         ranked = sorted(self.all, key=lambda observer: observer.source == "function")
         chosen = {observer.name: observer for observer in ranked if name in (None, observer.name)}
-        if not (chosen and (journal := self._journal)):
+        if not (chosen and (journal := self._journal) and self._lock.acquire(timeout=wait_s)):
             return
-        with self._lock:
+        try:
             journal.write(Event(kind="reading", moment=moment))
             for observer in chosen.values():
                 if event := self._change_of(observer):
                     journal.write(event)
+        finally:
+            self._lock.release()
 
     def _change_of(self, observer: Observer) -> Event | None:
         try:
             rows = observer.read()
+            if self.restore and rows is not None:
+                rows = self.restore(observer.name, rows)
         except Exception as error:
             reason = f"{type(error).__name__}: {error}".partition("\n")[0][:300]
             return Event(kind="unobserved", target=observer.name, source=observer.source, error=reason)

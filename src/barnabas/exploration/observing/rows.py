@@ -11,11 +11,12 @@ import math
 import re
 import zlib
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Set
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from contextlib import suppress
 from dataclasses import asdict, is_dataclass
 from datetime import datetime, timedelta
 from decimal import Decimal
+from itertools import islice
 from typing import Any, Final
 
 from barnabas.exploration.observing.tables import ROWS_MAX
@@ -45,13 +46,22 @@ def text_of(data: bytes) -> str:
         return data.hex()
 
 
+def _number(value: float | Decimal) -> Scalar:
+    """Round a float, since the last digits of a sum depend on its order. A longer decimal becomes text."""
+    if value == int(value):
+        return int(value)
+    rounded = f"{value:.14g}"
+    return (
+        float(rounded) if isinstance(value, float) or Decimal(rounded) == value else f"{value:f}".rstrip("0")
+    )
+
+
 def _plain(value: Any, now: datetime) -> Any:
     """Return a value as JSON's types. Text that is a JSON object counts as that object."""
     if value is None or isinstance(value, int):
         return value
     if isinstance(value, float | Decimal) and math.isfinite(value):
-        # The last digits of a sum depend on the order of its terms.
-        return int(value) if value == int(value) else float(f"{value:.14g}")
+        return _number(value)
     if is_dataclass(value) and not isinstance(value, type):
         value = asdict(value)
     elif hasattr(value, "_asdict"):
@@ -60,8 +70,9 @@ def _plain(value: Any, now: datetime) -> Any:
         value = text_of(bytes(value))
     if hasattr(value, "keys"):
         return {str(_plain(name, now)): _plain(field, now) for name, field in dict(value).items()}
-    if isinstance(value, Iterable) and not isinstance(value, str):
-        elements = [_plain(element, now) for element in value]
+    # Other iterables, such as an IP network, are single values.
+    if isinstance(value, Collection | Iterator) and not isinstance(value, str):
+        elements = [_plain(element, now) for element in islice(value, BYTES_MAX)]
         return sorted(elements, key=str) if isinstance(value, Set) else elements
     text = str(value)
     with suppress(ValueError, RecursionError):

@@ -1,5 +1,6 @@
 """What the readers share: the form of their result, their bounds, and the columns that they leave out."""
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -13,6 +14,10 @@ Column = tuple[str, str]
 
 ROWS_MAX: Final = 50_000
 TIMEOUT_S: Final = 5
+UNREADABLE: Final = "(unreadable)"
+"""The column of the one row that stands for a table which the user may write, but not read in full."""
+
+_SEQUENCE_COLUMNS: Final = frozenset(("sequence_name", "next_val", "sequence_next_hi_value"))
 
 
 class UnreadableError(Exception):
@@ -36,12 +41,14 @@ class Catalog:
         sources: a table -> how a FROM clause names it.
         generated: the keys that come from a counter. A rollback skips their values, so they are left out.
         references: each column of a foreign key, with the column that it refers to.
+        unreadable: the other tables that the user may write.
     """
 
     sources: dict[str, str] = field(default_factory=dict)
     columns: dict[str, list[str]] = field(default_factory=dict)
     generated: set[Column] = field(default_factory=set)
     references: list[tuple[Column, Column]] = field(default_factory=list)
+    unreadable: set[str] = field(default_factory=set)
 
     def add_column(self, table: str, column: str, source: str) -> None:
         self.sources[table] = source
@@ -50,11 +57,25 @@ class Catalog:
     def add_references(self, rows: Iterable[Sequence[str]]) -> None:
         self.references += [((table, column), (parent, key)) for table, column, parent, key in rows]
 
+    def add_sequences(self, names: Iterable[str], integer_keys: Iterable[Column]) -> None:
+        """Note the keys that an application may take from sequences which no column owns.
+
+        A table with only the columns of a sequence is one. Hibernate's feeds every table, and any other only
+        the table that it is named after. JdbcSchema.java has the same rules, and shares the tests of them.
+        """
+        emulated = [table for table, columns in self.columns.items() if _SEQUENCE_COLUMNS.issuperset(columns)]
+        for table in emulated:
+            del self.sources[table]
+        fed = {re.sub(r"(_id)?_seq(uence)?s?$", "", name.lower()) for name in (*names, *emulated)}
+        for table, column in integer_keys:
+            if "hibernate" in fed or table.rpartition(".")[2].strip('"').lower() in fed:
+                self.generated.add((table, column))
+
     def read(self, query: Query) -> Tables:
         left_out = set(self.generated)
         while referring := {column for column, key in self.references if key in left_out} - left_out:
             left_out |= referring
-        tables: Tables = {}
+        tables: Tables = {table: [{UNREADABLE: True}] for table in sorted(self.unreadable)}
         rows_left = ROWS_MAX
         for table, source in self.sources.items():
             names = self.columns[table]

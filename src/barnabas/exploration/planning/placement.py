@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from barnabas.exploration.judging.ledger import Account, Ledger
 from barnabas.exploration.judging.linking import rows_by_key
-from barnabas.exploration.judging.properties import COMMIT_ORDER, NO_LOSS, ORDER, PROGRESS, PROPERTIES
+from barnabas.exploration.judging.properties import COMMIT_ORDER, NO_LOSS, ONCE, ORDER, PROGRESS, PROPERTIES
 from barnabas.exploration.judging.properties.commit_order import early_commit
 from barnabas.exploration.planning.fault import Fault
 from barnabas.testing.events import Event
@@ -218,6 +218,13 @@ def _calls_of_first_record(account: Account) -> list[Event]:
     return calls[:count][::-1][:_CALLS_MAX]
 
 
+def _calls_around_first_output(base: Ledger, account: Account) -> list[Event]:
+    """Return the two calls before a service's first output, the latest first, and the two after it."""
+    first = min((batch.number for output in base.outputs for batch in output.effects), default=0)
+    before = [call for call in account.effects if call.number < first]
+    return [*before[:-3:-1], *account.effects[len(before) :][:2]]
+
+
 def _at_call(fault: Fault, call: Event) -> Fault:
     return replace(fault, target=call.target, after=call.sequence - 1)
 
@@ -227,6 +234,8 @@ def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fau
 
     A batch has another size in each run, so a request that is always the same, as COMMIT is, is named.
     """
+    if not account.groups:
+        return [_at_call(fault, call) for call in _calls_around_first_output(sites.base, account)]
     of_record, commit = _calls_of_first_record(account), account.consumed[0][1] if account.consumed else None
     before = [call for call in account.effects if not commit or call.number < commit.number]
     constant = {call.digest for other in sites.base.history.repeats for call in other.of("called")}
@@ -245,7 +254,15 @@ def _at_decisive_calls(sites: Sites, fault: Fault, account: Account) -> list[Fau
 def _from_first_call(sites: Sites, fault: Fault) -> Queues:
     if sites.base.roles.has_listener or not fault.spec.signal:
         for account in sites.targets:
-            yield [replace(fault, target=account.sink)]
+            if account.groups:
+                yield [replace(fault, target=account.sink)]
+            else:  # its first calls are those of its startup
+                yield _at_decisive_calls(sites, fault, account)[:1]
+
+
+def _at_output_without_input(sites: Sites, fault: Fault) -> Queues:
+    if sites.base.roles.has_listener:
+        yield from ([replace(fault, topic=account.sink)] for account in sites.outputs if not account.groups)
 
 
 def _hold_calls(sites: Sites, fault: Fault) -> Queues:
@@ -282,7 +299,7 @@ def _after_the_test(sites: Sites, fault: Fault) -> Queues:
             yield [replace(fault, topic=topic)]
 
 
-def _restart_waiting(sites: Sites, fault: Fault) -> Queues:
+def _after_the_test_of_a_process(sites: Sites, fault: Fault) -> Queues:
     if sites.base.roles.has_listener:
         yield from _after_the_test(sites, fault)
 
@@ -398,6 +415,11 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         "It gets SIGKILL after each call whose response `drop_call_response` loses.",
         aims_at=(*_LOST, *_TWICE, "stuck"),
     ),
+    "crash_at_output": Placement(
+        _at_output_without_input,
+        "A service without input in Kafka gets SIGKILL at its first record, which is not stored.",
+        aims_at=_LOST,
+    ),
     "deploy": Placement(
         _before_last_record,
         "A declared service gets SIGTERM while its first output or commit is in flight. The last record is "
@@ -407,18 +429,18 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         _from_first_call, "It gets SIGTERM while its first call is held for a second."
     ),
     "restart_waiting": Placement(
-        _restart_waiting,
+        _after_the_test_of_a_process,
         "After the test's body it is stopped, gets five [marked copies](#marked-copies), and is "
         "started again.",
         tests=(NO_LOSS, PROGRESS),
-        checks=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, ONCE, PROGRESS),
     ),
     "marked_backlog": Placement(
         _after_the_test,
         "After the test's body, a declared service or a Spring context gets 1,300 marked copies in each "
         "input topic.",
         tests=(NO_LOSS, PROGRESS),
-        checks=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, ONCE, PROGRESS),
         fallback="backlog",
     ),
     "backlog": Placement(
@@ -426,6 +448,13 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
         "If it cannot get past a marked copy, it gets 600 plain ones instead.",
         tests=(PROGRESS,),
         checks=(NO_LOSS, PROGRESS),
+    ),
+    "traffic": Placement(
+        _after_the_test_of_a_process,
+        "After the test's body, a declared service gets a second instance, and 25 marked copies a second "
+        "for two seconds or until its group has rebalanced.",
+        tests=(NO_LOSS, PROGRESS),
+        checks=(NO_LOSS, ONCE, PROGRESS),
     ),
     "poison_progress": Placement(
         _at_inputs_of_service,

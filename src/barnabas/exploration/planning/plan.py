@@ -13,6 +13,7 @@ from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.roles import TEST, GivenRoles, Roles, roles_of
 from barnabas.exploration.judging.verdicts import base_ledger
 from barnabas.exploration.observing.history import NO_GROUP, History
+from barnabas.exploration.observing.tables import UNREADABLE
 from barnabas.exploration.planning import request_plan
 from barnabas.exploration.planning.fault import (
     APPLICATION_KINDS,
@@ -122,6 +123,7 @@ class Plan:
         roles: what it took for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
         source: of the roles; empty if some are only inferred.
+        uncompared: the tables that no run can judge, each with the reason.
     """
 
     faults: list[Fault]
@@ -129,6 +131,7 @@ class Plan:
     roles: list[str] = field(default_factory=list)
     written: dict[str, str] = field(default_factory=dict)
     source: str = ""
+    uncompared: dict[str, str] = field(default_factory=dict)
 
 
 def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
@@ -165,7 +168,8 @@ def _sites(base: Ledger, scope: Scope) -> Sites:
         targets=[
             account
             for account in base.accounts
-            if account.is_calls and not set(read).isdisjoint(roles.topics_of(account.groups))
+            if account.is_calls
+            and (set(read).intersection(roles.topics_of(account.groups)) or not account.groups)
         ],
         readers=readers + test_readers if scope.is_explicit else readers,
         inferred_test_readers=[] if roles.source else test_readers,
@@ -248,7 +252,7 @@ def _role_lines(base: Ledger) -> Iterator[str]:
     for topic, writers in roles.outputs.items():
         yield f"output: {base.name(topic)}, from {groups(writers) or 'a producer without input in Kafka'}"
     for target, callers in roles.targets.items():
-        yield f"calls: {target}, from {groups(callers)}"
+        yield f"calls: {target}, from {groups(callers) or 'a service without input in Kafka'}"
     if written := base.outcome.written:
         yield f"outcome: {', '.join(dict.fromkeys(norm.name for norm in written))}"
     if roles.internal:
@@ -274,21 +278,25 @@ def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]
     for account in base.accounts:
         if "hold_output" in scope.kinds and account.groups and not account.has_commits:
             yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
-    yield from _unsteady(base)
-    if roles.has_listener and not roles.readers:
-        yield "calls, a crash and a deploy, because the service has no input in Kafka"
-    elif history.of("called") and not roles.targets:
+    yield from _lagging(base)
+    if history.of("called") and not roles.targets:
         yield "calls, because none of them followed the delivery of a record"
     if not scope.is_explicit:
         yield from _spared_by_inference(base, scope)
 
 
-def _unsteady(base: Ledger) -> Iterator[str]:
+def _lagging(base: Ledger) -> Iterator[str]:
     for group in base.roles.groups:
         if group != NO_GROUP and base.group(group).lag:
             yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
-    if unsteady := [norm.name for norm in base.history.norms if not norm.is_steady]:
-        yield f"the rows of {', '.join(unsteady)}, which differ between two runs without a fault"
+
+
+def _uncompared(base: Ledger) -> Iterator[tuple[str, str]]:
+    for norm in base.history.norms:
+        if not norm.is_steady:
+            yield norm.name, "its rows differ between two runs without a fault"
+        elif UNREADABLE in norm.columns:
+            yield norm.name, "the database's user may write it, but cannot read all its rows"
 
 
 def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
@@ -328,4 +336,5 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
         list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
         {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
         min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
+        {table: reason for ledger in ledgers for table, reason in _uncompared(ledger)},
     )

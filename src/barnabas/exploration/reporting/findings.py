@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from barnabas.exploration.judging.properties.result import Verdict
+from barnabas.exploration.judging.properties.result import Difference, Verdict
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import NO_FAULT, Fault
+from barnabas.exploration.reporting.acceptances import parse_acceptance
 from barnabas.exploration.reporting.advice import CAUSES, assumption, fix
 from barnabas.testing.events import Event
 
@@ -105,6 +106,11 @@ class Findings:
         repeats: the faults that were left out, because the cause that they aim at was established.
         held: for each property, the number of safe runs in which it held.
         topics: those whose Produce requests a fault hit.
+        differing: the faults whose run differs and has no finding.
+        differences: of those runs, and what an accepted finding does not explain in its run.
+        partial: the faults in `differing` whose run could not show everything, each with the reason.
+        exits: how the service ended by itself, in each run in which it did.
+        stop_reason: why it is not repeatable.
     """
 
     tried: int = 0
@@ -122,6 +128,16 @@ class Findings:
     repeats: list[Fault] = field(default_factory=list)
     topics: set[str] = field(default_factory=set)
     held: Counter[str] = field(default_factory=Counter)
+    differing: list[Fault] = field(default_factory=list)
+    differences: list[tuple[Fault, Difference]] = field(default_factory=list)
+    partial: dict[Fault, str] = field(default_factory=dict)
+    exits: dict[Fault, list[str]] = field(default_factory=dict)
+    stop_reason: str = ""
+
+    @property
+    def judged(self) -> list[Fault]:
+        differing = [fault for fault in self.differing if fault not in self.partial]
+        return [*self.safe, *differing, *self.broken, *self.known, *self.repeats]
 
     def unneeded(self, accepted: Sequence[str]) -> list[str]:
         """Return the acceptances that cover no finding."""
@@ -129,7 +145,7 @@ class Findings:
             text
             for text in accepted
             if text not in self.used
-            and (text in CAUSES or not any(one.is_covered_by(text) for one in self.known))
+            and not (_is_fault(text) and any(one.is_covered_by(text) for one in self.known))
         ]
 
     def by_cause(self) -> list[list[Fault]]:
@@ -143,9 +159,13 @@ class Findings:
         return headline(self.verdicts[fault], self.broken[fault])
 
 
+def _is_fault(acceptance: str) -> bool:
+    return acceptance not in CAUSES and not parse_acceptance(acceptance)
+
+
 def check_acceptance(text: str) -> str:
-    """Return the text of a known finding, CAUSE, FAULT or FAULT*, or raise ValueError."""
-    if text not in CAUSES:
+    """Return the text of a CAUSE, FAULT, FAULT*, difference or gap, or raise ValueError."""
+    if _is_fault(text):
         fault = Fault.parse(text.removesuffix("*"), is_pattern=True)
         if text.endswith("*") and (fault.after or fault.from_record or fault.broker is not None):
             raise ValueError(f"{text!r}: * stands for every after and broker, so give neither")
@@ -180,7 +200,7 @@ def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str
     return {
         text
         for text in accepted
-        if (text in causes if text in CAUSES else any(shown.is_covered_by(text) for shown in faults))
+        if text in causes or (_is_fault(text) and any(shown.is_covered_by(text) for shown in faults))
     }
 
 

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Final
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.reporting.advice import assumption, fix
 from barnabas.exploration.reporting.findings import Findings, excerpt, options
+from barnabas.exploration.reporting.summary import Summary, totals
+from barnabas.exploration.reporting.tally import table_rows
 from barnabas.exploration.reporting.timeline import Row, timelines
 from barnabas.exploration.running.search import for_replay
 
@@ -46,6 +48,8 @@ class Section:
     name: str
     summary: Sequence[str]
     findings: Sequence[Finding] = ()
+    table: Sequence[Sequence[str]] = ()
+    runs: Sequence[str] = ()
 
     def html(self) -> str:
         return _environment().get_template("exploration_test.html").render(test=self).strip()
@@ -70,6 +74,16 @@ def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
         )
         result.append(finding)
     return result
+
+
+def section_of(name: str, summary: Summary, replay: Callable[[Fault], str]) -> Section:
+    lines = [totals(summary.findings), *summary.notes(summary.accepted), *summary.gaps()]
+    lines += [*summary.results(replay), *filter(None, [summary.findings.stop_reason])]
+    if summary.why_it_fails:
+        lines.insert(0, f"The exploration fails because {summary.why_it_fails}.")
+    return Section(
+        name, lines, found(summary.findings, replay), table_rows([summary.tally]), summary.run_lines
+    )
 
 
 def prepare(file: str) -> Path:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import Final
 
 from barnabas.exploration.judging.outcome_entry import NO_OUTCOME
@@ -11,7 +13,10 @@ from barnabas.exploration.judging.properties.result import NO_EFFECT
 from barnabas.exploration.planning import request_plan
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import Plan, Scope
-from barnabas.exploration.reporting.findings import Findings, explain, options, printable
+from barnabas.exploration.reporting.advice import fix
+from barnabas.exploration.reporting.findings import Findings, explain, headline, options, printable
+from barnabas.exploration.reporting.gate import Gate, Item
+from barnabas.exploration.reporting.tally import Tally, table_lines, tally_of
 from barnabas.exploration.running.search import for_replay
 from barnabas.testing.kinds import REQUESTS
 
@@ -19,11 +24,27 @@ _HOW_TO_OBSERVE: Final = "read what it stores with the broker's observe method o
 
 
 def totals(findings: Findings, subject: str = "it") -> str:
+    broke = len(findings.broken) + len(findings.known)
+    tried = len(findings.safe) + len(findings.differing) + broke + len(findings.unjudged)
     return (
-        f"{findings.tried} fault(s) injected; {len(findings.broken)} broke {subject}, "
-        f"for {len(findings.by_cause())} cause(s); {len(findings.safe)} safe, "
-        f"{len(findings.unjudged)} not judged, in {findings.runs} rerun(s)"
+        f"{tried} fault(s) tried in {findings.runs} rerun(s): {len(findings.safe)} safe, "
+        f"{len(findings.differing)} differ, {broke} broke {subject}, {len(findings.unjudged)} not judged"
     )
+
+
+def _with_advice(reason: str) -> str:
+    if reason == NO_EFFECT:
+        return (
+            f"{reason}. Give it its database or HTTP server through the broker's proxy method or "
+            f"`barnabas run --proxy`, or {_HOW_TO_OBSERVE}"
+        )
+    if reason == NO_OUTCOME:
+        return f"{reason}. Give the proxy a PostgreSQL, MySQL or HTTP URL, or {_HOW_TO_OBSERVE}"
+    return reason
+
+
+def _some(faults: Sequence[Fault]) -> str:
+    return faults[0].option + (f" and {len(faults) - 1} more" if faults[1:] else "")
 
 
 def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
@@ -36,13 +57,14 @@ def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
     return lines
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Summary:
     """Describes the result of one test or command.
 
     Attributes:
         option: how the user writes an option, with `{}` for its name.
-        role_option: what the user writes before a role.
+        role_option: what the user writes before a role, and `accept_option`, before an acceptance.
+        run_lines: the result of each fault.
     """
 
     findings: Findings
@@ -51,6 +73,25 @@ class Summary:
     scope: Scope
     option: str
     role_option: str
+    accept_option: str = ""
+    accepted: Sequence[str] = ()
+    is_strict: bool = False
+    run_lines: Sequence[str] = ()
+
+    @cached_property
+    def gate(self) -> Gate:
+        return Gate(self.findings, self.plan, self.accepted)
+
+    @property
+    def why_it_fails(self) -> str:
+        return self.gate.why_it_fails(is_strict=self.is_strict)
+
+    @property
+    def tally(self) -> Tally:
+        return tally_of(self.findings, self.plan)
+
+    def unneeded(self, accepted: Sequence[str]) -> list[str]:
+        return [text for text in self.findings.unneeded(accepted) if text not in self.gate.used]
 
     @property
     def unplanned(self) -> list[str]:
@@ -70,6 +111,72 @@ class Summary:
                 lines.append(f"  The same cause shows with: {options(others)}")
         return lines
 
+    def failure(self, replay: Callable[[Fault], str]) -> str | None:
+        """Return the text with which the test fails, or None if it passes."""
+        if not self.why_it_fails:
+            return None
+        lines = [f"The exploration fails because {self.why_it_fails}.", *self.explanations(replay)]
+        if self.findings.stop_reason:
+            lines.append(self.findings.stop_reason)
+        elif not self.findings.broken:
+            lines += self._open_items(replay)
+        return "\n".join(lines)
+
+    def results(self, replay: Callable[[Fault], str]) -> list[str]:
+        """List the findings, the differences and the gaps."""
+        items = (*self.gate.differences, *self.gate.gaps)
+        lines = [f"accepted: {fault.option}" for fault in self.findings.known]
+        lines += (printable(f"accepted: {item.name}") for item in items if item.is_accepted)
+        return [*lines, *self._finding_lines(replay), *self._open_items(replay)]
+
+    def lines(self, replay: Callable[[Fault], str]) -> list[str]:
+        """Return the whole summary of a test that is reported by itself."""
+        lines = [*self.notes(self.accepted), *self.gaps(), *self.results(replay)]
+        lines += [*table_lines([self.tally]), totals(self.findings)]
+        if self.why_it_fails:
+            lines.append(f"the exploration fails because {self.why_it_fails}")
+        return lines
+
+    def _finding_lines(self, replay: Callable[[Fault], str]) -> list[str]:
+        """One cause can have several bugs behind it, so each kind of fault and each table gets a line."""
+        lines, shown = [], set[tuple[str, ...]]()
+        for fault in (fault for faults in self.findings.by_cause() for fault in faults):
+            first, outcome = self.findings.verdicts[fault], self.findings.broken[fault]
+            for verdict in (first, *first.merged):
+                key = first.cause, first.subject, verdict.table, fault.kind
+                if key not in shown and (verdict is first or verdict.table):
+                    shown.add(key)
+                    lines.append(f"broke, by {fault.kind}: {headline(verdict, outcome)}")
+                    if verdict.sentence:
+                        lines.append(f"  Fix: {fix(verdict)}")
+                    lines.append(f"  Replay: {replay(for_replay(fault, outcome))}")
+        return lines
+
+    def _acceptance(self, item: Item) -> str:
+        return f"  Accept: {self.accept_option}{shlex.quote(str(item.name))}"
+
+    def _open_items(self, replay: Callable[[Fault], str]) -> list[str]:
+        lines = []
+        for item in self.gate.differences:
+            if not item.is_accepted:
+                fault, kinds = item.faults[0], ", ".join(dict.fromkeys(fault.kind for fault in item.faults))
+                lines.append(printable(f"differs, by {kinds}: {item.text}"))
+                if item.roles:
+                    choices = " or ".join(self.role_option + shlex.quote(role) for role in item.roles)
+                    lines.append(f"  Settle it: {choices}")
+                lines += [
+                    self._acceptance(item),
+                    f"  Replay: {replay(replace(fault, is_compared=fault.spec.is_retried))}",
+                ]
+        by_reason: dict[str, list[Item]] = {}
+        for item in self.gate.gaps:
+            if not item.is_accepted:
+                by_reason.setdefault(item.text, []).append(item)
+        for reason, items in by_reason.items():
+            names = ", ".join(" at ".join(value for _, value in item.name.qualifiers) for item in items)
+            lines += [printable(f"gap, in {names}: {_with_advice(reason)}"), *map(self._acceptance, items)]
+        return lines
+
     def notes(self, accepted: Sequence[str]) -> list[str]:
         """Describe the roles, what held, the runs that were not judged, and what got no fault."""
         findings, lines = self.findings, list(self.plan.roles)
@@ -83,10 +190,12 @@ class Summary:
             held = ", ".join(f"{name} ({count})" for name, count in findings.held.most_common())
             lines.append(f"held in the {len(findings.safe)} safe run(s): {held}")
         lines += self._unjudged()
+        if findings.exits:
+            endings = " or ".join(sorted({ending for exits in findings.exits.values() for ending in exits}))
+            lines.append(f"the service exited by itself, with {endings}, at: {options(list(findings.exits))}")
         if findings.repeats:
-            lines.append(f"left out, because their cause is established: {options(findings.repeats)}")
-        lines += (f"accepted: {fault.option}" for fault in findings.known)
-        lines += (f"accepting {text} matched no finding" for text in findings.unneeded(accepted))
+            lines.append(f"left out, because their cause is established: {_some(findings.repeats)}")
+        lines += (f"accepting {text} matched no finding" for text in self.unneeded(accepted))
         lines += (f"not explored: {text}" for text in self._unexplored())
         return [printable(line) for line in lines]
 
@@ -94,18 +203,10 @@ class Summary:
         reasons: dict[str, list[Fault]] = {}
         for fault, reason in self.findings.unjudged.items():
             reasons.setdefault(reason, []).append(fault)
-        lines = []
-        if unseen := reasons.pop(NO_EFFECT, None):
-            lines.append(
-                f"not judged: {len(unseen)} run(s), because {NO_EFFECT}. Give it its database or HTTP server "
-                f"through the broker's proxy method or `barnabas run --proxy`, or {_HOW_TO_OBSERVE}"
-            )
-        if unread := reasons.pop(NO_OUTCOME, None):
-            lines.append(
-                f"not judged: {len(unread)} run(s), because {NO_OUTCOME}. Give the proxy a PostgreSQL, MySQL "
-                f"or HTTP URL, or {_HOW_TO_OBSERVE}"
-            )
-        return lines + [f"not judged: {options(faults)}: {reason}" for reason, faults in reasons.items()]
+        return [
+            f"not judged: {len(faults)} run(s), because {_with_advice(reason)} ({_some(faults)})"
+            for reason, faults in reasons.items()
+        ]
 
     def _unexplored(self) -> list[str]:
         findings, texts = self.findings, []

@@ -3,29 +3,32 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass
-from typing import TYPE_CHECKING
 
 from barnabas.exploration.judging.norms import Norm
 from barnabas.exploration.observing.history import History
 from barnabas.testing.name_patterns import pattern_of
 
-if TYPE_CHECKING:
-    from barnabas.exploration.reporting.findings import Outcome
-
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
-    """It only says how long to wait, and never decides a verdict.
+    """It says how long to wait and what to record, and never decides a verdict.
 
     Attributes:
         lagging: the patterns of the groups that keep some lag, as one that never commits does.
         outcomes: the norms of each broker of the test or command.
+        has_input: False if the service reads no topic. Without a fault, it then has `sent` records.
+        reads_early: the outcome is also read during the test's body.
+        emptied: each observer and table that the test empties before its body ends.
     """
 
     lagging: Sequence[str] = ()
     outcomes: Sequence[Sequence[Norm]] = ()
+    has_input: bool = True
+    sent: int = 0
+    reads_early: bool = False
+    emptied: Sequence[Sequence[str]] = ()
 
     @classmethod
     def of(cls, baselines: Sequence[History]) -> Expectation:
@@ -39,15 +42,24 @@ class Expectation:
     @classmethod
     def parse(cls, text: str) -> Expectation:
         fields = json.loads(text)
-        return cls(fields["lagging"], [[Norm(**norm) for norm in norms] for norms in fields["outcomes"]])
+        fields["outcomes"] = [[Norm(**norm) for norm in norms] for norms in fields["outcomes"]]
+        return cls(**{name: value for name, value in fields.items() if name in cls.__slots__})
 
     def text(self) -> str:
         return json.dumps(asdict(self))
 
 
-def _has_outcome(history: History) -> bool:
+def why_unread(history: History) -> str:
+    """Return why a run has no outcome although it has observers, if so."""
     readings = history.readings
-    return bool(readings.sources and readings.final and not readings.final.errors)
+    if readings.sources and not readings.final:
+        return "the run ended before its outcome was read"
+    errors = readings.final.errors if readings.final else {}
+    return next((f"{name} could not be read ({error})" for name, error in errors.items()), "")
+
+
+def _has_outcome(history: History) -> bool:
+    return bool(history.events) and not why_unread(history)
 
 
 def with_repeats(baselines: Sequence[History], others: Sequence[History]) -> list[History]:
@@ -69,7 +81,10 @@ def with_starved(base: History, starved: Sequence[History]) -> History:
     """Return a baseline that knows the outcome of a run without input."""
     result = History(base.recorded, base.fixture)
     result.repeats = base.repeats
-    result.starved = [*base.starved, *(other.readings for other in starved if _has_outcome(other))]
+    result.starved = [
+        *base.starved,
+        *(other.readings for other in starved if other.readings.sources and _has_outcome(other)),
+    ]
     return result
 
 
@@ -79,11 +94,3 @@ def _test_of(history: History) -> object:
 
 def _values(history: History) -> set[str]:
     return {record.value for records in history.records.values() for record in records}
-
-
-def repeated(baselines: Sequence[History], run: Callable[[], Outcome]) -> list[History]:
-    """Run the test without a fault again if it has an outcome, and return the baselines with that repeat."""
-    if not any(map(_has_outcome, baselines)):
-        return list(baselines)
-    second = run()
-    return with_repeats(baselines, second.histories if second.failure is None else ())

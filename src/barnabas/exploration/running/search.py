@@ -8,6 +8,7 @@ out. A rerun ends when it has gone quiet with a result that an earlier run kept 
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -15,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from barnabas.exploration.judging.properties import PROPERTIES
-from barnabas.exploration.judging.properties.result import Basis, Verdict
+from barnabas.exploration.judging.properties.result import Basis, Difference, How, Verdict
 from barnabas.exploration.judging.roles import GivenRoles
 from barnabas.exploration.judging.verdicts import OF_AN_EARLY_COMMIT, Assessment, Causes, Clearance, assess
 from barnabas.exploration.observing.history import History
@@ -32,7 +33,7 @@ from barnabas.exploration.reporting.findings import (
     headline,
 )
 from barnabas.exploration.running.expectation import with_repeats, with_starved
-from barnabas.testing.kinds import REQUESTS
+from barnabas.testing.kinds import REQUESTS, RestartWaiting
 
 IsCertain = Callable[[Sequence[History]], bool]
 """Given the histories of a run that has gone quiet, says whether it may be ended."""
@@ -43,6 +44,9 @@ _SHARED_FAILURES_MAX: Final = 2
 _CHANCES_MAX: Final = 3
 
 _STAYED_AWAY_MS: Final = 5_000
+
+_REQUEST_RUNS_MIN: Final = 5
+"""So many runs have every fault at the first request of each API."""
 
 
 class _NotRepeatableError(Exception):
@@ -92,25 +96,28 @@ def _stopper(fault: Fault) -> str:
 
 def _runs(faults: Sequence[Fault]) -> list[list[Fault]]:
     """Group the faults that may share a run: at most one for each API. A rebalance could hide a loss."""
-    runs: list[list[Fault]] = []
-    shared: list[list[Fault]] = []
-    for fault in faults:
-        if not (fault.counts_all_requests and fault.arguments):
-            runs.append([fault])
-            continue
-        for run in shared:
-            if all(one.fixture == fault.fixture and one.arguments[0] != fault.arguments[0] for one in run):
-                run.append(fault)
-                break
+    runs: dict[object, list[Fault]] = {}
+    counts = Counter[tuple[str, str]]()
+    for position, fault in enumerate(faults):
+        if fault.counts_all_requests and fault.arguments:
+            counts[api := (fault.fixture, fault.arguments[0])] += 1
+            runs.setdefault((fault.fixture, counts[api]), []).append(fault)
         else:
-            shared.append([fault])
-            runs.append(shared[-1])
-    return runs
+            runs[position] = [fault]
+    return list(runs.values())
+
+
+def _within(runs: list[list[Fault]], budget: int) -> list[list[Fault]]:
+    """Return the first runs. Beside other kinds, faults in requests get a quarter of what those leave."""
+    of_requests = [position for position, run in enumerate(runs) if run[0].kind == REQUESTS]
+    others = len(runs) - len(of_requests)
+    excess = set(of_requests[max(_REQUEST_RUNS_MIN, (budget - others) // 4) :] if others else ())
+    return [run for position, run in enumerate(runs) if position not in excess][:budget]
 
 
 @dataclass(frozen=True, slots=True)
 class _Result:
-    """What became of a fault: its confirmed verdicts, or else its clearance. Without either, it never ran."""
+    """What became of a fault: its clearance, and any confirmed verdicts. Without either, it never ran."""
 
     fault: Fault
     outcome: Outcome = field(default_factory=lambda: Outcome(False))
@@ -138,6 +145,7 @@ class _Search:
     baselines: Sequence[History]
     scope: Scope
     is_one_test: bool
+    is_strict: bool
     findings: Findings
     starved: dict[str, Outcome] = field(default_factory=dict)
     seen: set[tuple[str, str]] = field(default_factory=set)
@@ -203,7 +211,7 @@ class _Search:
     def examine(self, faults: list[Fault]) -> list[_Result]:
         sharing = [one for one in faults if self.unshared.isdisjoint(one.arguments[:1])]
         cleared = self._share(sharing) if sharing[1:] and self.shared_failures < _SHARED_FAILURES_MAX else {}
-        results = [(cleared or {}).get(fault) or self._attempt(fault) for fault in faults]
+        results = [self._judged((cleared or {}).get(fault) or self._attempt(fault)) for fault in faults]
         if cleared is None:
             failed = [
                 one.fault
@@ -213,6 +221,19 @@ class _Search:
             self.shared_failures += set(sharing).isdisjoint(failed)
             self.unshared |= {one.arguments[0] for one in failed}
         return results
+
+    def _judged(self, result: _Result) -> _Result:
+        """In strict mode, try once more if a run was not judged."""
+        clearance = result.clearance
+        if (
+            not self.is_strict
+            or result.verdicts
+            or not clearance
+            or clearance.is_safe
+            or clearance.differences
+        ):
+            return result
+        return self._attempt(result.fault)
 
     def _share(self, faults: list[Fault]) -> dict[Fault, _Result] | None:
         """Run faults together, and return those that hit, or None if one could hide another's effect.
@@ -258,18 +279,19 @@ class _Search:
                 self.stays_stopped |= {_stopper(fault)}
             return _Result(fault, first, clearance)
         if all(self._is_established(fault, one) for one in verdicts) and first.is_hit:
-            return _Result(fault, first, verdicts=verdicts)
+            return _Result(fault, first, clearance, verdicts)
         self.seen |= {(one.cause, one.subject) for one in verdicts}
         if not (confirmed := self._confirm(fault, first, verdicts)):
             self.seen &= self.confirmed
             why = "a second run did not repeat this" if first.is_hit else "the fault met no request"
             doubt = Clearance(False, f"{why}: {headline(verdicts[0], first)}")
-            return _Result(fault, first, doubt, is_unconfirmed=True)
+            return _Result(fault, first, clearance if clearance.differences else doubt, is_unconfirmed=True)
         if not (caused := [one for one in confirmed if self._is_caused(fault, one)]):
             self.seen &= self.confirmed
-            return _Result(fault, first, Clearance(False, "that topic is written without the input too"))
+            doubt = Clearance(False, "that topic is written without the input too")
+            return _Result(fault, first, clearance if clearance.differences else doubt)
         self.confirmed |= {(one.cause, one.subject) for one in caused}
-        return _Result(fault, first, verdicts=caused)
+        return _Result(fault, first, clearance, caused)
 
     def _would_repeat(self, fault: Fault) -> bool:
         """Whether this fault would repeat a reported finding."""
@@ -340,6 +362,14 @@ class _Search:
         findings.tried += outcome.is_hit and fault.is_injected
         hits = (hit for history in outcome.histories for hit in history.of("fault"))
         findings.topics.update(topic for hit in hits if hit.api == "Produce" for topic in hit.topic.split())
+        if exits := _own_exits(fault, outcome):
+            findings.exits[fault] = exits
+        differences = result.clearance.differences if result.clearance else ()
+        findings.differences += [
+            (fault, found)
+            for found in differences
+            if not any(_explains(one, found) for one in result.verdicts)
+        ]
         if result.verdicts:
             return self._report(fault, outcome, result.verdicts)
         if result.clearance is None:
@@ -348,6 +378,10 @@ class _Search:
         if result.clearance.is_safe:
             findings.safe.append(fault)
             findings.held.update(name for name in PROPERTIES if name in result.clearance.reason)
+        elif differences:
+            findings.differing.append(fault)
+            if result.clearance.is_partial:
+                findings.partial[fault] = result.clearance.reason
         else:
             findings.unjudged[fault] = result.clearance.reason
             findings.unconfirmed += [fault] if result.is_unconfirmed else []
@@ -369,6 +403,24 @@ class _Search:
             return f"BROKE IT for the same cause: {findings.headline(fault)}"
         replay = self.replay(for_replay(fault, outcome))
         return f"BROKE IT\n{explain(unreported[0], outcome)}\n  Replay: {replay}"
+
+
+def _own_exits(fault: Fault, outcome: Outcome) -> list[str]:
+    """Return how the service ended, each time that no signal of ours made it."""
+    exits = [event.detail for history in outcome.histories for event in history.of("exited")]
+    return [] if fault.spec.signal or fault.spec is RestartWaiting else exits
+
+
+def _explains(verdict: Verdict, difference: Difference) -> bool:
+    """Whether a finding accounts for a difference of its run, so that accepting the finding is enough."""
+    is_there = (difference.subject, difference.table) in {
+        (one.subject, one.table) for one in (verdict, *verdict.merged)
+    }
+    if verdict.cause in (*OF_AN_EARLY_COMMIT, "dropped_on_retry", "missing"):
+        return is_there and difference.how is not How.REPEATED
+    if verdict.cause in ("duplicates", "resent", "visible_twice", "expired_producer", "bypassed_transaction"):
+        return is_there and difference.how is not How.MISSING
+    return verdict.cause not in ("last_offset", "uncommitted", "reordered", "split_key")
 
 
 def _has_waited(history: History) -> bool:
@@ -402,8 +454,9 @@ def search(
     is_one_test: bool = False,
     run_until: Callable[[Fault | None, IsCertain], Outcome] | None = None,
     jobs: int = 1,
+    is_strict: bool = False,
 ) -> Findings:
-    """Run a test with each of the first `budget` faults, and return which of them break it.
+    """Run a test with its faults, in at most `budget` planned runs, and return which of them break it.
 
     A fault breaks the test if it gives the same verdict twice, and the test then passes without it.
 
@@ -415,8 +468,11 @@ def search(
         is_one_test: no other test writes to the brokers.
         run_until: like `run`, but may end the test as a failure once its second argument returns True.
         jobs: how many runs may be under way at once, on other threads. After an error, the caller ends them.
+        is_strict: a run that was not judged is tried once more.
     """
-    chosen = faults[:budget]
+    # Only a history shows which of several faults hit.
+    runs = _within(_runs(faults) if baselines else [[fault] for fault in faults], budget)
+    chosen = [fault for run in runs for fault in run]
     state = _Search(
         run_test=lambda fault, until: run_until(fault, until) if run_until and until else run(fault),
         replay=replay,
@@ -424,15 +480,15 @@ def search(
         baselines=baselines,
         scope=scope or Scope(),
         is_one_test=is_one_test,
+        is_strict=is_strict,
         findings=Findings(left=len(faults) - len(chosen)),
     )
-    # Only a history shows which of several faults hit.
-    runs = _runs(chosen) if baselines else [[one] for one in chosen]
     try:
         with closing(_results(state, runs, jobs)) as results:
             for number, result in enumerate((one for each in results for one in each), 1):
                 show(f"[{number}/{len(chosen)}] {name(result.fault)}: {state.record(result)}")
     except _NotRepeatableError as error:
-        show(f"fails without a fault too, so the exploration stops\n{excerpt(str(error))}")
         state.findings.is_repeatable = False
+        state.findings.stop_reason = f"the test fails without a fault too\n{excerpt(str(error))}"
+        show(state.findings.stop_reason)
     return state.findings

@@ -18,6 +18,7 @@ from barnabas.client.errors import ClientError
 from barnabas.exploration.judging.norms import compare
 from barnabas.exploration.observing.letters import Letter, Original
 from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.running.cleanup import EarlyReadings
 from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.stage import Stage
 from barnabas.exploration.running.staging import SCRIPTS, Script
@@ -62,9 +63,14 @@ class Settling:
         self._waits = waits_for_lag and not (fault and fault.is_lasting and fault.spec.is_retried)
         self._has_run = self.has_backlog = False
         self._threads: list[threading.Thread] = []
+        self.early_readings = (
+            EarlyReadings(self._stage, self._expected.emptied) if self._expected.reads_early else None
+        )
 
     def begin(self) -> None:
         """Start the part of the fault's script that runs during the test."""
+        if self.early_readings:
+            self._play(self.early_readings.follow, ExitStack())
         rules, during = ExitStack(), self._script.during
         if not (during and self._fault and self._rule):
             return
@@ -107,8 +113,11 @@ class Settling:
         lasting = self._rule if is_declared and fault and fault.is_lasting else None
         waiting = Waiting(stage, self._expected.lagging, lasting, follows_lag=is_declared)
         with suppress(*_BROKER_IS_DOWN):
+            if self.early_readings:
+                self.early_readings.end(has_more_input=is_declared and self._script.after is not None)
             if is_declared and fault and self._script.after:
-                self._script.after(stage, fault, waiting)
+                if waiting.wait(self._patience_ms):
+                    self._script.after(stage, fault, waiting)
                 self.has_backlog = bool(stage.of("backlog"))
             elif self._waits and (is_declared or stage.observers.all):
                 waiting.wait(self._patience_ms)
@@ -126,6 +135,8 @@ class Settling:
         readings = self._stage.readings
         if not (readings.sources and readings.final) or readings.final.errors:
             return 0
+        if sum(batch.count for batch in self._stage.of("stored")) < self._expected.sent:
+            return LATE_EFFECT_MS  # no lag shows that a service without input has more to send
         waits = []
         for norms in self._expected.outcomes:
             differences = compare(norms, readings)

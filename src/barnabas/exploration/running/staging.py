@@ -6,12 +6,14 @@ A script runs in the test's process. It injects and records, and judges nothing.
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from itertools import count, cycle, islice
 from typing import Final
 
+from barnabas.exploration.judging.proportions import disproportions
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.observing.marks import (
     ALL_IDS,
@@ -28,12 +30,20 @@ from barnabas.exploration.running.waiting import LATE_EFFECT_MS, SHORT_WAIT_MS, 
 from barnabas.testing.events import HEARTBEATS, Event
 from barnabas.testing.faults import Rule
 from barnabas.testing.kinds import ALL_KINDS, DeliverOne
+from barnabas.testing.processes import now_s
 from barnabas.testing.seed import Record
+from barnabas.testing.service import Service
 
 _FIRST_CALL_S: Final = 3
 """A record that has caused no call by then is filtered, or waits for a batch."""
 
 _REVOKING_S: Final = 1
+_TRAFFIC_STEP: Final = 5
+_TRAFFIC_STEP_S: Final = 0.2
+_REBALANCE_COPIES_MAX: Final = 300
+"""Twelve seconds of traffic, which outlast any client's default interval between heartbeats."""
+
+_REPLICA_START_S_MIN: Final = 5
 _BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
 
 
@@ -44,7 +54,7 @@ class Script:
     Attributes:
         during: gets the fault's rule before the test, and returns what a thread does during the test. The
             rules that it enters into the stack end with that thread.
-        after: runs after the test's body, if there is a declared service. It ends with `Waiting.wait`.
+        after: runs once a declared service has settled after the test's body. It ends with `Waiting.wait`.
     """
 
     during: Callable[[Stage, Fault, Rule, ExitStack], Callable[[], None] | None] | None = None
@@ -118,48 +128,84 @@ class _Copies:
     """Writes copies of the test's records to one topic, and looks for their marks."""
 
     def __init__(self, stage: Stage, fault: Fault, waiting: Waiting) -> None:
-        self._stage, self._waiting, self._count = stage, waiting, int(_number(fault))
+        self._stage, self._waiting = stage, waiting
         self._topic = History(stage.events).names.get(fault.topic, fault.topic)
         self._models = [
             Record.of({name: getattr(record, name) for name in ("key", "value", "headers", "partition")})
             for record in stage.records(self._topic)
         ]
+        largest = max((len(model.value or b"") for model in self._models), default=0)
+        self.count = (
+            max(1, min(int(_number(fault)), _BACKLOG_BYTES_MAX // (largest + 1))) if self._models else 0
+        )
+        self._tables = [table for table in stage.readings.after if stage.readings.written(table)]
+        self._outputs = {batch.topic for batch in stage.of("stored")} - {self._topic}
         self._marks = count(MARK_MIN + secrets.randbelow(MARK_MAX - 2 * MARK_MIN))
         self._ids = OWN_IDS
         self._offsets: dict[int, int] = {}
         self._start = len(stage.events)
 
     def probe(self) -> bool:
-        """Find out which marks show without a fault. Return False if the service cannot get past them."""
-        for ids in (OWN_IDS, ALL_IDS) if self._models else ():
-            self._ids = ids
-            self._write_marked(PROBES)
-            if not self._waiting.wait(lambda: 0 if self._showing() else SHORT_WAIT_MS):
+        """Find out what marked copies do without a fault. Return False if the service stalls at them."""
+        if not self._models:
+            return True
+        self._stage.note(Event(kind="probed"))
+        rounds, has_effect = 1, False
+        for ids in (OWN_IDS, ALL_IDS):
+            self._ids, before = ids, self._effects()
+            if not self._round():
                 return False
             if self._showing():
                 break
+            has_effect |= ids is OWN_IDS and self._effects() != before
             self._offsets.clear()
-        return True
+        else:  # no mark shows, but a count or a sum may
+            self._ids, rounds = OWN_IDS, 2 if has_effect else 0
+        return all(self._round() for _ in range(rounds))
 
-    def write(self, when: str = "") -> None:
-        """Inject the fault: marked copies if their marks show, and else plain ones."""
-        if not self._models:
-            return
-        largest = max(len(model.value or b"") for model in self._models)
-        number = max(1, min(self._count, _BACKLOG_BYTES_MAX // (largest + 1)))
+    def _effects(self) -> dict[object, object]:
+        """Return the content of each table, and the size of each topic, that the test's body led to."""
+        after, stored = self._stage.readings.after, Counter[object]()
+        for batch in self._stage.of("stored"):
+            stored[batch.topic] += batch.count
+        return {table: after.get(table) for table in self._tables} | {
+            topic: stored[topic] for topic in self._outputs
+        }
+
+    def _round(self) -> bool:
+        before = self._effects()
+        self._write_marked(PROBES)
+
+        def patience_ms() -> int:
+            now = self._effects()
+            return 0 if now and all(now[sink] != before[sink] for sink in now) else SHORT_WAIT_MS
+
+        has_settled = self._waiting.wait(patience_ms)
+        self._stage.note(Event(kind="probed"))
+        return has_settled
+
+    def begin(self, detail: str, number: int) -> None:
+        """Note the fault, which has up to `number` copies."""
         for trace in self._showing():
             self._stage.note(trace)
-        detail = f"{self._topic} with {number} more records{when}"
-        self._stage.note(Event(kind="fault", topic=self._topic, detail=detail))
+        self._stage.note(Event(kind="fault", topic=self._topic, detail=f"{self._topic} with {detail}"))
         self._stage.note(Event(kind="backlog", topic=self._topic, count=number))
+
+    def add(self, number: int) -> None:
+        """Write marked copies if they have an effect, and else plain ones."""
         if self._offsets:
             self._write_marked(number)
         else:
             self._stage.kafka._write(self._topic, list(islice(cycle(self._models), number)))
 
+    def write(self, when: str = "") -> None:
+        if self.count:
+            self.begin(f"{self.count} more records{when}", self.count)
+            self.add(self.count)
+
     def follow(self) -> None:
         """Wait for the service, and record where each mark is."""
-        if self._waiting.wait(self._patience_ms) and self._patience_ms():
+        if self._waiting.wait(self._patience_ms) and not self._has_all_marks():
             # It shows whether the service still takes such records, and has not run out of stock.
             self._write_marked(1)
             self._waiting.wait(lambda: SHORT_WAIT_MS)
@@ -178,30 +224,40 @@ class _Copies:
             return []
         readings, sinks = self._stage.readings, dict[Event, Iterable[str]]()
         for observer, table in readings.after:
-            sinks[Event(kind="traced", target=observer, table=table)] = readings.written((observer, table))
+            sinks[Event(kind="traced", target=observer, table=table)] = readings.written(
+                (observer, table)
+            ).elements()
         written = {event.topic for event in self._stage.events[self._start :] if event.kind == "stored"}
         for topic in sorted(written - {self._topic}):
-            data = (
-                part or b"" for record in self._stage.records(topic) for part in (record.key, record.value)
-            )
-            sinks[Event(kind="traced", topic=topic)] = [part.decode("latin-1") for part in data]
+            records = self._stage.records(topic)
+            texts = [
+                b" ".join([record.key or b"", record.value or b""]).decode("latin-1") for record in records
+            ]
+            sinks[Event(kind="traced", topic=topic)] = texts
         traces = []
-        for trace, texts in sinks.items():
-            if marks := marks_in(texts) & self._offsets.keys():
-                traces.append(replace(trace, offsets=tuple(sorted(self._offsets[mark] for mark in marks))))
+        for trace, rows in sinks.items():
+            if offsets := [
+                self._offsets[mark] for mark in marks_in(rows).elements() if mark in self._offsets
+            ]:
+                traces.append(replace(trace, offsets=tuple(sorted(offsets))))
         return traces
 
     def _showing(self) -> list[Event]:
-        probes = tuple(islice(self._offsets.values(), PROBES))
+        probes = set(islice(self._offsets.values(), PROBES))
         # A topic that only the copies reach is one for dead letters.
-        usual = {"", *(event.topic for event in self._stage.events[: self._start] if event.kind == "stored")}
         return [
-            trace for trace in self._traces() if trace.offsets[:PROBES] == probes and trace.topic in usual
+            trace
+            for trace in self._traces()
+            if probes <= set(trace.offsets) and trace.topic in ("", *self._outputs)
         ]
 
+    def _has_all_marks(self) -> bool:
+        return all(len(set(trace.offsets)) == len(self._offsets) for trace in self._showing())
+
     def _patience_ms(self) -> int:
-        is_complete = all(len(trace.offsets) == len(self._offsets) for trace in self._showing())
-        return 0 if is_complete else LATE_EFFECT_MS
+        wrong = disproportions(self._stage.events) if self._offsets else None
+        is_short = any(each and (actual - expected) / each < 0 for _, actual, expected, each in wrong or ())
+        return LATE_EFFECT_MS if is_short or not self._has_all_marks() else 0
 
 
 def _backlog(stage: Stage, fault: Fault, waiting: Waiting) -> None:
@@ -217,9 +273,13 @@ def _marked_backlog(stage: Stage, fault: Fault, waiting: Waiting) -> None:
         copies.follow()
 
 
+def _running(stage: Stage) -> list[Service]:
+    return [service for service in stage.kafka._services if not service._is_stopped.is_set()]
+
+
 def _restart_waiting(stage: Stage, fault: Fault, waiting: Waiting) -> None:
     copies = _Copies(stage, fault, waiting)
-    services = [service for service in stage.kafka._services if not service._is_stopped.is_set()]
+    services = _running(stage)
     if not (copies.probe() and services):
         return
     for service in services:
@@ -231,6 +291,47 @@ def _restart_waiting(stage: Stage, fault: Fault, waiting: Waiting) -> None:
     copies.follow()
 
 
+def _is_rebalancing(requests: list[Event]) -> bool:
+    latest = {request.group: request.api for request in requests if request.api in ("JoinGroup", "SyncGroup")}
+    return "JoinGroup" in latest.values()
+
+
+def _traffic(stage: Stage, fault: Fault, waiting: Waiting) -> None:
+    copies, services = _Copies(stage, fault, waiting), _running(stage)
+    if not (services and copies.count and copies.probe()):
+        return
+    copies.begin("steady records for two instances", copies.count + _REBALANCE_COPIES_MAX)
+    earlier = [request for request in stage.of("request") if request.is_service]
+    startup_ms = earlier[0].time_ms - stage.of("started")[0].time_ms if earlier and stage.of("started") else 0
+    replicas = [service._replicate() for service in services]
+
+    def requests() -> list[Event]:
+        return [request for request in stage.of("request") if request.is_service][len(earlier) :]
+
+    def has_connected() -> bool:
+        return any(request.api in ("ApiVersions", "Metadata") for request in requests())
+
+    stage.wait_for(
+        lambda: has_connected() or not all(replica.is_running for replica in replicas),
+        max(_REPLICA_START_S_MIN, 3 * startup_ms / 1000),
+    )
+    sent, due = 0, copies.count
+    while sent < min(due, copies.count + _REBALANCE_COPIES_MAX):
+        next_s = now_s() + _TRAFFIC_STEP_S
+        copies.add(_TRAFFIC_STEP)
+        sent += _TRAFFIC_STEP
+        stage.is_over.wait(max(0, next_s - now_s()))
+        if _is_rebalancing(requests()):  # the new assignment must get some too
+            due = max(due, sent + 4 * _TRAFFIC_STEP)
+    for replica in replicas:
+        if not replica.is_running:
+            last_lines = " ".join(replica.output.strip().splitlines()[-2:])[-300:]
+            stage.note(Event(kind="no replica", detail=f"could not start: {last_lines}"))
+    if not has_connected():
+        stage.note(Event(kind="no replica", detail="sent no request to the broker"))
+    copies.follow()
+
+
 SCRIPTS: Final[Mapping[str, Script]] = {
     **{action: Script(during=_signal) for action, kind in ALL_KINDS.items() if kind.signal},
     "hold_calls": Script(during=_hold_calls),
@@ -239,5 +340,6 @@ SCRIPTS: Final[Mapping[str, Script]] = {
     "backlog": Script(after=_backlog),
     "marked_backlog": Script(after=_marked_backlog),
     "restart_waiting": Script(after=_restart_waiting),
+    "traffic": Script(after=_traffic),
 }
 """By the name of the fault's method."""

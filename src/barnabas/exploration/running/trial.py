@@ -14,6 +14,7 @@ from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.settling import Settling
 from barnabas.net.local_client import NoBrokerError
+from barnabas.testing.events import Event
 from barnabas.testing.journal import Journal
 
 if TYPE_CHECKING:
@@ -72,7 +73,10 @@ class Trial:
                 self.keep_fault()
         if history and history.parent.exists():
             kafka._recording = self
-            kafka._calls.record(Journal(history))
+            has_input = expectation.has_input if expectation else True
+            kafka._calls.record(Journal(history, has_input=has_input))
+            if not has_input:
+                kafka._note(Event(kind="no input"))
             if reads_outcome:
                 for proxy in kafka._proxies:
                     proxy.requests.clear()
@@ -87,6 +91,11 @@ class Trial:
         """End the test's body, and keep a declared service running until it has no lag. Only once."""
         if self._settling:
             self._settling.run()
+
+    def read_early(self) -> None:
+        """Read the outcome during the test's body, if the test may clean up before that ends."""
+        if self._settling and self._settling.early_readings:
+            self._settling.early_readings.read_when_settled()
 
     def keep_fault(self) -> None:
         """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""

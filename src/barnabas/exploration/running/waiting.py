@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final
 
+from barnabas.exploration.observing.history import NO_GROUP
 from barnabas.exploration.running.stage import Stage
 from barnabas.testing import inspection
 from barnabas.testing.events import Event
@@ -36,6 +37,9 @@ _QUIET_MS: Final = 150
 """A service that commits first has no lag before its last effect."""
 
 _READING_MS: Final = 500
+_REREADS_MIN: Final = 3
+_REREADING_MS: Final = 3_000
+"""A consumer without a group that was sent the same records so often, and so recently, is not past them."""
 
 
 class Waiting:
@@ -62,7 +66,10 @@ class Waiting:
         self._topics: dict[str, set[str]] = {}
         self._written, self._delivered = Counter[tuple[str, int]](), Counter[tuple[str, int]]()
         self._hit_ms = self._progress_ms = self._call_ms = self._trouble_ms = 0
-        self._has_backlog = False
+        self._has_backlog = self._is_restarting = False
+        self._service_topics: set[str] = set()
+        self._reads = Counter[tuple[object, ...]]()
+        self._reread_ms = 0
         # The time of events is the brokers', which a test that freezes this process's clock does not stop.
         self._epoch_ms = max((event.time_ms for event in stage.events), default=0) - 1000 * now_s()
 
@@ -82,6 +89,7 @@ class Waiting:
             self._epoch_ms += max(0, event.time_ms - self._now_ms)
             if event.kind == "declared" or event.is_service:
                 self._groups.add(event.group)
+            self._follow_fetches(event)
             # A health check or a failing retry repeats one request, but so does the work on a backlog.
             attempt = event.time_ms if self._has_backlog else 0
             if event.kind == "assigned":
@@ -103,13 +111,32 @@ class Waiting:
             elif event.kind == "called" and event.sequence and self._is_new(event.digest, attempt):
                 self._call_ms = event.time_ms
 
+    def _follow_fetches(self, event: Event) -> None:
+        if event.kind == "exited":
+            self._is_restarting = True
+        elif event.kind == "sought" and event.topic in self._service_topics:
+            self._is_restarting = False
+        elif event.kind == "delivered" and event.is_service:
+            self._is_restarting = False
+            self._service_topics.add(event.topic)
+            self._reads[event.place, event.offset] += 1
+            if self._reads[event.place, event.offset] >= _REREADS_MIN:
+                self._reread_ms = event.time_ms
+
     def _lagging(self) -> list[str]:
         """Return the groups with lag. For one that does not commit, that is what it has yet to be sent."""
-        groups = sorted(self._groups & self._topics.keys())
-        if not (groups and self._follows_lag):
+        if not self._follows_lag:
             return []
+        groups = sorted(self._groups & self._topics.keys())
         unread = {place[0] for place, end in self._delivered.items() if 0 < end < self._written[place]}
         lagging = []
+        own_offsets = self._service_topics.difference(*self._topics.values())
+        if own_offsets and NO_GROUP not in self._may_lag:
+            is_rereading = self._now_ms < self._reread_ms + _REREADING_MS
+            if self._is_restarting or is_rereading or not unread.isdisjoint(own_offsets):
+                lagging.append(NO_GROUP)
+        if not groups:
+            return lagging
         with self._stage.kafka._client(outlasts_outage=False) as client:
             existing = {topic.name for topic in client.topics()}
             for group in groups:

@@ -1,42 +1,205 @@
-"""What the marked copies after a test's body say about loss."""
+"""What the marked copies after a test's body say about loss and repetition."""
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterator
 from typing import Final
 
 from barnabas.exploration.judging.ledger import Ledger
-from barnabas.exploration.judging.properties.result import Holds, Observation, Unknown, violation
+from barnabas.exploration.judging.properties.result import (
+    Difference,
+    Holds,
+    How,
+    Observation,
+    Unknown,
+    Verdict,
+    violation,
+)
+from barnabas.exploration.judging.proportions import Disproportion
 from barnabas.exploration.judging.rows import Row
 from barnabas.exploration.observing.marks import PROBES
 from barnabas.testing.events import Event
 
 ONLY_PROGRESS: Final = "only progress is judged, because marked copies do not show in the outcome"
 
+_LATE_MS: Final = 3_000
+_OVERTAKEN_MIN: Final = 50
+"""A service that is still working may owe a copy that is committed so lately, or overtaken by so few."""
+
+_WRITE_ONCE: Final = (
+    "Handle each record once: empty a buffer after its write, share the partitions through one group, and "
+    "make the write idempotent, since a rebalance delivers records again."
+)
+
+
+def _copies(run: Ledger) -> list[Row]:
+    backlog = run.service.backlog
+    return (
+        [row for row in run.inputs if row.record.event.number > backlog.number][: backlog.count]
+        if backlog
+        else []
+    )
+
+
+def _showing(run: Ledger, copies: list[Row]) -> dict[Event, int]:
+    """Return the trace of each topic and table that has the probes, with its most rows for one of them."""
+    showing = {}
+    for trace in run.outcome.traces if copies else ():
+        counts = [trace.offsets.count(copies[0].record.offset - back) for back in range(1, PROBES + 1)]
+        if all(counts):
+            showing[trace] = max(counts)
+    return showing
+
+
+def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
+    """Return the copies that a trace lacks, although the service is past them."""
+    present = set(trace.offsets)
+    if not (end := run.service.unsettled):
+        return [row for row in copies if row.record.offset not in present]
+    present.update(*(other.offsets for other in run.outcome.traces))  # as in an inbox
+    return [
+        row
+        for row in copies
+        if row.commit and row.commit.time_ms < end.time_ms - _LATE_MS
+        if row.record.offset not in present and row.record.offset + _OVERTAKEN_MIN <= trace.offsets[-1]
+    ]
+
+
+def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
+    """Return the copies with more rows than a probe. A redelivery may have repeated the probes too."""
+    counts, earlier = Counter(trace.offsets), rows_each
+    for probes in run.outcome.probes:
+        if (probes.topic, probes.target, probes.table) == (trace.topic, trace.target, trace.table):
+            earlier = max(Counter(probes.offsets).values())
+    return [
+        row for row in copies if counts[row.record.offset] > (earlier if row.deliveries[1:] else rows_each)
+    ]
+
+
+def _text(run: Ledger, trace: Event, rows: list[Row], total: int, words: str) -> str:
+    name, first = trace.table or run.name(trace.topic), run.record_text(rows[0].record)
+    return f"{name}: {len(rows)} of {total} marked copies {words}, first that of {first}"
+
+
+def _wrong_measure_text(run: Ledger, wrong: Disproportion) -> str:
+    subject, table, column, value = wrong.measure
+    what = "the count"
+    if column:
+        what = f"the count with {column} {value[:40]}" if value else f"the sum of {column}"
+    values = f"{wrong.actual:.12g} instead of {wrong.expected:.12g}"
+    return f"{table or run.name(subject)}: after the copies, {what} is {values}"
+
+
+def _erased(run: Ledger) -> list[Event]:
+    """Return the traces of the probes that are gone after the fault."""
+    remaining = {(trace.topic, trace.target, trace.table) for trace in _showing(run, _copies(run))}
+    return [
+        probe for probe in run.outcome.probes if (probe.topic, probe.target, probe.table) not in remaining
+    ]
+
 
 def loss(run: Ledger, backlog: Event) -> Observation:
-    copies = [row for row in run.inputs if row.record.event.number > backlog.number][: backlog.count]
-    if not copies:
-        return Unknown(ONLY_PROGRESS, applies=False)
-    first = copies[0].record.offset
-    showing = [one for one in run.outcome.traces if set(range(first - PROBES, first)) <= set(one.offsets)]
+    copies = _copies(run)
     if skipped := _skipped(run, backlog, copies):
         return skipped
-    remaining = {(trace.topic, trace.target, trace.table) for trace in showing}
-    for probe in run.outcome.probes:
-        if (probe.topic, probe.target, probe.table) not in remaining:
-            return Unknown(
-                f"{probe.table or run.name(probe.topic)} no longer has rows that it had before the fault"
-            )
-    if not showing:
+    showing = _showing(run, copies)
+    if not (showing or _erased(run)) and run.outcome.disproportions is None:
         return Unknown(ONLY_PROGRESS, applies=False)
     if run.outcome.unreadable:
         return Unknown(run.outcome.unreadable)
     aside = {offset for trace in run.outcome.traces if trace not in showing for offset in trace.offsets}
     for trace in showing:
-        present = aside.union(trace.offsets)
-        if absent := [row for row in copies if row.record.offset not in present]:
-            return _absent(run, trace, absent, len(copies))
-    return Holds()
+        absent = [row for row in _absent(run, trace, copies) if row.record.offset not in aside]
+        # Without a later copy, the service may have run out of stock.
+        if absent and absent[0].commit and absent[0].record.offset < trace.offsets[-1]:
+            return _lost(run, trace, absent, absent[0].commit, len(copies))
+    if lacking := [difference for difference in differences(run) if difference.how is How.MISSING]:
+        return Unknown(lacking[0].text)
+    if not run.service.unsettled:
+        return Holds()
+    done = min(
+        (
+            sum(row.commit is not None for row in copies if row.record.offset <= trace.offsets[-1])
+            for trace in showing
+        ),
+        default=0,
+    )
+    return (
+        Holds(f"in the first {done} of {len(copies)} copies")
+        if done
+        else Unknown("the service was still working, and no copy shows as done")
+    )
+
+
+def repetition(run: Ledger, backlog: Event) -> Observation:
+    """Rows must never repeat. Requests and records may, but only after a rebalance or a restart."""
+    copies = _copies(run)
+    showing = _showing(run, copies)
+    moves = [
+        move for group in run.roles.groups for move in run.group(group).moves if move.number > backlog.number
+    ]
+    trouble = [*run.service.exits, *moves][:1]
+    for trace, rows_each in showing.items():
+        repeated = _repeated(run, trace, rows_each, copies)
+        if repeated and (run.outcome.has_rows(trace.target) or not trouble):
+            row = repeated[0]
+            return violation(
+                run,
+                "duplicates",
+                trace.target or trace.topic,
+                *trouble,
+                *row.deliveries[:2],
+                harm=f"{_text(run, trace, repeated, len(copies), 'took effect more than once')}.",
+                sentence=f"Nothing had failed, and that record was delivered {len(row.deliveries)} time(s).",
+                advice=_WRITE_ONCE,
+                table=trace.table,
+                record=row.record,
+            )
+    again = [sent for sent in run.topic(backlog.topic).redeliveries if sent.number > backlog.number]
+    for wrong in run.outcome.disproportions or ():
+        subject, table, _, value = wrong.measure
+        # A column that rises by 1 may count attempts.
+        is_excess = wrong.each not in (0, 1) and (wrong.actual - wrong.expected) / wrong.each > 0
+        if again and is_excess and not value and run.outcome.has_rows(subject):
+            return violation(
+                run,
+                "duplicates",
+                subject,
+                again[0],
+                harm=f"{_wrong_measure_text(run, wrong)}.",
+                sentence=f"Each copy adds {wrong.each:.12g}, and some were delivered again.",
+                advice=_WRITE_ONCE,
+                table=table,
+            )
+    is_shown = showing or run.outcome.disproportions is not None
+    return Holds() if is_shown and not any(differences(run)) else Unknown(ONLY_PROGRESS, applies=False)
+
+
+def differences(run: Ledger) -> Iterator[Difference]:
+    if run.outcome.unreadable:
+        return
+    copies = _copies(run)
+    showing = _showing(run, copies)
+    for probe in _erased(run):
+        text = f"{probe.table or run.name(probe.topic)} no longer has rows that it had before the fault"
+        yield Difference(How.MISSING, text, probe.target or probe.topic, probe.table)
+    for trace, rows_each in showing.items():
+        for how, rows in (
+            (How.MISSING, _absent(run, trace, copies)),
+            (How.REPEATED, _repeated(run, trace, rows_each, copies)),
+        ):
+            if rows:
+                text = _text(run, trace, rows, len(copies), f"are {how}")
+                yield Difference(how, text, trace.target or trace.topic, trace.table)
+    for wrong in run.outcome.disproportions or ():
+        if wrong.measure.column:
+            how = How.CHANGED
+        elif wrong.actual < wrong.expected:
+            how = How.MISSING
+        else:
+            how = How.REPEATED if wrong.each else How.EXTRA
+        yield Difference(how, _wrong_measure_text(run, wrong), *wrong.measure[:3])
 
 
 def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
@@ -61,15 +224,8 @@ def _skipped(run: Ledger, backlog: Event, copies: list[Row]) -> Observation:
     return None
 
 
-def _absent(run: Ledger, trace: Event, absent: list[Row], total: int) -> Observation:
-    name, row = trace.table or run.name(trace.topic), absent[0]
-    harm = f"{name}: {len(absent)} of {total} marked copies are missing"
-    if run.service.unsettled:
-        return Unknown(f"{harm}, and the service was still working")
-    if trace.offsets[-1] < row.record.offset:
-        return Unknown(f"{harm}, and a later one has no effect either")
-    if not row.commit:
-        return Unknown(f"{harm}, and no commit shows that the service was done")
+def _lost(run: Ledger, trace: Event, absent: list[Row], commit: Event, total: int) -> Verdict:
+    row = absent[0]
     if run.service.exits:
         advice = "After a restart, handle every record from the committed offset on."
     else:
@@ -80,10 +236,10 @@ def _absent(run: Ledger, trace: Event, absent: list[Row], total: int) -> Observa
         trace.target or trace.topic,
         *run.service.exits[:1],
         *row.deliveries[:1],
-        row.commit,
-        harm=f"{harm}, first that of {run.record_text(row.record)}.",
-        sentence=f"{run.commit_text(row.commit)}, and the copies before and after the missing ones "
-        "are there.",
+        commit,
+        harm=f"{_text(run, trace, absent, total, 'are missing')}.",
+        sentence=f"{run.commit_text(commit)}, and the copies before and after the missing ones are there.",
         advice=advice,
+        table=trace.table,
         record=row.record,
     )

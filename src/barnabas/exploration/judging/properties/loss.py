@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from fractions import Fraction
 from typing import Final
 
 from barnabas.exploration.judging.entries import Nature
@@ -35,20 +36,34 @@ _PATIENT_MS: Final = 2_500
 def check(run: Ledger, base: Ledger) -> Result:
     if backlog := run.service.backlog:
         return combine([copies.loss(run, backlog)])
-    return combine([*tables.loss(run), *_observations(run, base)])
+    unseen = blind_spot(run)
+    return combine([Unknown(unseen) if unseen else None, *tables.loss(run), *_observations(run, base)])
+
+
+def blind_spot(run: Ledger) -> str:
+    """Return why a loss would not show in the outcome, if it would not."""
+    outcome, service = run.outcome, run.service
+    if outcome.doubt:
+        return outcome.doubt
+    has_call_fault = service.failed_calls or service.lost_responses or service.exits
+    is_only_evidence = not outcome.written and (not run.outputs or (has_call_fault and run.roles.targets))
+    for name in outcome.unchanged if is_only_evidence else outcome.unchanged_in_use:
+        return (
+            f"{name} shows no change that is the same in each run without a fault. Empty it before the "
+            f"input is sent, and call settle before you clean up. If the service only reads it, "
+            f"give it the role input={name}"
+        )
+    for group in run.roles.groups:
+        is_service = any(topic not in run.roles.outputs for topic in run.roles.topics_of([group]))
+        if is_service and not (outcome.written or any(group in account.groups for account in run.outputs)):
+            return NO_EFFECT
+    return ""
 
 
 def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     for group in run.roles.groups:
         for topic in run.roles.topics_of([group]):
             yield _skipped(run, base, group, topic)
-        is_service = any(topic not in run.roles.outputs for topic in run.roles.topics_of([group]))
-        if (
-            is_service
-            and not run.outcome.written
-            and not any(group in account.groups for account in run.outputs)
-        ):
-            yield Unknown(NO_EFFECT)
     for account, expected in run.beside_base():
         yield _lost(run, base, account, expected)
         yield _changed_output(run, base, account)
@@ -110,7 +125,7 @@ def _lost(run: Ledger, base: Ledger, account: Account, expected: Account) -> Ver
     if run.may_be_diverted(account) or run.disturbance.nature is Nature.INPUT:
         return None
     if not account.has_commits:
-        return _dropped_send(run, account, expected)
+        return _row_without_record(run, account, expected) or _dropped_send(run, account, expected)
     # An effect that was never attempted may be one that a filter by time drops, or that a store still has.
     is_always_due = all(row.due for row in account.rows) and not run.roles.internal
     has_other_count = account.count != expected.count or run.redelivery is not None
@@ -171,6 +186,30 @@ def _lost_by_count(run: Ledger, account: Account, expected: Account) -> Verdict 
             link=link_of(run, account),
         )
     return None
+
+
+def _row_without_record(run: Ledger, account: Account, expected: Account) -> Verdict | None:
+    """A service without input has stored more than it has published, and nothing marks the rest as due."""
+    trouble = [*account.failures, *run.service.exits, *run.service.lost_responses]
+    if account.groups or not trouble or run.outcome.doubt or run.service.unsettled:
+        return None
+    differences = run.outcome.differences
+    if any(found.changed or found.new or found.remaining for found in differences):
+        return None
+    missing = {found.norm.table: len(found.missing) for found in differences}
+    stored = [norm for norm in run.outcome.written if not norm.is_requests]
+    shares = [1 - Fraction(missing.get(norm.table, 0), norm.written_count) for norm in stored]
+    if not stored or min(shares) * expected.count <= account.count:
+        return None
+    return violation(
+        run,
+        "lost",
+        account.sink,
+        *trouble[:2],
+        harm=f"A row of {stored[0].name} is stored, and its record of {run.name(account.sink)} is lost.",
+        sentence=f"It has {account.count} of {expected.count} records, and no row is marked as unsent.",
+        advice="Store the record in an outbox table, in the row's transaction, and send it from there.",
+    )
 
 
 def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict | None:
@@ -279,16 +318,12 @@ def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Un
     name, lacking = run.name(account.sink), expected.count - account.count
     uncovered = next((row for row, _ in account.consumed if row.lacks_effect), None)
     if lacking <= 0:
-        if uncovered and not run.may_be_diverted(account):
-            return Unknown(f"the count is complete, but nothing shows {run.effect_text(account, uncovered)}")
         return Holds()
     if sum(map(len, run.dead_letters.values())) >= lacking and not run.is_unread(account.groups):
         return Holds(f"what is missing went to {', '.join(run.dead_letters)}")
     short = f"{name} has {account.count} of {expected.count} records"
-    if not account.has_commits:
+    if not account.has_commits or run.is_finished(account.groups):
         return Unknown(f"{short}, and no commit shows whether the rest would be sent again")
-    if run.is_finished(account.groups):
-        return Unknown(f"{short} with all input committed, which an aggregate or a loss can cause")
     if account.is_linked:
         is_covered = uncovered is None
     else:

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from barnabas.exploration.judging.entries import Nature
 from barnabas.exploration.judging.ledger import Account, Ledger
-from barnabas.exploration.judging.properties import tables
+from barnabas.exploration.judging.properties import copies, tables
 from barnabas.exploration.judging.properties.result import (
     Basis,
     Holds,
@@ -27,6 +27,8 @@ from barnabas.testing.events import OLD_TIMESTAMPS, Event
 
 
 def check(run: Ledger, base: Ledger) -> Result:
+    if backlog := run.service.backlog:
+        return combine([copies.repetition(run, backlog)])
     return combine([*tables.repetition(run), *_observations(run, base)])
 
 
@@ -90,11 +92,11 @@ def _resent(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
     before, now = base.topic(topic).records, run.topic(topic).records
     are_distinct = len({(record.key, record.value) for record in before}) == len(before) > 0
     keys_before, keys_now = Counter(record.key for record in before), Counter(record.key for record in now)
-    copies = Counter((record.key, record.value) for record in now)
+    counts = Counter((record.key, record.value) for record in now)
     for key, value in stored[0].records:
         is_key_unique = keys_before[key] == 1 < len(before)
         is_key_repeated = keys_now[key] > keys_before[key] > 0 and (run.has_failed or is_key_unique)
-        if (are_distinct and copies[key, value] > 1) or is_key_repeated:
+        if (are_distinct and counts[key, value] > 1) or is_key_repeated:
             with_key = f" with key {key}" if key else ""
             return violation(
                 run,

@@ -43,7 +43,7 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
         if nature is not Nature.INPUT:
             yield _never_returns(run, base, group) or _stuck(run, base, group)
         if run.service.unsettled:
-            yield Unknown(UNSETTLED)
+            yield Holds() if _is_working_off(run, group, run.service.unsettled) else Unknown(UNSETTLED)
         elif _has_waited_for_lift(run, group):
             yield Unknown(LIFTED)
         elif run.is_finished([group]) or (run.has_all_effects and not run.service.backlog):
@@ -55,6 +55,14 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
         yield _without_new_partition(run, base)
     elif nature is Nature.RETRIED and run.hit:
         yield _at_retriable_error(run, run.hit)
+
+
+def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
+    """Whether a group has got through a backlog, or was still committing parts of it at the end."""
+    if not run.service.backlog or end.kind == "stalled":
+        return False
+    commits = [commit for commit in run.group(group).commits if commit.number < end.number]
+    return not run.group(group).lag or any(end.time_ms - commit.time_ms < _SILENT_MS for commit in commits)
 
 
 def _has_waited_for_lift(run: Ledger, group: str) -> bool:
@@ -127,6 +135,13 @@ def _stuck(run: Ledger, base: Ledger, group: str) -> Verdict | None:
     if run.service.lacks_server:
         return None  # the test has stopped a server that the service needs
     pending = [row for row in run.rows[group] if not row.commit or row.commit.number > end.number]
+    if group == NO_GROUP:  # it stores its own offsets, so its last seek shows what it has done
+        positions = {
+            seek.place: seek.offset
+            for topic in run.roles.topics_of([group])
+            for seek in run.topic(topic).seeks
+        }
+        pending = [row for row in pending if row.record.offset >= positions.get(row.record.event.place, 0)]
     if not pending:
         return None
     row = pending[0]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from enum import Enum, auto
-from typing import Any, Final
+from enum import Enum, StrEnum, auto
+from typing import Any, Final, NamedTuple
 
 from barnabas.exploration.judging.ledger import Account, Ledger
 from barnabas.exploration.judging.roles import Roles
@@ -57,6 +57,35 @@ class Verdict:
     record: Record | None = None
     histories: tuple[History, ...] = ()
     roles: Roles | None = None
+
+
+class How(StrEnum):
+    """The ways in which an outcome differs. Each value begins an acceptance."""
+
+    MISSING = auto()
+    REPEATED = auto()
+    EXTRA = auto()
+    CHANGED = auto()
+    UNCERTAIN = auto()
+    """A violation, if an inferred role is right."""
+
+
+class Difference(NamedTuple):
+    """One way in which one topic, table or column differs from the runs without a fault.
+
+    Attributes:
+        subject: the topic, or the observer of `table`.
+        is_lacking: work that is still to come may remove it.
+        roles: each option that would settle it, as ROLE=PATTERN.
+    """
+
+    how: How
+    text: str
+    subject: str
+    table: str = ""
+    column: str = ""
+    is_lacking: bool = False
+    roles: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

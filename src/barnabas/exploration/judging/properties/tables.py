@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from barnabas.exploration.judging import rows as ledger_rows
 from barnabas.exploration.judging.entries import Nature
 from barnabas.exploration.judging.ledger import Ledger
-from barnabas.exploration.judging.norms import Change, Difference, Norm, Row
+from barnabas.exploration.judging.norms import Change, Norm, Row, TableDifference
 from barnabas.exploration.judging.properties.result import (
     Basis,
     Holds,
@@ -27,9 +27,17 @@ from barnabas.exploration.judging.properties.result import (
     violation,
 )
 from barnabas.exploration.observing.rows import Scalar
+from barnabas.testing.events import Event
 
 COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
 
+_REQUEST_ONCE: Final = (
+    "Make the request idempotent, as with an Idempotency-Key header that comes from the record."
+)
+_WRITE_ONCE: Final = (
+    "Make the write idempotent: use an upsert, or store the record's id under a unique key in the "
+    "same transaction. If at-least-once delivery is enough, accept duplicates."
+)
 _COLUMNS_MAX: Final = 5
 _VALUE_CHARS_MAX: Final = 40
 
@@ -72,13 +80,16 @@ def input_of(run: Ledger, row: Row) -> ledger_rows.Row | None:
     return found[0] if len(found) == 1 else None
 
 
-def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
+def change_text(run: Ledger, norm: Norm, change: Change, columns: Sequence[str]) -> str:
     values = ", and ".join(
         f"{column} {_value_text(change.actual[column])} instead of {_value_text(change.expected[column])}"
-        for column in change.columns[:_COLUMNS_MAX]
+        for column in columns[:_COLUMNS_MAX]
     )
-    text = f"{norm.name}: {row_text(run, norm, change.expected, change.columns)} has {values}"
-    return Harm(norm, change.expected, text, basis)
+    return f"{norm.name}: {row_text(run, norm, change.expected, change.columns)} has {values}"
+
+
+def _change_harm(run: Ledger, norm: Norm, change: Change, basis: Basis) -> Harm:
+    return Harm(norm, change.expected, change_text(run, norm, change, change.columns), basis)
 
 
 def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
@@ -88,7 +99,7 @@ def _basis(run: Ledger, norm: Norm, row: Row) -> Basis:
     return Basis.FAULT if is_only_effect or has_row_for_each or keys_in(run, [row]) else Basis.FAILED_TEST
 
 
-def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
+def _losses(run: Ledger, found: TableDifference) -> Iterator[Harm]:
     norm = found.norm
     # Requests that cannot be told apart may have been sent in larger batches.
     is_rebatched = norm.is_requests and bool(found.changed or len(set(norm.rows)) < len(norm.rows))
@@ -104,10 +115,12 @@ def _losses(run: Ledger, found: Difference) -> Iterator[Harm]:
             yield _change_harm(run, norm, change, Basis.FAULT if is_untouched else Basis.FAILED_TEST)
 
 
-def repetitions(run: Ledger, found: Difference) -> Iterator[Harm]:
+def repetitions(run: Ledger, found: TableDifference) -> Iterator[Harm]:
     norm = found.norm
     for row in found.repeated[:1]:
-        basis = Basis.FAILED_TEST if norm.is_requests else _basis(run, norm, row)
+        basis = Basis.FAULT if len(set(norm.rows)) == len(norm.rows) > 1 else _basis(run, norm, row)
+        if norm.is_requests:
+            basis = Basis.FAILED_TEST
         verb = "succeeded" if norm.is_requests else "is there"
         times = found.repeated.count(row)
         often = "once too often" if times == 1 else f"{times} times too often"
@@ -122,8 +135,14 @@ def repetitions(run: Ledger, found: Difference) -> Iterator[Harm]:
         yield Harm(norm, row, f"{norm.name}: {row_text(run, norm, row)} is unexpected", Basis.FAILED_TEST)
 
 
-def _worst(harms: Iterable[Harm]) -> Harm | None:
-    return min(harms, key=lambda harm: harm.basis is Basis.FAILED_TEST, default=None)
+def _worst(tables: Iterable[Iterable[Harm]]) -> list[Harm]:
+    """Return one harm of each table that has any. Those that need no failed test come first."""
+
+    def needs_test(harm: Harm) -> bool:
+        return harm.basis is Basis.FAILED_TEST
+
+    worst = (min(harms, key=needs_test, default=None) for harms in tables)
+    return sorted(filter(None, worst), key=needs_test)
 
 
 def _verdict(run: Ledger, cause: str, harm: Harm, sentence: str, advice: str) -> Verdict:
@@ -168,7 +187,7 @@ def _loss_advice(run: Ledger) -> tuple[str, str]:
     return "the fault", "Commit no offset of a record whose work was dropped or cancelled, as at a rebalance."
 
 
-def _is_set_aside(run: Ledger, found: Difference) -> bool:
+def _is_set_aside(run: Ledger, found: TableDifference) -> bool:
     """Whether the dead letters account for all that a table lacks."""
     keys = max(run.dead_letters.values(), key=len, default=[])
     others = Counter(row.record.key for row in run.inputs) - Counter(keys)
@@ -184,52 +203,47 @@ def _is_set_aside(run: Ledger, found: Difference) -> bool:
 
 def loss(run: Ledger) -> Iterator[Observation]:
     outcome = run.outcome
-    if outcome.doubt:
-        yield Unknown(outcome.doubt)
-    has_call_fault = run.service.failed_calls or run.service.lost_responses or run.service.exits
-    if outcome.unchanged and not outcome.written and (has_call_fault or not run.outputs):
-        yield Unknown(
-            f"{outcome.unchanged[0]} shows no change that is the same in each run without a fault; empty it "
-            "before the input is sent, or use observe for what the service does write"
-        )
-    if not (harm := _worst(harm for found in outcome.differences for harm in _losses(run, found))):
+    if not (harms := _worst(_losses(run, found) for found in outcome.differences)):
         yield Holds() if outcome.written else None
         return
     commits = [row.commit for group in run.committers for row in run.rows[group] if row.commit]
     commit = max(commits, key=lambda event: event.number, default=None)
     if not (commit and outcome.final and run.is_finished(run.committers, before=outcome.final)):
-        yield Unknown(f"{harm.text}, and no commit shows that the service was done")
-    elif run.dead_letters and all(_is_set_aside(run, found) for found in outcome.differences):
+        yield Unknown(f"{harms[0].text}, and no commit shows that the service was done")
+        return
+    if run.dead_letters and all(_is_set_aside(run, found) for found in outcome.differences):
         yield Holds(f"what is missing went to {', '.join(run.dead_letters)}")
-    elif run.service.failures and (places := run.detours - set(run.roles.outputs)):
-        yield Unknown(f"{harm.text}, and may be in {', '.join(sorted(map(run.name, places)))}")
-    else:
-        yield Unknown(harm.text)
-        if run.disturbance.nature is Nature.INPUT or run.service.unsettled:
-            return
-        # A group that never commits would get its input again, and a usual output may have a dead letter.
-        if len(run.committers) < len(run.roles.groups) or run.dead_letters:
-            harm = harm._replace(basis=Basis.FAILED_TEST)
-        trouble, advice = _loss_advice(run)
-        sentence = f"{run.commit_text(commit)}, and had no input left after {trouble}."
-        lost = _verdict(run, "lost", harm, sentence, advice)
-        if run.service.failed_calls and commit.number < run.service.failed_calls[0].number:
-            sentence = f"{run.commit_text(commit)} before the call that failed."
-            yield replace(lost, cause="early_commit", sentence=sentence, advice=COMMIT_LAST, merged=(lost,))
-        else:
-            yield lost
+        return
+    yield Unknown(harms[0].text)
+    may_be_elsewhere = run.service.failures and run.detours - set(run.roles.outputs)
+    if not (may_be_elsewhere or run.disturbance.nature is Nature.INPUT or run.service.unsettled):
+        yield from (_lost(run, harm, commit) for harm in harms)
+
+
+def _lost(run: Ledger, harm: Harm, commit: Event) -> Verdict:
+    # A group that never commits would get its input again, and a usual output may have a dead letter.
+    if len(run.committers) < len(run.roles.groups) or run.dead_letters:
+        harm = harm._replace(basis=Basis.FAILED_TEST)
+    trouble, advice = _loss_advice(run)
+    lost = _verdict(
+        run, "lost", harm, f"{run.commit_text(commit)}, and had no input left after {trouble}.", advice
+    )
+    if run.service.failed_calls and commit.number < run.service.failed_calls[0].number:
+        sentence = f"{run.commit_text(commit)} before the call that failed."
+        return replace(lost, cause="early_commit", sentence=sentence, advice=COMMIT_LAST, merged=(lost,))
+    return lost
 
 
 def repetition(run: Ledger) -> Iterator[Observation]:
     outcome = run.outcome
-    written = [found for found in outcome.differences if found.norm.is_written]
-    if not (harm := _worst(harm for found in written for harm in repetitions(run, found))):
+    harms = _worst(repetitions(run, found) for found in outcome.differences if found.norm.is_written)
+    if not harms:
         if outcome.doubt:
             yield Unknown(outcome.doubt)
         elif outcome.written:
             yield Holds()
         return
-    yield Unknown(harm.text)
+    yield Unknown(harms[0].text)
     if run.service.lost_responses and not run.service.exits:
         why = "The server handled a call whose response was lost"
     elif run.redelivery:
@@ -238,22 +252,6 @@ def repetition(run: Ledger) -> Iterator[Observation]:
         why = "A later step failed"
     else:
         return
-    if harm.norm.is_requests:
-        advice = "Make the request idempotent, as with an idempotency key that comes from the record."
-    else:
-        advice = (
-            "Make the write idempotent: use an upsert, or store the record's id under a unique key in the "
-            "same transaction. If at-least-once delivery is enough, accept duplicates."
-        )
-    if run.disturbance.nature is not Nature.INPUT and run.roles.groups:
+    for harm in harms if run.disturbance.nature is not Nature.INPUT and run.roles.groups else ():
+        advice = _REQUEST_ONCE if harm.norm.is_requests else _WRITE_ONCE
         yield _verdict(run, "duplicates", harm, f"{why}, and the work took effect again.", advice)
-
-
-def other_difference(run: Ledger) -> str:
-    """Describe a difference that is neither a loss nor allowed in a safe run, if there is one."""
-    for found in run.outcome.differences:
-        is_allowed = found.norm.is_requests and not (found.new or found.changed)
-        if not is_allowed and found.norm.name not in run.dead_letters:
-            for harm in repetitions(run, found):
-                return harm.text
-    return ""

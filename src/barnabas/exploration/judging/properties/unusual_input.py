@@ -10,6 +10,7 @@ from barnabas.exploration.observing.history import NO_GROUP
 
 _SOON_MS: Final = 2_000
 _SILENT_MS: Final = 8_000
+_REREADS_MIN: Final = 5
 _LOOPS_MIN: Final = 10
 """Retry topics pass a record on a few times too."""
 
@@ -57,12 +58,14 @@ def _at_record(run: Ledger, base: Ledger) -> Verdict | None:
         return None
     odd = entry.inserted[0]
     sent = [one for one in entry.deliveries if one.place == odd.place and one.offset <= odd.offset < one.end]
-    for group in sorted(run.roles.readers[topic].intersection(run.committers)) if sent else ():
+    for group in sorted(run.roles.readers[topic]) if sent else ():
         own = run.group(group)
         if any(commit.place == odd.place and commit.offset > odd.offset for commit in own.commits):
             continue
         left = run.departure(group)
-        if run.service.is_awaited:
+        if group not in run.committers:  # only its fetches show where it is
+            has_stopped = run.service.unsettled is not None and len(sent) >= _REREADS_MIN
+        elif run.service.is_awaited:
             has_stopped = bool(own.lag and own.lag.kind == "stalled" and not base.group(group).lag)
         else:
             has_output = any(batch.number > sent[0].number for one in run.outputs for batch in one.effects)

@@ -18,6 +18,8 @@ from barnabas.testing.processes import sleep
 _RETRIABLE: Final = (1205, 1213, 1146, 1054, 1412)
 """A lock timeout, a deadlock, a dropped table or column, and a table that is newer than the snapshot."""
 
+_DENIED: Final = (1142, 1143)
+
 _TABLES: Final = (
     "SELECT table_name, table_type FROM information_schema.tables WHERE table_schema = DATABASE()"
 )
@@ -79,25 +81,34 @@ def _snapshot(query: Query) -> Tables | None:
         query("ROLLBACK")
 
 
+def _is_readable(query: Query, table: str) -> bool:
+    try:
+        query(f"SELECT * FROM {quoted(table)} LIMIT 0")
+    except pymysql.DatabaseError as error:
+        if error.args[0] not in _DENIED:
+            raise
+        return False
+    return True
+
+
 def _catalog(query: Query) -> Catalog | None:
     """Return None if the server left out a table's columns, as it does during DDL."""
     types = {row[0]: row[1] for row in query(_TABLES)}
     columns = query(_COLUMNS)
     widths = Counter(table for table, *_ in columns)
     key_widths = Counter(table for table, _, is_key, *_ in columns if is_key)
-    for table, column, *_ in columns:
-        if column == "next_val" and widths[table] <= 2:  # how Hibernate emulates a sequence
-            types[table] = "SEQUENCE"
-    has_sequence = "SEQUENCE" in types.values()
     tables = {table for table, kind in types.items() if kind in ("BASE TABLE", "SYSTEM VERSIONED")}
-    for table in tables - widths.keys():
-        query(f"SELECT 1 FROM {quoted(table)} LIMIT 0")  # raises if the cause is a missing privilege
+    catalog = Catalog(unreadable={table for table in tables if not _is_readable(query, table)})
+    if tables - catalog.unreadable - widths.keys():
         return None
-    catalog = Catalog()
+    integer_keys = []
     for table, column, is_key, is_integer, is_serial in columns:
-        if table in tables:
+        if table in tables and table not in catalog.unreadable:
             catalog.add_column(table, column, quoted(table))
-        if is_serial or (has_sequence and is_key and is_integer and key_widths[table] == 1):
+        if is_serial:
             catalog.generated.add((table, column))
+        if is_key and is_integer and key_widths[table] == 1:
+            integer_keys.append((table, column))
+    catalog.add_sequences([name for name, kind in types.items() if kind == "SEQUENCE"], integer_keys)
     catalog.add_references(query(_REFERENCES))
     return catalog

@@ -20,10 +20,13 @@ from barnabas.exploration.observing.tables import TIMEOUT_S, Catalog, Query, Tab
 from barnabas.testing.processes import sleep
 
 _SSL_REQUEST: Final = struct.pack(">ii", 8, 80877103)
+_ADDRESS_TYPES: Final = (650, 651, 869, 1041)
+"""cidr, inet and their arrays stay text. The driver would turn a host with a prefix into its network."""
+
 _RETRIABLE: Final = ("55P03", "42P01", "42703", "3F000")
 """A table is locked, or a table, column or schema was dropped."""
 
-# Without row_security, a policy that would hide rows causes an error.
+# Without row_security, a new policy that would hide rows causes an error.
 _BEGIN: Final = f"""
     BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{TIMEOUT_S}s';
     SET LOCAL lock_timeout = '50ms'; SET LOCAL row_security = off
@@ -31,9 +34,10 @@ _BEGIN: Final = f"""
 _COLUMNS: Final = """
     SELECT c.oid::regclass::text, a.attname,
         format('%s %I.%I', CASE c.relkind WHEN 'r' THEN 'ONLY' END, n.nspname, c.relname),
+        has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+            AND NOT row_security_active(c.oid),
         has_schema_privilege(n.oid, 'USAGE') AND (
-            has_table_privilege(c.oid, 'SELECT, DELETE')
-            OR has_any_column_privilege(c.oid, 'INSERT, UPDATE')),
+            has_table_privilege(c.oid, 'DELETE') OR has_any_column_privilege(c.oid, 'INSERT, UPDATE')),
         a.attidentity <> '' OR EXISTS (
             SELECT FROM pg_attrdef f
             JOIN pg_depend d ON d.classid = 'pg_attrdef'::regclass AND d.objid = f.oid
@@ -53,7 +57,7 @@ _COLUMNS: Final = """
     ORDER BY 1, a.attnum
 """
 _FREE_SEQUENCES: Final = """
-    SELECT seqrelid FROM pg_sequence WHERE NOT EXISTS (
+    SELECT relname FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid WHERE NOT EXISTS (
         SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = seqrelid AND deptype <> 'n'
     ) AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND refobjid = seqrelid)
 """
@@ -80,6 +84,8 @@ def read(login: Login, server: socket.socket) -> Tables:
             ssl_context=tls,
             application_name="barnabas",
         )
+        for type_id in _ADDRESS_TYPES:
+            connection.register_in_adapter(type_id, str)
         try:
             while (tables := _snapshot(connection.run)) is None:
                 sleep(0.02)
@@ -119,12 +125,16 @@ def _snapshot(query: Query) -> Tables | None:
 
 def _catalog(query: Query) -> Catalog:
     """Leave out the tables that the user can neither read nor write, since they have no outcome."""
-    catalog = Catalog()
-    has_free_sequence = bool(query(_FREE_SEQUENCES))
-    for table, column, source, is_accessible, is_serial, is_integer_key in query(_COLUMNS):
-        if is_accessible:
+    catalog, integer_keys = Catalog(), []
+    for table, column, source, is_readable, is_writable, is_serial, is_integer_key in query(_COLUMNS):
+        if is_readable:
             catalog.add_column(table, column, source)
-        if is_serial or (is_integer_key and has_free_sequence):
+        elif is_writable:
+            catalog.unreadable.add(table)
+        if is_serial:
             catalog.generated.add((table, column))
+        if is_integer_key:
+            integer_keys.append((table, column))
+    catalog.add_sequences([name for (name,) in query(_FREE_SEQUENCES)], integer_keys)
     catalog.add_references(sorted(map(tuple, query(_REFERENCES))))
     return catalog

@@ -20,7 +20,14 @@ from barnabas.system.extras import install_hint
 from barnabas.testing.processes import now_s
 from barnabas.testing.proxy import shut_down_socket
 
-_MODULES: Final = {"postgres": "postgresql", "postgresql": "postgresql", "mysql": "mysql", "mariadb": "mysql"}
+_MODULES: Final = {
+    "postgres": "postgresql",
+    "postgresql": "postgresql",
+    "mysql": "mysql",
+    "mariadb": "mysql",
+    "postgis": "postgresql",
+    "mysql2": "mysql",
+}
 _SCHEME: Final = re.compile(r"(?:[\w-]+:)*(\w+)(?:\+[\w.-]+)?://")
 
 

@@ -1,5 +1,6 @@
 """Reads the tables of a SQLite database, from a private copy that SQLite recovers as after a crash."""
 
+import re
 import sqlite3
 import subprocess
 import sys
@@ -33,16 +34,19 @@ def read(path: Path) -> Tables:
 
 def _catalog(connection: sqlite3.Connection) -> Catalog:
     catalog = Catalog()
-    listed = connection.execute(
-        "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'"
-    ).fetchall()
+    listed = dict(
+        connection.execute(
+            "SELECT name, sql FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'"
+        )
+    )
     # A virtual table keeps its index in shadow tables, whose rows depend on the order of writes.
     shadows = {row[1] for row in connection.execute("PRAGMA table_list") if row[2] == "shadow"}
-    for table in sorted({name for (name,) in listed} - shadows):
-        has_key_index = ("pk",) in connection.execute("SELECT origin FROM pragma_index_list(?)", [table])
+    for table in sorted(listed.keys() - shadows):
+        # Any other integer key may be the service's own, and a rollback skips none of its values.
+        has_counter = re.search(r"(?i)\bAUTOINCREMENT\b", listed[table])
         for column, is_key in connection.execute("SELECT name, pk FROM pragma_table_info(?)", [table]):
             catalog.add_column(table, column, quoted(table))
-            if is_key and not has_key_index:  # an alias of the rowid
+            if is_key and has_counter:
                 catalog.generated.add((table, column))
         references = """
             SELECT :table, f."from", parent.name, c.name

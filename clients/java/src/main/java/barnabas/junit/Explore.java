@@ -18,7 +18,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @Target({ElementType.TYPE, ElementType.METHOD})
 @ExtendWith(ExplorationExtension.class)
 public @interface Explore {
-  /** Known findings, which do not fail the test: causes such as "early_commit", or faults. */
+  /** What does not fail the test: causes such as "early_commit", faults, differences and gaps. */
   String[] accept() default {};
 
   /**

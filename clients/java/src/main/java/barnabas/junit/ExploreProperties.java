@@ -14,20 +14,25 @@ final class ExploreProperties {
   static final String FAULT = "barnabas.fault";
   static final String FORK = EXPLORE + ".fork";
   static final String ROLES = EXPLORE + ".roles";
+  private static final String STRICT = EXPLORE + ".strict";
   private static final List<String> OPTIONS =
-      List.of("accept", "budget", "clients", "fork", "kinds", "report", "roles", "timeout", "topics");
+      List.of("accept", "budget", "clients", "fork", "kinds", "report", "roles", "strict", "timeout", "topics", "verbose");
   private static final AtomicBoolean HAS_WARNED = new AtomicBoolean();
 
   private ExploreProperties() {}
 
   static boolean isRequested(UnaryOperator<String> properties) {
     String explore = properties.apply(EXPLORE);
-    return properties.apply(FAULT) != null || (explore != null && !explore.equalsIgnoreCase("false"));
+    return properties.apply(FAULT) != null || isOn(explore != null ? explore : properties.apply(STRICT));
+  }
+
+  private static boolean isOn(String flag) {
+    return flag != null && !flag.equalsIgnoreCase("false");
   }
 
   /** Warns once of a property that looks like a request to explore. Other names may be the project's own. */
   static void warnIfMeant(UnaryOperator<String> properties) {
-    if (properties.apply(EXPLORE) != null || HAS_WARNED.getAndSet(true)) {
+    if (properties.apply(EXPLORE) != null || properties.apply(STRICT) != null || HAS_WARNED.getAndSet(true)) {
       return;
     }
     System.getProperties().stringPropertyNames().stream()
@@ -47,6 +52,10 @@ final class ExploreProperties {
     Map<String, Object> params = new HashMap<>();
     for (String option : OPTIONS) {
       String given = properties.apply(EXPLORE + "." + option);
+      if (given != null && List.of("strict", "verbose").contains(option)) {
+        params.put(option, isOn(given));
+        continue;
+      }
       if (given == null || given.isBlank()) {
         continue;
       }
@@ -76,7 +85,7 @@ final class ExploreProperties {
         throw new IllegalArgumentException("%s is unknown; use %s".formatted(name, OPTIONS));
       }
     }
-    for (String name : List.of(EXPLORE, FORK)) {
+    for (String name : List.of(EXPLORE, FORK, STRICT, EXPLORE + ".verbose")) {
       String value = properties.apply(name);
       if (value != null && !value.matches("(?i)|true|false")) {
         String hint = name.equals(EXPLORE) ? "; kinds go in barnabas.explore.kinds" : "";

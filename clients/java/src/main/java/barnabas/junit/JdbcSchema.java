@@ -2,6 +2,7 @@ package barnabas.junit;
 
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
+import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -18,8 +19,19 @@ import java.util.Set;
 final class JdbcSchema {
   private static final Set<String> SYSTEM_SCHEMAS = Set.of("information_schema", "pg_catalog", "sys", "system");
   private static final Set<String> SEQUENCE_TABLE_COLUMNS = Set.of("sequence_name", "next_val", "sequence_next_hi_value");
+  private static final Set<String> DENIED_STATES = Set.of("42000", "42501", "90096");
+  private static final String POSTGRES_ACCESS =
+      """
+      select has_schema_privilege(n.oid, 'USAGE'),
+        has_table_privilege(c.oid, 'SELECT') and not row_security_active(c.oid),
+        has_table_privilege(c.oid, 'DELETE') or has_any_column_privilege(c.oid, 'INSERT, UPDATE')
+      from pg_class c join pg_namespace n on n.oid = c.relnamespace where n.nspname = ? and c.relname = ?
+      """;
 
   record Table(String schema, String name) {}
+
+  /** The columns to compare, and the other tables that the user may write. */
+  record Tables(Map<Table, List<String>> columns, Set<Table> unreadable) {}
 
   private record Column(Table table, String name) {}
 
@@ -29,6 +41,7 @@ final class JdbcSchema {
   private final String catalog;
   private final Map<Table, List<String>> tables = new LinkedHashMap<>();
   private final Set<String> freeSequences = new HashSet<>();
+  private final Set<Table> unreadable = new HashSet<>();
   private final Set<Column> integers = new HashSet<>();
   private final Set<Column> generated = new HashSet<>();
 
@@ -38,7 +51,7 @@ final class JdbcSchema {
   }
 
   /** The connection must be in auto-commit mode, because a query may fail. */
-  static Map<Table, List<String>> comparableColumns(Connection connection) throws SQLException {
+  static Tables comparable(Connection connection) throws SQLException {
     JdbcSchema schema = new JdbcSchema(connection);
     schema.findSequences(connection);
     for (Table table : schema.list("TABLE")) {
@@ -47,7 +60,47 @@ final class JdbcSchema {
     schema.findSequenceKeys();
     schema.followForeignKeys();
     schema.generated.forEach(column -> schema.tables.get(column.table).remove(column.name));
-    return schema.tables;
+    for (Table table : List.copyOf(schema.tables.keySet())) {
+      schema.checkAccess(connection, table);
+    }
+    return new Tables(schema.tables, schema.unreadable);
+  }
+
+  static String qualifiedName(DatabaseMetaData metadata, Table table) throws SQLException {
+    String mark = metadata.getIdentifierQuoteString().strip();
+    String name = mark + table.name.replace(mark, mark + mark) + mark;
+    return table.schema == null ? name : mark + table.schema.replace(mark, mark + mark) + mark + "." + name;
+  }
+
+  /** Leaves out a table whose rows the user cannot all read. It has no outcome unless the user may write it. */
+  private void checkAccess(Connection connection, Table table) throws SQLException {
+    boolean isReadable = true;
+    boolean isWritable = true;
+    if (metadata.getDatabaseProductName().equals("PostgreSQL")) {
+      try (PreparedStatement statement = connection.prepareStatement(POSTGRES_ACCESS)) {
+        statement.setString(1, table.schema);
+        statement.setString(2, table.name);
+        ResultSet row = statement.executeQuery();
+        boolean mayUse = row.next() && row.getBoolean(1);
+        isReadable = mayUse && row.getBoolean(2);
+        isWritable = mayUse && row.getBoolean(3);
+      }
+    } else {
+      try (Statement statement = connection.createStatement()) {
+        statement.executeQuery("select * from " + qualifiedName(metadata, table) + " where 1 = 0");
+      } catch (SQLException e) {
+        if (!DENIED_STATES.contains(String.valueOf(e.getSQLState()))) {
+          throw e;
+        }
+        isReadable = false;
+      }
+    }
+    if (!isReadable) {
+      tables.remove(table);
+      if (isWritable) {
+        unreadable.add(table);
+      }
+    }
   }
 
   private List<Table> list(String type) throws SQLException {
@@ -110,10 +163,10 @@ final class JdbcSchema {
     return column.name;
   }
 
-  /** A sequence that is named after a table feeds that table. Any other may feed every table. */
+  /** Hibernate's sequence feeds every table, and any other only the one that it is named after, as in Python. */
   private void findSequenceKeys() throws SQLException {
-    List<String> fed = freeSequences.stream().map(name -> name.replaceFirst("(_id)?_seq(uence)?$", "")).toList();
-    boolean mayFeedAll = !tables.keySet().stream().map(table -> lower(table.name)).toList().containsAll(fed);
+    List<String> fed = freeSequences.stream().map(name -> name.replaceFirst("(_id)?_seq(uence)?s?$", "")).toList();
+    boolean mayFeedAll = fed.contains("hibernate");
     for (Table table : tables.keySet()) {
       if (!mayFeedAll && !fed.contains(lower(table.name))) {
         continue;

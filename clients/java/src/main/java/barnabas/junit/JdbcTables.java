@@ -1,5 +1,6 @@
 package barnabas.junit;
 
+import java.math.BigDecimal;
 import java.sql.Array;
 import java.sql.Blob;
 import java.sql.Connection;
@@ -20,6 +21,7 @@ import java.util.TreeMap;
 final class JdbcTables {
   private static final int ROWS_MAX = 50_000;
   private static final int SECONDS_MAX = 5;
+  private static final int NUMBER_DIGITS_MAX = 14; // the test server rounds a longer number, but not text
 
   private final long beganNs = System.nanoTime();
   private final Connection connection;
@@ -37,14 +39,14 @@ final class JdbcTables {
     connection.setAutoCommit(true);
     int isolation = connection.getTransactionIsolation();
     String ownSchema = connection.getSchema();
-    var columns = JdbcSchema.comparableColumns(connection);
+    JdbcSchema.Tables schema = JdbcSchema.comparable(connection);
     reader.beginSnapshot();
     try {
       Map<String, List<Map<String, Object>>> tables = new TreeMap<>();
-      for (JdbcSchema.Table table : columns.keySet()) {
-        String prefix = table.schema() == null || table.schema().equals(ownSchema) ? "" : table.schema() + ".";
-        tables.put(prefix + table.name(), reader.rows(table, columns.get(table)));
+      for (JdbcSchema.Table table : schema.columns().keySet()) {
+        tables.put(name(table, ownSchema), reader.rows(table, schema.columns().get(table)));
       }
+      schema.unreadable().forEach(table -> tables.put(name(table, ownSchema), List.of(Map.of("(unreadable)", true))));
       return tables;
     } catch (SQLException e) {
       reader.secondsLeft(); // a driver's own message for a timeout names no limit
@@ -55,6 +57,10 @@ final class JdbcTables {
       connection.setReadOnly(wasReadOnly);
       connection.setTransactionIsolation(isolation);
     }
+  }
+
+  private static String name(JdbcSchema.Table table, String ownSchema) {
+    return table.schema() == null || table.schema().equals(ownSchema) ? table.name() : table.schema() + "." + table.name();
   }
 
   private void beginSnapshot() throws SQLException {
@@ -70,7 +76,7 @@ final class JdbcTables {
   }
 
   private List<Map<String, Object>> rows(JdbcSchema.Table table, List<String> columns) throws SQLException {
-    String name = (table.schema() == null ? "" : quote(table.schema()) + ".") + quote(table.name());
+    String name = JdbcSchema.qualifiedName(connection.getMetaData(), table);
     List<Map<String, Object>> rows = new ArrayList<>();
     try (Statement statement = connection.createStatement()) {
       statement.setMaxRows(ROWS_MAX - rowCount + 1);
@@ -100,15 +106,14 @@ final class JdbcTables {
     return left;
   }
 
-  private String quote(String name) throws SQLException {
-    String mark = connection.getMetaData().getIdentifierQuoteString().strip();
-    return mark + name.replace(mark, mark + mark) + mark;
-  }
-
   private static Object value(ResultSet row, int column) throws SQLException {
     Object value = row.getObject(column);
     if (value == null || value instanceof Boolean || value instanceof byte[] || value instanceof TemporalAccessor) {
       return value;
+    }
+    if (value instanceof BigDecimal decimal) {
+      BigDecimal exact = decimal.stripTrailingZeros();
+      return exact.scale() > 0 && exact.precision() > NUMBER_DIGITS_MAX ? exact.toPlainString() : decimal;
     }
     if (value instanceof Number number && Double.isFinite(number.doubleValue())) {
       return number;

@@ -155,6 +155,11 @@ public final class TestBroker extends Node implements AutoCloseable {
     await("wait_until_consumed", Map.of("group", group, "topics", topics));
   }
 
+  /** Waits until a group has a position in each partition of the topics, by default its own, so it misses no record. */
+  public void waitUntilReading(String group, String... topics) {
+    await("wait_until_reading", Map.of("group", group, "topics", topics));
+  }
+
   /** Returns a group's committed offsets, by topic and partition. */
   public Map<String, Map<Integer, Long>> committedOffsets(String group) {
     var type = new TypeToken<Map<String, Map<Integer, Long>>>() {}.getType();

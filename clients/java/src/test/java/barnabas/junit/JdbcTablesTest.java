@@ -4,7 +4,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.gson.JsonElement;
+import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
+import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.SQLException;
@@ -12,6 +16,7 @@ import org.junit.jupiter.api.Test;
 
 /** Runs on H2, or on the empty database in the property jdbc.url. */
 class JdbcTablesTest {
+  private static final String POSTGRES = System.getProperty("jdbc.url");
   private static final String TABLES =
       """
       create table orders (id serial primary key, price numeric(5, 2), paid timestamp, note bytea, sizes int array);
@@ -35,8 +40,7 @@ class JdbcTablesTest {
 
   @Test
   void userTablesAreReadWithoutGeneratedKeysUpToALimit() throws SQLException {
-    String url = System.getProperty("jdbc.url", "jdbc:h2:mem:;MODE=PostgreSQL;DATABASE_TO_LOWER=TRUE");
-    try (Connection connection = DriverManager.getConnection(url)) {
+    try (Connection connection = emptyDatabase()) {
       connection.createStatement().execute(TABLES);
       assertRows(ROWS, connection);
       connection.createStatement().execute("create table hibernate_sequence (next_val bigint)");
@@ -45,6 +49,35 @@ class JdbcTablesTest {
       String refusal = assertThrows(SQLException.class, () -> JdbcTables.read(connection)).getMessage();
       assertTrue(refusal.contains("more than 50000 rows"), refusal);
     }
+  }
+
+  /** The readers in Python pass the same cases. */
+  @Test
+  void theSharedCasesGiveTheirRows() throws SQLException {
+    var file = new InputStreamReader(getClass().getResourceAsStream("/tables.json"), StandardCharsets.UTF_8);
+    for (JsonElement element : JsonParser.parseReader(file).getAsJsonArray()) {
+      JsonObject shared = element.getAsJsonObject();
+      if (shared.has("needs_postgres") && POSTGRES == null) {
+        continue;
+      }
+      try (Connection connection = emptyDatabase()) {
+        connection.createStatement().execute(shared.get("sql").getAsString());
+        if (shared.has("role")) {
+          connection.createStatement().execute("set role " + shared.get("role").getAsString());
+        }
+        assertRows(shared.get("rows").toString(), connection);
+      }
+    }
+  }
+
+  private static Connection emptyDatabase() throws SQLException {
+    if (POSTGRES == null) {
+      return DriverManager.getConnection("jdbc:h2:mem:;MODE=PostgreSQL;DATABASE_TO_LOWER=TRUE");
+    }
+    Connection connection = DriverManager.getConnection(POSTGRES);
+    connection.createStatement().execute("drop schema if exists public, other, foreign_data cascade");
+    connection.createStatement().execute("create schema public; grant usage on schema public to public");
+    return connection;
   }
 
   private static void assertRows(String expected, Connection connection) throws SQLException {

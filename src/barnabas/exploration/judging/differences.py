@@ -1,0 +1,113 @@
+"""Lists how the outcome of a run differs from that without a fault. It excuses none, and gives no cause."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
+
+from barnabas.exploration.judging.ledger import Ledger
+from barnabas.exploration.judging.norms import TableDifference
+from barnabas.exploration.judging.properties import copies
+from barnabas.exploration.judging.properties.result import Difference, How
+from barnabas.exploration.judging.properties.tables import change_text, row_text
+from barnabas.exploration.observing.history import Record
+
+
+def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
+    """Return the differences of a run, or none if its service has not settled.
+
+    Args:
+        set_aside: names the dead letters, if they hold all that is missing. They are then the difference.
+    """
+    if run.service.backlog:
+        return _first_of_each(copies.differences(run))
+    found = [difference for table in run.outcome.differences for difference in _of_table(run, table)]
+    for topic in dict.fromkeys([*run.roles.outputs, *run.surplus]):
+        found += _of_topic(run, topic)
+    if set_aside:
+        found = [
+            difference._replace(text=f"{difference.text}; {set_aside}")
+            for difference in found
+            if not difference.is_lacking
+        ]
+    is_lacking = any(difference.is_lacking for difference in found)
+    return _first_of_each(found) if _has_settled(run, is_lacking=is_lacking) else []
+
+
+def _first_of_each(differences: Iterable[Difference]) -> list[Difference]:
+    firsts: dict[tuple[str, ...], Difference] = {}
+    for found in differences:
+        firsts.setdefault((found.how, found.subject, found.table, found.column), found)
+    return list(firsts.values())
+
+
+def _has_settled(run: Ledger, *, is_lacking: bool) -> bool:
+    if run.service.is_awaited or run.base.service.is_awaited:
+        return run.service.is_settled
+    if not is_lacking or run.is_finished(run.committers):
+        return True
+    # Where no commit marks the end without a fault either, only the test can.
+    return not (run.has_failed or run.base.is_finished(run.committers))
+
+
+def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
+    norm = found.norm
+    for how, rows, words in (
+        (How.MISSING, found.missing, "is missing"),
+        (How.REPEATED, found.repeated, "is repeated"),
+        (How.EXTRA, found.remaining, "is not deleted"),
+        (How.EXTRA, found.new, "is unexpected"),
+    ):
+        if rows:
+            others = f", with {len(rows) - 1} more" if rows[1:] else ""
+            text = f"{norm.name}: {row_text(run, norm, rows[0])} {words}{others}"
+            yield Difference(how, text, *norm.table, is_lacking=rows in (found.missing, found.remaining))
+    for change in found.changed:
+        for column in change.columns:
+            text = change_text(run, norm, change, [column])
+            yield Difference(How.CHANGED, text, *norm.table, column, is_lacking=not change.is_excess)
+    if found.renumbered:
+        text = f"{norm.name}: the same rows have other values of {found.renumbered}"
+        yield Difference(How.CHANGED, text, *norm.table, found.renumbered)
+
+
+def _identity(run: Ledger, topic: str) -> Callable[[Record], object] | None:
+    """Return the part of a topic's records that is the same in each run, if any is."""
+    now, usual = run.topic(topic), run.base.topic(topic)
+    if (len(now.records), len(usual.records)) != (now.count, usual.count):
+        return None  # some were only counted
+    repeats = [history.records.get(topic, []) for history in run.base.history.repeats]
+    for identity in (attrgetter("key", "value"), attrgetter("value"), attrgetter("key")):
+        expected = Counter(map(identity, usual.records))
+        if repeats:
+            is_steady = all(Counter(map(identity, records)) == expected for records in repeats)
+        else:
+            is_steady = not expected.keys().isdisjoint(map(identity, now.records))
+        if is_steady:
+            return identity
+    return None
+
+
+def _of_topic(run: Ledger, topic: str) -> Iterator[Difference]:
+    now, usual, name = run.topic(topic), run.base.topic(topic), run.name(topic)
+    if usual.count and (identity := _identity(run, topic)):
+        expected, actual = (Counter(map(identity, entry.records)) for entry in (usual, now))
+        absent, surplus = (expected - actual).total(), actual - expected
+        new = sum(count for record, count in surplus.items() if record not in expected)
+        changed = min(absent, new)
+        missing, repeated, extra = absent - changed, surplus.total() - new, new - changed
+    else:
+        consumed = [row for account in run.outputs if account.sink == topic for row, _ in account.consumed]
+        missing, changed = max(usual.count - now.count, sum(row.lacks_effect for row in consumed)), 0
+        more = now.count + missing - usual.count
+        repeated, extra = (more, 0) if usual.count else (0, more)
+    for how, count, words in (
+        (How.MISSING, missing, "missing"),
+        (How.REPEATED, repeated, "repeated"),
+        (How.EXTRA, extra, "unexpected"),
+        (How.CHANGED, changed, "with another key or value"),
+    ):
+        if count:
+            text = f"{name}: {count} record(s) {words} ({usual.count} without a fault)"
+            yield Difference(how, text, topic, is_lacking=how is How.MISSING)

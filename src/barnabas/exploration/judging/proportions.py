@@ -1,0 +1,86 @@
+"""Whether an outcome grows in proportion to the copies that followed a test's body.
+
+Two rounds of probes show what one copy adds to each measure. A measure that does not rise equally in both
+says nothing, as with a log of batches.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from barnabas.exploration.observing.history import Progress
+from barnabas.exploration.observing.marks import MARK_MIN, PROBES
+from barnabas.exploration.observing.readings import Readings, Tables
+from barnabas.testing.events import Event
+
+
+class Measure(NamedTuple):
+    """The size of a topic or table, the sum of a column, or how many rows have a `value` in that column."""
+
+    subject: str
+    table: str = ""
+    column: str = ""
+    value: str = ""
+
+
+class Disproportion(NamedTuple):
+    """A measure with another value than it should have, given what `each` copy adds."""
+
+    measure: Measure
+    actual: float
+    expected: float
+    each: float
+
+
+def _measures(tables: Tables, topics: Mapping[str, int]) -> defaultdict[Measure, float]:
+    found = defaultdict[Measure, float](float, {Measure(topic): count for topic, count in topics.items()})
+    for table, rows in tables.items():
+        for row, count in rows.items():
+            found[Measure(*table)] += count
+            for column, value in json.loads(row).items():
+                if type(value) not in (int, float):
+                    found[Measure(*table, column, json.dumps(value))] += count
+                elif abs(value) < MARK_MIN:  # larger ones are marks and times
+                    found[Measure(*table, column)] += value * count
+    return found
+
+
+def _is_close(first: float, second: float) -> bool:
+    return math.isclose(first, second, rel_tol=1e-11, abs_tol=1e-8)
+
+
+def disproportions(events: Iterable[Event]) -> list[Disproportion] | None:
+    """Return the measures that are out of proportion, or None if none is known to rise with the copies."""
+    readings, progress, rounds, copies = Readings(), Progress({}), [], 0
+    for event in events:
+        readings.apply(event)
+        if event.kind in ("stored", "transaction"):
+            progress.apply(event)
+        elif event.kind == "seeded":
+            copies += event.count
+        elif event.kind == "probed":
+            if readings.final and readings.final.errors:
+                return None
+            rounds.append((readings.after, progress.visible.copy()))
+            copies = 0
+    if len(rounds) < 3 or (readings.final and readings.final.errors):
+        return None
+    start, first, second, end = (
+        _measures(*state) for state in (*rounds[-3:], (readings.after, progress.visible))
+    )
+    found, is_rising = [], False
+    for measure in sorted({*second, *(measure for measure in end if not measure.column)}):
+        rise = second[measure] - first[measure]
+        each = round(rise / PROBES, 6)
+        if _is_close(first[measure] - start[measure], rise) and _is_close(each * PROBES, rise):
+            is_rising |= each != 0
+            if not _is_close(end[measure], expected := second[measure] + each * copies):
+                found.append(Disproportion(measure, end[measure], expected, each))
+    # A wrong number of rows explains the wrong sums of its table.
+    sizes = {measure[:2] for measure, *_ in found if not measure.column}
+    found = [wrong for wrong in found if not (wrong.measure.column and wrong.measure[:2] in sizes)]
+    return found if is_rising or found else None

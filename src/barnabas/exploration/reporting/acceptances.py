@@ -1,0 +1,94 @@
+"""The acceptances of differences and gaps, such as `changed,table=payments,column=attempts`.
+
+An acceptance covers whatever has its label and agrees in all the qualifiers that it gives.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+from typing import Final, NamedTuple
+from urllib.parse import quote, unquote
+
+from barnabas.exploration.judging.properties.result import Difference, How
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.reporting.advice import CAUSES
+from barnabas.testing.kinds import REQUESTS
+
+UNJUDGED: Final = "unjudged"
+_ANY_DIFFERENCE: Final = "differs"
+_QUALIFIERS: Final = {
+    **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind")),
+    UNJUDGED: ("kind", "target", "table"),
+}
+
+
+class Name(NamedTuple):
+    """Identifies a difference or a gap. Its text is the acceptance that covers just it."""
+
+    label: str
+    qualifiers: tuple[tuple[str, str], ...]
+
+    @classmethod
+    def of(cls, label: str, **qualifiers: str) -> Name:
+        return cls(label, tuple((key, value) for key, value in qualifiers.items() if value))
+
+    def __str__(self) -> str:
+        given = (f"{key}={quote(value, safe='*#/@: ()')}" for key, value in self.qualifiers)
+        return ",".join([self.label, *given])
+
+
+def parse_acceptance(text: str) -> Name | None:
+    """Read the acceptance of a difference or gap. Return None for a cause or a fault, or raise ValueError."""
+    label, *qualifiers = text.split(",")
+    if label not in _QUALIFIERS or text == How.MISSING:  # that is a cause too
+        return None
+    allowed = _QUALIFIERS[label]
+    pairs = [re.fullmatch(rf"({'|'.join(allowed)})=([^=]+)", qualifier) for qualifier in qualifiers]
+    if not (pairs and all(pairs)):
+        raise ValueError(
+            f"{text!r}: {label} needs one or more of {' '.join(f',{key}=NAME' for key in allowed)}"
+        )
+    return Name(label, tuple((pair[1], unquote(pair[2])) for pair in pairs if pair))
+
+
+def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
+    return all(
+        key in own and (own[key] == value or fnmatchcase(own[key], value))
+        for key, value in acceptance.qualifiers
+    )
+
+
+def difference_name(fault: Fault, difference: Difference) -> Name:
+    """Name a difference. What unusual input leads to is a decision of its own, so that name has the kind."""
+    return Name.of(
+        difference.how,
+        topic="" if difference.table else difference.subject,
+        table=difference.table,
+        column=difference.column,
+        kind=fault.kind if fault.spec.changes_input else "",
+    )
+
+
+def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
+    """Whether a checked acceptance of any form covers a difference."""
+    if acceptance := parse_acceptance(text):
+        own = {**dict(difference_name(fault, difference).qualifiers), "kind": fault.kind}
+        return acceptance.label in (difference.how, _ANY_DIFFERENCE) and _agrees(acceptance, own)
+    if text in CAUSES:
+        return text == "duplicates" and difference.how is How.REPEATED
+    return fault.is_covered_by(text)
+
+
+def gap_name(fault: Fault) -> Name:
+    """Name a fault's kind and target. The faults in requests have no target of their own."""
+    target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
+    return Name.of(UNJUDGED, kind=fault.kind, target=target)
+
+
+def covers_gap(text: str, gap: Name) -> bool:
+    acceptance = parse_acceptance(text)
+    return (
+        acceptance is not None and acceptance.label == UNJUDGED and _agrees(acceptance, dict(gap.qualifiers))
+    )

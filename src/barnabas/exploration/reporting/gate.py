@@ -1,0 +1,94 @@
+"""Decides whether an exploration passes, given what the user has accepted."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.plan import Plan
+from barnabas.exploration.reporting.acceptances import (
+    UNJUDGED,
+    Name,
+    covers_difference,
+    covers_gap,
+    difference_name,
+    gap_name,
+)
+from barnabas.exploration.reporting.findings import Findings
+
+
+@dataclass(slots=True)
+class Item:
+    """A difference or a gap.
+
+    Attributes:
+        faults: those whose runs have a difference.
+        roles: the options that would settle it.
+    """
+
+    name: Name
+    text: str
+    is_accepted: bool
+    faults: list[Fault] = field(default_factory=list)
+    roles: Sequence[str] = ()
+
+
+class Gate:
+    """The differences and gaps of one exploration.
+
+    Attributes:
+        gaps: each kind of fault and target without a judged run, and each table that was not compared.
+        used: the acceptances that cover one of those.
+    """
+
+    def __init__(self, findings: Findings, plan: Plan, accepted: Sequence[str]) -> None:
+        self._findings, self._accepted = findings, accepted
+        self.used: set[str] = set()
+        self.differences = self._differences()
+        self.gaps = self._gaps(plan) if findings.is_repeatable else []
+
+    def _differences(self) -> list[Item]:
+        items: dict[tuple[Name, bool], Item] = {}
+        for fault, difference in self._findings.differences:
+            covering = [text for text in self._accepted if covers_difference(text, fault, difference)]
+            self.used.update(covering)
+            name = difference_name(fault, difference)
+            new = Item(name, difference.text, bool(covering), roles=difference.roles)
+            items.setdefault((name, new.is_accepted), new).faults.append(fault)
+        return list(items.values())
+
+    def _gaps(self, plan: Plan) -> list[Item]:
+        findings = self._findings
+        judged = {(fault.fixture, gap_name(fault)) for fault in findings.judged if fault.is_injected}
+        why = {
+            gap_name(fault): text for fault, text in reversed((findings.unjudged | findings.partial).items())
+        }
+        reasons = {
+            name: why.get(name, "its faults exceed the budget")
+            for fault in plan.faults
+            if fault.is_injected and (fault.fixture, name := gap_name(fault)) not in judged
+        }
+        reasons |= {Name.of(UNJUDGED, table=table): reason for table, reason in plan.uncompared.items()}
+        gaps = []
+        for name, reason in reasons.items():
+            covering = [text for text in self._accepted if covers_gap(text, name)]
+            self.used.update(covering)
+            gaps.append(Item(name, reason, bool(covering)))
+        return gaps
+
+    def why_it_fails(self, *, is_strict: bool) -> str:
+        """Return why the exploration fails, or nothing if it passes."""
+        findings = self._findings
+        differences, gaps = (
+            sum(not item.is_accepted for item in items) for items in (self.differences, self.gaps)
+        )
+        if not findings.is_repeatable:
+            return "it had to stop"
+        if findings.broken:
+            return f"it has {len(findings.by_cause())} finding(s)"
+        if gaps and not findings.judged:
+            return "it judged no run"
+        if is_strict and (differences or gaps):
+            return f"{differences} difference(s) and {gaps} gap(s) are not accepted"
+        return ""

@@ -1,0 +1,49 @@
+"""Counts the faults of an exploration by kind and result, for the table that ends its output."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from barnabas.exploration.planning.plan import KINDS, Plan
+from barnabas.exploration.reporting.findings import Findings
+
+RESULTS: Final = ("safe", "differs", "broke", "not judged", "not run")
+
+Tally = dict[str, list[int]]
+"""For each kind, how many faults have each of the RESULTS. It is JSON, since it travels between processes."""
+
+
+def tally_of(findings: Findings, plan: Plan) -> Tally:
+    groups = (findings.safe, findings.differing, [*findings.broken, *findings.known], findings.unjudged)
+    columns = [Counter(fault.kind for fault in faults) for faults in groups]
+    tally = {}
+    for kind, planned in Counter(fault.kind for fault in plan.faults).items():
+        counts = [column[kind] for column in columns]
+        tally[kind] = [*counts, planned - sum(counts)]
+    return tally
+
+
+def _sums(rows: Sequence[Sequence[int]]) -> list[int]:
+    return [sum(column) for column in zip(*rows, strict=True)]
+
+
+def table_rows(tallies: Iterable[Tally]) -> list[list[str]]:
+    """Return a heading, a row for each kind and a total, or nothing if no fault was planned."""
+    tallies = list(tallies)
+    rows = {kind: _sums([tally[kind] for tally in tallies if kind in tally]) for kind in KINDS}
+    rows = {kind: counts for kind, counts in rows.items() if counts}
+    if not rows:
+        return []
+    rows["total"] = _sums(list(rows.values()))
+    return [
+        ["kind", *RESULTS, "faults"],
+        *([kind, *map(str, [*counts, sum(counts)])] for kind, counts in rows.items()),
+    ]
+
+
+def table_lines(tallies: Iterable[Tally]) -> list[str]:
+    rows = table_rows(tallies)
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join([kind.ljust(widths[0]), *map(str.rjust, cells, widths[1:])]) for kind, *cells in rows]

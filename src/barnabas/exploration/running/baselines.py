@@ -1,0 +1,66 @@
+"""Runs a test without a fault until there is enough to compare with."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from barnabas.exploration.judging.roles import GivenRoles, roles_of
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.reporting.findings import Outcome, excerpt
+from barnabas.exploration.running.cleanup import emptied_tables
+from barnabas.exploration.running.expectation import Expectation, why_unread, with_repeats
+
+_TRIES: Final = 3
+
+
+class NoBaselineError(Exception):
+    """The runs without a fault gave nothing to compare with. The message is for the user."""
+
+
+def _problem(histories: Sequence[History]) -> str:
+    return next(filter(None, map(why_unread, histories)), "")
+
+
+def _usable(
+    run: Callable[[Expectation], Outcome], expectation: Expectation, tries: int = _TRIES
+) -> Sequence[History]:
+    for _ in range(tries):
+        outcome = run(expectation)
+        if outcome.failure is not None:
+            problem = f"the test fails when it runs again\n{excerpt(outcome.details or outcome.failure)}"
+        elif not (problem := _problem(outcome.histories)):
+            return outcome.histories
+    raise NoBaselineError(f"{_TRIES} runs without a fault gave no outcome: {problem}")
+
+
+def baselines_of(
+    first: Sequence[History],
+    run: Callable[[Expectation], Outcome],
+    given: GivenRoles,
+    *,
+    is_strict: bool = False,
+) -> tuple[list[History], Expectation]:
+    """Return the histories to compare with, and what the reruns need to know. Raises NoBaselineError.
+
+    A second run shows what varies. Only strict mode spends one on a test whose outcome is all in Kafka.
+    """
+    if _problem(first):
+        first = _usable(run, Expectation.of(first), _TRIES - 1)
+    expectation, roles = Expectation.of(first), [roles_of(history, given) for history in first]
+    if any(each.outputs for each in roles) and not any(each.readers for each in roles):
+        sent = min(history.end.written.total() for history in first if history.end.written)
+        expectation = replace(expectation, has_input=False, sent=sent)
+        if any(history.of("called") for history in first):  # that run took them all for background
+            first = _usable(run, expectation)
+    if not (is_strict or any(history.readings.sources for history in first)):
+        return list(first), expectation
+    second = _usable(run, replace(expectation, reads_early=True))
+    if emptied := [table for history in second for table in emptied_tables(history, given)]:
+        careful = replace(expectation, reads_early=True, emptied=emptied)
+        with suppress(NoBaselineError):  # those tables then show no change, which the summary says
+            first, second, expectation = _usable(run, careful), _usable(run, careful), careful
+    baselines = with_repeats(first, second)
+    return baselines, replace(expectation, outcomes=Expectation.of(baselines).outcomes)

@@ -1,0 +1,279 @@
+"""Differences, gaps, their acceptances and the options, through the driver and on constructed histories."""
+
+import io
+import json
+import random
+import re
+from dataclasses import replace
+
+import pytest
+
+from barnabas.exploration import driver
+from barnabas.exploration.observing.history import History
+from barnabas.exploration.options import COMMAND, Options, parse_options
+from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.plan import Scope
+from barnabas.exploration.reporting import page
+from barnabas.exploration.reporting.acceptances import Name, parse_acceptance
+from barnabas.exploration.reporting.findings import Outcome, check_acceptance
+from barnabas.exploration.running.search import search
+from barnabas.testing.events import Event
+from tests.support.histories import history
+
+START = "observe, declared, started, seed a1 b2, request api=JoinGroup, joined assignor=consumer, read 0 2"
+A, B = "call a, insert a1", "call b, insert b2"
+BASE = f"{START}, {A}, commit 1, {B}, commit 2, test_ended, settled"
+PROBES = "probed, seed c1 d1 e1, read 2 5, insert c1 d1 e1, commit 5, after, probed"
+PROBES += ", seed f1 g1 h1, read 5 8, insert f1 g1 h1, commit 8, after, probed"
+PROBES += ", traced 2 3 4 5 6 7 >rows"
+COPIES = "fault @, backlog 2, seed i1 j1, read 8 10, insert i1 j1, commit 10, traced 2 3 4 5 6 7 8 9 >rows"
+OFFSETS = dict(zip("cdefghij", range(2, 10), strict=True))
+
+
+def correct_run(fault):
+    if fault and fault.kind == "backlog":
+        return f"{BASE}, after, {PROBES}, {COPIES}, settled"
+    if fault and fault.spec.changes_input:
+        return f"fault @, inserted, {BASE}"
+    return f"{START}, {A}, fault @, read 0 2, {B}, commit 2, test_ended, settled" if fault else BASE
+
+
+def explored(run_of=correct_run, kinds=("calls",), terminal=None, **options):
+    """Explore a test whose runs are steps or histories. Return the summary, and its lines as one text."""
+
+    def rerun(_expectation, fault, _is_certain):
+        run = run_of(fault)
+        return Outcome(bool(fault), histories=[history(run) if isinstance(run, str) else run])
+
+    first = rerun(None, None, None).histories
+    test = driver.PassedTest(histories=first, seen={}, rerun=rerun, show=print, terminal=terminal)
+    summary = driver.explore(test, Options(spelling=COMMAND, scope=Scope(kinds=kinds), **options), str)
+    return summary, "\n".join(summary.lines(str))
+
+
+def with_work(steps):
+    return lambda fault: f"{START}, fault @, {steps}" if fault else BASE
+
+
+def mutated(run, chance):
+    """Lose, repeat or change one row of a run's last reading."""
+    table, rows = chance.choice(list(run.readings.after.items()))
+    old = chance.choice(sorted(rows))
+    row = json.loads(old)
+    column = chance.choice(list(row))
+    new = json.dumps(row | {column: row[column] * 2 if chance.random() < 0.5 else None})
+    added, removed = chance.choice([((), [old]), ([old], ()), ([new], [old])])
+    change = {
+        name: tuple((table[1], row) for row in rows)
+        for name, rows in [("added", added), ("removed", removed)]
+    }
+    events = [*run.recorded, replace(run.recorded[-1], **change)]
+    for trace in run.of("traced")[1:]:  # the marks are looked for in that same reading
+        keys = [json.loads(row)["id"] for row in History(events).readings.after[table].elements()]
+        events[trace.number] = replace(
+            trace, offsets=tuple(sorted(OFFSETS[key] for key in keys if key in OFFSETS))
+        )
+    return History(events)
+
+
+@pytest.mark.parametrize("source", ["tables", "requests"])
+def test_strict_mode_fails_for_any_row_or_request_that_is_lost_repeated_or_changed(source):
+    def run_of(fault):
+        run = history(correct_run(fault).replace("observe", f"observe source={source}"))
+        faults.append(fault)
+        return mutated(run, random.Random(seed)) if fault and fault == victim else run
+
+    faults, victim = [], None
+    kinds = ("take_partitions", "rebalance_mid_batch", "calls", "backlog", "poison_progress")
+    summary, text = explored(run_of, kinds, is_strict=True)
+    assert (summary.why_it_fails, set(summary.tally)) == ("", set(kinds)), text
+    planned = summary.findings.safe
+    for seed in range(60):
+        victim = planned[seed % len(planned)]
+        summary, text = explored(run_of, [victim.kind], is_strict=True)
+        assert summary.findings.broken or summary.gate.differences, (seed, text)
+        assert summary.why_it_fails, (seed, text)
+
+
+CHANGED = with_work(f"{A}, {B}, update b1, commit 2, settled")
+COLUMN = "changed,table=rows,column=amount"
+
+
+@pytest.mark.parametrize(
+    ("accepted", "passes"),
+    [
+        (COLUMN, True),
+        ("differs,table=r*", True),
+        ("changed,kind=calls", True),
+        ("changed,table=rows,column=id", False),
+        ("changed,topic=rows", False),
+        ("repeated,table=rows", False),
+        (f"{COLUMN},kind=crash", False),
+        ("unjudged,kind=calls", False),
+        ("duplicates", False),
+        ("missing", False),
+    ],
+)
+def test_a_difference_fails_strict_mode_unless_its_own_acceptance_is_given(accepted, passes):
+    summary, text = explored(CHANGED, is_strict=True, accepted=[check_acceptance(accepted)])
+    assert (not summary.why_it_fails, f"Accept: --explore-accept {COLUMN}\n" not in text) == (passes, passes)
+    assert ("matched no finding" in text) != passes
+
+
+def test_a_difference_is_shown_and_passes_without_strict_mode_and_the_table_adds_up():
+    summary, text = explored(CHANGED, budget=2)
+    assert summary.failure(str) is None
+    assert "differs, by calls: rows: the row for b has amount 10 instead of 20" in text
+    *counts, total = map(int, re.search(r"(?m)^total (.*)", text)[1].split())
+    assert (counts[:4], sum(counts), total) == ([0, 2, 0, 0], total, len(summary.plan.faults))
+    assert page.section_of("test", summary, str).html().count("<li>[") == 2
+
+
+def test_an_accepted_finding_hides_no_other_difference_of_its_run():
+    run_of = with_work(f"fail a, {A}, insert a1, insert x1 >alerts, {B}, commit 2, settled")
+    summary, _ = explored(run_of, budget=1, is_strict=True, accepted=["duplicates"])
+    assert [str(item.name) for item in summary.gate.differences] == ["extra,table=alerts"]
+    assert summary.why_it_fails
+
+
+def test_unusual_input_has_its_own_acceptance_and_an_exit_is_named():
+    run_of = with_work(f"inserted, {A}, exited detail=code_1, {B}, insert x1 >alerts, commit 2, settled")
+    _, text = explored(run_of, ["gaps"])
+    assert "extra,table=alerts,kind=gaps" in text
+    assert "the service exited by itself, with code_1, at: add_gaps" in text
+
+
+@pytest.mark.parametrize(("is_strict", "fails"), [(False, False), (True, True)])
+def test_a_kind_without_a_judged_run_is_a_gap_and_strict_mode_tries_again(is_strict, fails):
+    def run_of(fault):
+        return f"{START}, fault @, {A}" if fault and fault.kind != "calls" else correct_run(fault)
+
+    kinds, gap = ("rebalance_mid_batch", "calls"), "unjudged,kind=rebalance_mid_batch,target=billing"
+    summary, text = explored(run_of, kinds, budget=2, is_strict=is_strict)
+    assert (bool(summary.why_it_fails), summary.findings.runs, gap in text) == (fails, 2 + is_strict, True)
+    assert not explored(run_of, kinds, budget=2, is_strict=is_strict, accepted=[gap])[0].why_it_fails
+
+
+def test_a_kind_beyond_the_budget_and_a_table_that_is_not_compared_are_gaps():
+    sizes = iter(range(1, 99))
+
+    def run_of(fault):
+        return f"{correct_run(fault)}, insert {'p1 ' * next(sizes)} >polls"
+
+    summary, _ = explored(run_of, ("calls", "backlog"), budget=1, is_strict=True)
+    assert [str(gap.name) for gap in summary.gate.gaps] == [
+        "unjudged,kind=backlog,target=orders",
+        "unjudged,table=polls",
+    ]
+
+
+def test_an_exploration_that_judged_nothing_fails():
+    assert explored(with_work(A))[0].why_it_fails == "it judged no run"
+
+
+@pytest.mark.parametrize(("failures", "why"), [(2, "it has 1 finding(s)"), (3, "it had to stop")])
+def test_a_baseline_without_an_outcome_is_tried_three_times(failures, why):
+    unread = History([*history(BASE).recorded, Event(kind="unobserved", target="db", error="too slow")])
+    runs = [unread] * failures
+    early = with_work(f"commit 2, hold a, held, {A}, {B}, settled")
+    summary, _ = explored(lambda fault: runs.pop() if runs else early(fault), budget=2)
+    assert (summary.why_it_fails, "too slow" in summary.failure(str)) == (why, failures == 3)
+
+
+def test_one_cause_gets_a_line_for_each_kind_and_table():
+    base = BASE.replace("insert a1", "insert a1, insert a1 >audit")
+
+    def run_of(fault):
+        return f"{START}, fault @, read 0 2, {B}, commit 2, settled" if fault else base
+
+    _, text = explored(run_of, ("take_partitions", "calls"))
+    lines = re.findall(r"broke, by (\w+): (\w+):", text)
+    assert sorted(lines) == [
+        (kind, table) for kind in ("calls", "take_partitions") for table in ("audit", "rows")
+    ]
+
+
+def test_a_terminal_gets_one_line_of_progress_and_only_verbose_mode_every_run(capsys):
+    explored(terminal=(terminal := io.StringIO()), budget=3)
+    assert (re.findall(r"\[\d/3]", terminal.getvalue()), terminal.getvalue().count("\n")) == (
+        ["[1/3]", "[2/3]", "[3/3]"],
+        1,
+    )
+    assert capsys.readouterr().out == ""
+    explored(is_verbose=True, budget=3)
+    assert len(capsys.readouterr().out.splitlines()) == 3
+
+
+@pytest.mark.parametrize(("others", "budget", "counts"), [(0, 3, (6, 0)), (9, 14, (10, 9)), (2, 42, (20, 2))])
+def test_faults_that_share_a_run_count_once_and_leave_room_for_other_kinds(others, budget, counts):
+    texts = [
+        f"drop_request:{api},after={after}" for api in ("Produce", "OffsetCommit") for after in range(30)
+    ]
+    faults = [*map(Fault.parse, [*texts, *(f"fail_call,after={after}" for after in range(others))])]
+    base, tried = history(BASE), []
+
+    def name(fault):
+        tried.append(fault.kind)
+        return ""
+
+    search(faults, budget, run=lambda _: Outcome(False), name=name, replay=str, show=str, baselines=[base])
+    assert (tried.count("requests"), tried.count("calls")) == counts
+
+
+def test_any_name_survives_its_acceptance_and_any_text_is_read_or_refused():
+    chance = random.Random(1)
+    pieces = [
+        "changed",
+        "unjudged",
+        "missing",
+        ",",
+        "=",
+        "table",
+        "kind",
+        "%",
+        "%2C",
+        "*",
+        " ",
+        "é",
+        "\n",
+        "[",
+    ]
+    for _ in range(500):
+        text = "".join(chance.choices(pieces, k=chance.randrange(1, 7)))
+        name = Name.of("changed", table=text)
+        assert parse_acceptance(str(name)) == name
+        try:
+            assert check_acceptance(text) == text
+        except ValueError as error:
+            assert re.search("needs one or more of|is not a fault", str(error))  # noqa: PT017
+
+
+@pytest.mark.parametrize(
+    ("file", "table"), [("barnabas.toml", "explore"), ("pyproject.toml", "tool.barnabas.explore")]
+)
+def test_options_stand_in_the_nearest_configuration_file(tmp_path, monkeypatch, file, table):
+    (tmp_path / file).write_text(
+        f'[{table}]\nstrict = true\nbudget = 7\naccept = ["lost"]\nreport = "r.html"'
+    )
+    (tmp_path / "module").mkdir()
+    (tmp_path / "module/pyproject.toml").write_text("[tool.other]")
+    monkeypatch.chdir(tmp_path / "module")
+    options = parse_options(COMMAND, budget=9, accept=[COLUMN], strict=None)
+    assert (options.is_strict, options.budget, options.accepted) == (True, 9, ["lost", COLUMN])
+    assert options.report_path == tmp_path / "r.html"
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("budgets = 1", "unknown key"),
+        ('accept = "lost"', "must be a list"),
+        ("strict = 'no'", "boolean"),
+        ("[", "line 2|end of"),
+    ],
+)
+def test_a_wrong_configuration_file_is_named(tmp_path, monkeypatch, text, message):
+    (tmp_path / "barnabas.toml").write_text(f"[explore]\n{text}")
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValueError, match=f"barnabas.toml: .*({message})"):
+        parse_options(COMMAND)
