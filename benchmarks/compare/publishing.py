@@ -8,7 +8,7 @@ from typing import NamedTuple
 from benchmarks.compare.report import AIM, render, wrap
 from benchmarks.compare.results import OURS, PEER, Results
 from benchmarks.compare.workloads import WORKLOADS, lifecycle
-from benchmarks.tables import number, table
+from benchmarks.tables import summary, table
 
 
 class Row(NamedTuple):
@@ -19,17 +19,15 @@ class Row(NamedTuple):
 
 ROWS = {
     "Java producer and consumer group, records/s": Row("java", "12 partitions", "records_per_s"),
-    "The same with librdkafka, records/s": Row("librdkafka", "12 partitions", "records_per_s"),
-    "The same with Java, synced before each response (`flush.messages=1`), records/s": Row(
+    "librdkafka producer and consumer group, records/s": Row("librdkafka", "12 partitions", "records_per_s"),
+    "Java, synced before each response (`flush.messages=1`), records/s": Row(
         "java-synced", "12 partitions", "records_per_s"
     ),
-    "The same with Java, committing after each poll, records/s": Row(
-        "java-commits", "One group", "records_per_s"
-    ),
+    "Java, committing after each poll, records/s": Row("java-commits", "One group", "records_per_s"),
     "Startup, s": Row("lifecycle", lifecycle.CASE, "startup_s"),
     "Idle memory, MB": Row("lifecycle", lifecycle.CASE, "idle_mb"),
 }
-"""The README's rows. The worst of all single-node rows follows them."""
+"""The README's rows, each only if Kafka was warm. The worst of all single-node rows follows them."""
 _SECTION = re.compile(r"(?<=^## Performance\n\n).*?(?=\n\n## )", re.MULTILINE | re.DOTALL)
 
 
@@ -55,9 +53,11 @@ def page(report: str) -> str:
 
 
 def losses(results: Results) -> Iterator[tuple[float, Row]]:
-    """Yield each row that has a ratio and that Barnabas loses, with how many times worse it is."""
+    """Yield each row that Barnabas loses to a warm Kafka, with how many times worse it is."""
     for name, workload in WORKLOADS.items():
         for case in workload.cases:
+            if not results.is_warm(workload=name, case=case):
+                continue
             for metric in workload.metrics:
                 if ratio := results.ratio(metric, workload=name, case=case):
                     loss = 1 / ratio if metric.endswith("_per_s") else ratio
@@ -66,18 +66,20 @@ def losses(results: Results) -> Iterator[tuple[float, Row]]:
 
 
 def cells(results: Results, label: str, row: Row) -> list[str]:
-    """Return the medians, and the ratio if the page has one."""
+    """Return the medians with their spreads, and the ratio if the page has one."""
     where = {"workload": row.workload, "case": row.case}
     ratio = results.ratio(row.metric, **where)
     return [
-        label + ("" if results.is_warm(**where) else " †"),
-        *(number(results.median(row.metric, server=server, **where)) for server in (OURS, PEER)),
+        label,
+        *(summary(results.rounds(row.metric, server=server, **where)) for server in (OURS, PEER)),
         "" if ratio is None else f"{ratio:.2f}",
     ]
 
 
 def readme_section(results: Results) -> str:
-    named = dict(ROWS)
+    named = {
+        label: row for label, row in ROWS.items() if results.is_warm(workload=row.workload, case=row.case)
+    }
     if found := max(losses(results), default=None):
         workload, (_, case, metric) = WORKLOADS[found[1].workload], found[1]
         unit = workload.metrics[metric]
@@ -85,12 +87,6 @@ def readme_section(results: Results) -> str:
         named[f"Our worst result, {unit} ({workload.title}: {case})"] = found[1]
     rows = [cells(results, label, row) for label, row in named.items()]
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
-    if web_mb := results.median("web_mb", server=OURS, workload="lifecycle", case=lifecycle.CASE):
-        notes.insert(
-            0, f"The web console and the metrics endpoint are optional, and add {number(web_mb)} MB."
-        )
-    if any(row[0].endswith("†") for row in rows):
-        notes.append("† Kafka was still warming up, which may favour Barnabas.")
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
     version = ".".join(results.about().get(PEER, "").split(".")[:2])
@@ -99,7 +95,8 @@ def readme_section(results: Results) -> str:
     introduction = (
         f"A single node of each in one run. Clients and brokers shared the machine's {cores}cores."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
-        + " The client rows use 12 partitions and default settings."
+        + " The client rows use 12 partitions and default settings, and Kafka's JIT compiler had finished"
+        + " warming up. Figures are medians of the rounds, and ± is half their range."
     )
     head = ["Measurement", OURS, f"Apache Kafka {version}", "Ratio"]
     return "\n\n".join((wrap(introduction), table([head, *rows]), wrap(" ".join(notes))))

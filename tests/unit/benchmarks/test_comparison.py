@@ -88,7 +88,7 @@ def results(tmp_path):
     return Results(tmp_path / "results.jsonl")
 
 
-def test_the_readme_gets_absolute_figures_the_worst_loss_and_no_ratio_that_the_page_withholds(
+def test_the_readme_gets_warm_rows_with_spreads_the_worst_loss_and_no_ratio_that_the_page_withholds(
     tmp_path, results
 ):
     (tmp_path / "docs").mkdir()
@@ -108,11 +108,10 @@ def test_the_readme_gets_absolute_figures_the_worst_loss_and_no_ratio_that_the_p
     results.add(workload="java", case="12 partitions", server=PEER, flat=False, warm_up=[0.5])
     publish(results, tmp_path)
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
-    assert "| Java producer and consumer group, records/s † | 2,000 | 1,000 | 2.00 |" in after
-    assert "| The same with librdkafka, records/s | 3,000 | 1,000 |  |" in after
+    assert "| Java producer and consumer group" not in after
+    assert "| librdkafka producer and consumer group, records/s | 3,000 ±148% | 1,000 ±0% |  |" in after
     worst = "Our worst result, requests/s (Synced Produce: One record, 16 producers)"
-    assert f"| {worst} | 500 | 1,000 | 0.50 |" in after
-    assert "† Kafka was still warming up" in " ".join(after.split())
+    assert f"| {worst} | 500 ±0% | 1,000 ±0% | 0.50 |" in after
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
     assert [section.partition("\n")[0] for section in changed] == ["Performance"]
     page, report = (tmp_path / "docs" / "benchmarks.md").read_text(), render(results)
