@@ -42,6 +42,7 @@ AREAS = {
     """,
     "libraries": "clients install release/test_one_dependency.py smoke",
     "release": "release",
+    "imitations": "platforms",
     "windows": "release/test_wine.py",
 }
 """Area -> its folders and files in tests/. A listed file is not in the area of its folder."""
