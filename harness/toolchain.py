@@ -364,6 +364,8 @@ def _npm_install(package: Path, target: Path) -> None:
     headers = Path(node).resolve().parent.parent
     # These stop node-gyp from downloading headers, and librdkafka from downloading zlib.
     environment = {**os.environ, "npm_config_nodedir": str(headers), "CKJS_LINKING": "dynamic"}
+    # Tests put little load on these clients, and optimizing librdkafka takes most of the build's time.
+    environment |= dict.fromkeys(("CFLAGS", "CXXFLAGS"), "-O0 -g0")
     command = [npm, "install", "--no-package-lock", "--no-audit", "--no-fund"]
     try:
         done = subprocess.run(
