@@ -2,22 +2,28 @@
 
 The sources come with Confluent's npm package and are built once. Each program makes its topics, produces,
 consumes and verifies by itself. `MISSING` lists the tests that are left out, and why. Those of
-librdkafka's mock cluster and internals never reach a broker.
+librdkafka's mock cluster and internals never reach a broker, and a program that sends it no request fails.
 """
 
 import os
+import re
 import shlex
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from barnabas.config.cluster import RACK_AWARE_SELECTOR
+from barnabas.net import local_client
+from barnabas.protocol import messages
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.cluster import KAFKA, Cluster
+from harness.cluster import KAFKA, Cluster, Node
 from harness.security import AUTHORIZER
+from harness.waiting import wait_until
+from harness.wire import Wire
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(2400)]
 
@@ -85,13 +91,9 @@ PASSING = {
     "0093": "no blocking by the head of a line",
     "0099": "metadata of commits",
     "0102": "static members",
-    "0106": "sessions that end",
     "0112": "partitions that come into being while they are assigned",
     "0113": "cooperative rebalances",
-    "0116": "closing consumers",
     "0118": "commits while a group rebalances",
-    "0120": "members with different subscriptions",
-    "0121": "a bootstrap list of one cluster",
     "0122": "no old messages after a rebalance",
     "0127": "backoff of full queues",
     "0129": "fetches that meet an aborted transaction",
@@ -119,23 +121,38 @@ ON_THREE_BROKERS = {
 }
 """Tests that need a cluster, Apache Kafka's shell scripts or an authorizer."""
 
-WHOLE = ("0018", "0019", "0026", "0050", "0089", "0098", "0116", "0122", "0130", "0132")
+WHOLE = ("0018", "0019", "0026", "0050", "0089", "0098", "0122", "0130", "0132")
 """Tests that run without -Q, because quick mode skips nearly all of their parts."""
 
-PARTS_SKIPPED = ("0022", "0045", "0102")
-"""Tests with parts that this build, or librdkafka's mock cluster, cannot do; the others run."""
+WHOLE_WITHOUT_MOCKS = ("0045", "0055", "0061", "0102", "0113", "0127")
+"""The same, as for Apache Kafka 4.4 and with its scripts. Their parts for the mock cluster are left out."""
+
+WITHOUT_AUTO_CREATION = (
+    "0045_subscribe_update_topic_remove",
+    "0045_subscribe_update_non_exist_and_partchange",
+)
+"""Parts that run only in the runner's noautocreate scenario, which skips all other parts."""
+
+NEVER_RUNS = "o_java_interop"
+"""This part of 0113 runs only if sasl.mechanism is empty, a value that librdkafka's C++ tests refuse."""
+
+PARTS_SKIPPED = ("0022",)
+"""Tests with parts that this build cannot do; the others run."""
 
 MISSING = {
     "TLS, which this build leaves out": ("0064",),
     "minutes each, for share groups": (
         "0170", "0171", "0172", "0173", "0174", "0177", "0180", "0184", "0185",
     ),
-    "the runner's noautocreate scenario": ("0107",),
+    "the runner's noautocreate scenario on three brokers": ("0107",),
     "message formats that Apache Kafka 4 dropped": ("0092",),
+    "only librdkafka's mock cluster": ("0106", "0116", "0120", "0121"),
 }  # fmt: skip
 """The tests that are left out, by reason."""
 
 TEST_TIMEOUT_S = 400
+LONGER_TIMEOUTS_S = {"0113": 1200}
+"""Its parts each wait for several rebalances."""
 
 
 def cases(tests: dict[str, str]) -> list:
@@ -158,14 +175,51 @@ def four_partitions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Barnab
     overrides = {"num.partitions": "4", "group.initial.rebalance.delay.ms": "1000"}
     overrides["group.share.min.record.lock.duration.ms"] = "1000"
     with BarnabasBroker(tmp_path_factory.mktemp("librdkafka-suite"), overrides=overrides) as broker:
+        wait_for_group_coordinators(broker)
         yield broker
+
+
+def wait_for_group_coordinators(broker: BarnabasBroker) -> None:
+    """Create `__consumer_offsets`, and wait until all of its partitions serve.
+
+    Until then OffsetFetch gets NOT_COORDINATOR, as on Apache Kafka, and 0113 fails at any consumer error.
+    """
+    names = [f"ready-{number}" for number in range(500)]
+    groups = [
+        messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=name, topics=None) for name in names
+    ]
+    with Wire(broker.port) as wire:
+        wire.ask(messages.FindCoordinatorRequest(coordinator_keys=names[:1]), 4)
+
+        def all_serve() -> bool:
+            response: Any = wire.ask(messages.OffsetFetchRequest(groups=groups), 8)
+            return not any(group.error_code for group in response.groups)
+
+        wait_until(all_serve, "the group coordinators serve")
 
 
 @pytest.mark.parametrize("number", cases(PASSING))
 def test_librdkafkas_own_test_passes(
     number: str, program: Path, four_partitions: BarnabasBroker, tmp_path: Path
 ) -> None:
-    run_test(number, program, four_partitions.bootstrap, tmp_path)
+    variables = {}
+    if number in WHOLE_WITHOUT_MOCKS:
+        variables = kafka_distribution(program, tmp_path, four_partitions.bootstrap)
+    run_test(number, program, [four_partitions], tmp_path, variables)
+
+
+def test_the_rest_of_0045_passes_without_automatic_topic_creation(program: Path, tmp_path: Path) -> None:
+    overrides = {"num.partitions": "4", "auto.create.topics.enable": "false"}
+    with BarnabasBroker(tmp_path, overrides=overrides) as broker:
+        variables = kafka_distribution(program, tmp_path, broker.bootstrap)
+        run_test("0045", program, [broker], tmp_path, variables | {"TEST_SCENARIO": "noautocreate"})
+
+
+def test_a_program_that_sends_the_broker_no_request_fails(
+    program: Path, four_partitions: BarnabasBroker, tmp_path: Path
+) -> None:
+    with pytest.raises(AssertionError, match="0121 sent the broker no request"):
+        run_test("0121", program, [four_partitions], tmp_path, {})
 
 
 @pytest.mark.timeout(600)
@@ -174,17 +228,16 @@ def test_librdkafkas_own_test_passes_on_three_brokers(number: str, program: Path
     overrides = {"num.partitions": "4", "replica.selector.class": RACK_AWARE_SELECTOR}
     overrides["group.share.min.record.lock.duration.ms"] = "1000"
     overrides |= AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
-    write_scripts(program, tmp_path)
     cluster = Cluster(tmp_path, controllers=[KAFKA], overrides=overrides)
     for node in cluster.brokers.values():
         node.properties["broker.rack"] = f"RACK{node.node_id}"
     with cluster:
-        variables = {"KAFKA_PATH": str(tmp_path), "BROKERS": cluster.bootstrap, "TEST_KAFKA_VERSION": "4.4.0"}
-        run_test(number, program, cluster.bootstrap, tmp_path, **variables)
+        variables = kafka_distribution(program, tmp_path, cluster.bootstrap)
+        run_test(number, program, list(cluster.brokers.values()), tmp_path, variables)
 
 
-def write_scripts(program, directory):
-    """Provide the scripts of a Kafka distribution that the tests call."""
+def kafka_distribution(program: Path, directory: Path, bootstrap: str) -> dict[str, str]:
+    """Write the scripts of a Kafka distribution that the tests call. Return the variables that name it."""
     classpath = f"{toolchain.kafka_classpath()}:{toolchain.compiled_java(program / 'java')}"
     java = shlex.join([toolchain.java_command(), "-XX:TieredStopAtLevel=1", "-cp", classpath])
     for name, command in {
@@ -195,18 +248,40 @@ def write_scripts(program, directory):
         (script := directory / name).parent.mkdir(exist_ok=True)
         script.write_text(f'#!/bin/sh\n{command} "$@"\n')
         script.chmod(0o755)
+    return {"KAFKA_PATH": str(directory), "BROKERS": bootstrap, "TEST_KAFKA_VERSION": "4.4.0"}
 
 
-def run_test(number: str, program: Path, bootstrap: str, tmp_path: Path, **variables: str) -> None:
+def requests_served(brokers: Sequence[BarnabasBroker | Node]) -> int:
+    """Count the brokers' Kafka requests. Those of a cluster send each other none until it has a topic."""
+    count = 0
+    for broker in brokers:
+        path = local_client.socket_path(str(broker.data_dir))
+        statistics = local_client.ask(path, "statistics", {"partitions": False}, timeout_s=60)
+        count += sum(api["requests"] for api in statistics["requests"])
+    return count
+
+
+def run_test(
+    number: str,
+    program: Path,
+    brokers: Sequence[BarnabasBroker | Node],
+    tmp_path: Path,
+    variables: dict[str, str],
+) -> None:
+    bootstrap = ",".join(broker.bootstrap for broker in brokers)
     # The test program reads test.conf where it runs.
     (tmp_path / "test.conf").write_text(
-        f"metadata.broker.list={bootstrap}\ntest.timeout.multiplier={3 if variables else 1}\n"
+        f"metadata.broker.list={bootstrap}\ntest.timeout.multiplier={3 if len(brokers) > 1 else 1}\n"
     )
     libraries = f"{program.parent / 'src'}:{program.parent / 'src-cpp'}"
     environment = {**os.environ, **variables, "TESTS": number, "LD_LIBRARY_PATH": libraries}
+    environment.pop("CI", None)  # it would skip 0055
     options = [] if number in WHOLE else ["-Q"]
+    if number in WHOLE_WITHOUT_MOCKS:
+        options = ["-L"]  # -L skips the mock cluster's parts
     if is_share := (PASSING | ON_THREE_BROKERS).get(number, "").startswith("share"):
-        environment["TEST_KAFKA_VERSION"], options = "4.4.0", ["-L"]  # -L skips the mock cluster's parts
+        environment["TEST_KAFKA_VERSION"], options = "4.4.0", ["-L"]
+    requests_before = requests_served(brokers)
     done = subprocess.run(
         [program / "test-runner", "-p1", *options],
         cwd=tmp_path,
@@ -215,13 +290,20 @@ def run_test(number: str, program: Path, bootstrap: str, tmp_path: Path, **varia
         text=True,
         errors="replace",
         check=False,
-        timeout=TEST_TIMEOUT_S,
+        timeout=LONGER_TIMEOUTS_S.get(number, TEST_TIMEOUT_S),
     )
     said = done.stdout + done.stderr
     (tmp_path / "output.log").write_text(said)
     assert done.returncode == 0, said[-4000:]
     assert "PASSED" in said
+    assert requests_served(brokers) > requests_before, f"{number} sent the broker no request"
     if is_share:
         assert ": PASS (" in said
+    elif number in WHOLE_WITHOUT_MOCKS:
+        for part, result in re.findall(rf"({number}_\w+) +\| +(\w+)", said):
+            is_in_scenario = (part in WITHOUT_AUTO_CREATION) == ("TEST_SCENARIO" in variables)
+            if is_in_scenario and not part.endswith(("_mock", "_local")):
+                assert result == "PASSED", part
+        assert set(re.findall(r"\[ (\w+):[^\n]*: SKIP: ", said)) <= {NEVER_RUNS}
     elif number not in PARTS_SKIPPED:
         assert "SKIPPED" not in said.replace("(SKIPPED", ""), said[-2000:]
