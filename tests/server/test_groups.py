@@ -30,16 +30,20 @@ def commit(running: ThreadedBroker | Wire, group: str, offset: int) -> int:
     return int(response.topics[0].partitions[0].error_code)
 
 
-def committed(running: ThreadedBroker, group: str) -> int:
+def loaded_offsets(running: ThreadedBroker, group: str) -> Any:
     request = messages.OffsetFetchRequest(
         groups=[messages.OffsetFetchRequestOffsetFetchRequestGroup(group_id=group, topics=None)]
     )
-    answer = poll(
+    return poll(
         lambda: running.ask(request, 8).groups,
         lambda groups: groups[0].error_code != ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
         "the group is loaded",
         DEADLINE_S,
     )
+
+
+def committed(running: ThreadedBroker, group: str) -> int:
+    answer = loaded_offsets(running, group)
     assert [one.error_code for one in answer] == [0]
     return int(answer[0].topics[0].partitions[0].committed_offset)
 
@@ -118,6 +122,7 @@ def test_a_broker_without_groups_creates_no_group_coordinator(tmp_path: Path) ->
 def test_shutdown_fails_a_pending_join_with_not_coordinator(tmp_path: Path) -> None:
     with ThreadedBroker(tmp_path, "group.initial.rebalance.delay.ms=60000") as running:
         find(running, "g")
+        loaded_offsets(running, "g")  # a join is refused while the coordinator loads
         peer = Wire(running.port)
         peer.send(join(), 3)
         coordinators = running.broker.coordinators
