@@ -239,7 +239,7 @@ def test_credits_in_sqlite_and_cleans_up(kafka_broker, tmp_path):
 def publish(producer, payment):
     """The service `only_produces`: a library function that returns once its record is acknowledged."""
     errors = []
-    while None not in errors:
+    while not errors or errors[-1] is not None:
         producer.produce("payments", json.dumps(payment), on_delivery=lambda error, _: errors.append(error))
         producer.flush()
 

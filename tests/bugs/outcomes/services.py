@@ -93,7 +93,8 @@ ACCEPTED = {
     "wrapped_dead_letter": ["extra,topic=dead-letters", "repeated,topic=receipts"],
     "sqlite_once": ["changed,table=seen,column=id,kind=partitions_progress"],
     "same_repeat": ["repeated,table=POST /charges"],
-    "idle_kafkajs": ["repeated,topic=receipts"],
+    "second_group": ["unjudged,kind=crash,target=cache"],
+    "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts"],
 }
 """A twin -> the acceptances with which it passes strict mode, if it needs any."""
 

@@ -13,14 +13,20 @@ BACKLOG, TRAFFIC = "marked_backlog,topic=orders", "traffic,topic=orders"
 
 
 @pytest.mark.parametrize(
-    ("absent", "expected"),
-    [((), "safe: nothing is lost (in the first 100 of 200"), ((20,), "lost"), ((100,), "safe")],
-    ids=["slow", "drops one", "still owes one"],
+    ("absent", "committed", "expected"),
+    [
+        ((), 105, "safe: nothing is lost (in the first 100 of 200"),
+        ((20,), 105, "lost"),
+        ((100,), 105, "safe: nothing is lost (in the first 95 of 200"),
+        ((), 5, "safe"),
+        ((20,), 5, "not judged"),
+    ],
+    ids=["slow", "drops one", "still owes one", "in its first batch", "may come back to one"],
 )
-def test_a_slow_service_is_judged_below_its_committed_offset(absent, expected):
+def test_a_slow_service_is_judged_below_its_committed_offset(absent, committed, expected):
     offsets = " ".join(str(offset) for offset in range(2, 105) if offset not in absent)
-    copies = f"fault @, backlog 200, seed {'z1 ' * 200}, read 5 205, commit 105, traced {offsets} >rows"
-    run = f"{SINK}, seed c1 d1 e1, read 2 5, commit 5, {copies}, still_working +4"
+    copies = f"fault @, backlog 200, seed {'z1 ' * 200}, read 5 205, commit {committed}"
+    run = f"{SINK}, seed c1 d1 e1, read 2 5, commit 5, {copies}, traced {offsets} >rows, still_working +4"
     assert ending(BACKLOG, run, SINK).startswith(expected)
 
 

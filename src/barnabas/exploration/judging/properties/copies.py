@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from itertools import takewhile
 from typing import Final
 
 from barnabas.exploration.judging.ledger import Ledger
@@ -52,18 +53,20 @@ def _showing(run: Ledger, copies: list[Row]) -> dict[Event, int]:
     return showing
 
 
+def _overtaken(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
+    """Return the copies that show nowhere, not even in an inbox, although far later ones are in a trace."""
+    present = {offset for other in run.outcome.traces for offset in other.offsets}
+    last = trace.offsets[-1] - _OVERTAKEN_MIN
+    return [row for row in copies if row.record.offset not in present and row.record.offset <= last]
+
+
 def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
     """Return the copies that a trace lacks, although the service is past them."""
+    if end := run.service.unsettled:
+        overtaken = _overtaken(run, trace, copies)
+        return [row for row in overtaken if row.commit and row.commit.time_ms < end.time_ms - _LATE_MS]
     present = set(trace.offsets)
-    if not (end := run.service.unsettled):
-        return [row for row in copies if row.record.offset not in present]
-    present.update(*(other.offsets for other in run.outcome.traces))  # as in an inbox
-    return [
-        row
-        for row in copies
-        if row.commit and row.commit.time_ms < end.time_ms - _LATE_MS
-        if row.record.offset not in present and row.record.offset + _OVERTAKEN_MIN <= trace.offsets[-1]
-    ]
+    return [row for row in copies if row.record.offset not in present]
 
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
@@ -116,20 +119,17 @@ def loss(run: Ledger, backlog: Event) -> Observation:
             return _lost(run, trace, absent, absent[0].commit, len(copies))
     if lacking := [difference for difference in differences(run) if difference.how is How.MISSING]:
         return Unknown(lacking[0].text)
-    if not run.service.unsettled:
-        return Holds()
-    done = min(
-        (
-            sum(row.commit is not None for row in copies if row.record.offset <= trace.offsets[-1])
-            for trace in showing
-        ),
-        default=0,
-    )
-    return (
-        Holds(f"in the first {done} of {len(copies)} copies")
-        if done
-        else Unknown("the service was still working, and no copy shows as done")
-    )
+    return _while_working(run, list(showing), copies) if run.service.unsettled else Holds()
+
+
+def _while_working(run: Ledger, showing: list[Event], copies: list[Row]) -> Holds | Unknown:
+    if any(_overtaken(run, trace, copies) for trace in showing):
+        return Unknown("the service was still working, and had passed copies that it had not committed")
+    present = set.intersection(*(set(trace.offsets) for trace in showing)) if showing else set()
+    done = len(list(takewhile(lambda row: row.record.offset in present, copies)))
+    if not done:
+        return Unknown("the service was still working, and no copy shows as done")
+    return Holds(f"in the first {done} of {len(copies)} copies")
 
 
 def repetition(run: Ledger, backlog: Event) -> Observation:

@@ -58,11 +58,15 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
 
 
 def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
-    """Whether a group has got through a backlog, or was still committing parts of it at the end."""
-    if not run.service.backlog or end.kind == "stalled":
+    """Whether a group that is not stalled has committed some of a backlog, or is still in its first batch."""
+    backlog, own = run.service.backlog, run.group(group)
+    if not backlog or end.kind == "stalled":
         return False
-    commits = [commit for commit in run.group(group).commits if commit.number < end.number]
-    return not run.group(group).lag or any(end.time_ms - commit.time_ms < _SILENT_MS for commit in commits)
+    if not own.lag or any(backlog.number < commit.number < end.number for commit in own.commits):
+        return True
+    return bool(run.outcome.traces) and not any(
+        backlog.number < move.number < end.number for move in own.moves
+    )
 
 
 def _has_waited_for_lift(run: Ledger, group: str) -> bool:
