@@ -123,10 +123,12 @@ def test_shutdown_fails_a_pending_join_with_not_coordinator(tmp_path: Path) -> N
     with ThreadedBroker(tmp_path, "group.initial.rebalance.delay.ms=60000") as running:
         find(running, "g")
         loaded_offsets(running, "g")  # a join is refused while the coordinator loads
+        groups = running.broker.coordinators.groups
+        assert groups is not None
+        timers_before = groups.statistics().timers
         peer = Wire(running.port)
         peer.send(join(), 3)
-        coordinators = running.broker.coordinators
-        wait_until(lambda: coordinators.groups and coordinators.groups.statistics().timers, "the join waits")
+        wait_until(lambda: groups.statistics().timers > timers_before, "the join waits")
         began = time.monotonic()
         running.broker.stop()
         assert peer.receive().error_code == ErrorCode.NOT_COORDINATOR
