@@ -10,6 +10,8 @@ import pytest
 from barnabas.image import health
 from barnabas.image.links import install
 from barnabas.image.options import run_tool
+from barnabas.testing import KafkaBroker, KafkaCluster
+from harness.waiting import poll
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the image is Linux")
 
@@ -37,6 +39,18 @@ def root(tmp_path_factory):
             "produce",
         ),
         (f"kafka-console-consumer {SERVER} --topic a --property print.key=1", "true or false", "consume"),
+        (f"kafka-topics {SERVER} --list --under-replicated-partitions", "does not go with", "topics"),
+        (f"kafka-console-producer {SERVER} --topic a --producer-property acks=2", "acks", "produce"),
+        (
+            f"kafka-console-consumer {SERVER} --topic a --group a --consumer-property group.id=b",
+            "differ",
+            "consume",
+        ),
+        (
+            f"kafka-console-consumer {SERVER} --topic a --consumer-property security.protocol=x",
+            "security.protocol",
+            "consume",
+        ),
         ("kafka-cluster unregister", "unregister", "cluster describe"),
         ("cub kafka-ready -z z 1 1", "-z", "wait"),
     ],
@@ -47,6 +61,39 @@ def test_a_refusal_names_the_option_and_our_command(line, culprit, own_command, 
     error = capsys.readouterr().err
     assert culprit in error
     assert f"`barnabas {own_command} --help`" in error
+
+
+def test_client_properties_are_applied_or_warned_about(capfd, monkeypatch, tmp_path):
+    def run(line):
+        name, *arguments = line.split()
+        assert run_tool(name, ["--bootstrap-server", broker.bootstrap_servers, *arguments]) == 0
+        return capfd.readouterr()
+
+    (tmp_path / "input").write_text("first\n")
+    with KafkaBroker(topics="a") as broker, (tmp_path / "input").open() as lines:
+        monkeypatch.setattr("sys.stdin", lines)
+        given = "--producer-property acks=-1 --producer-property compression.type=gzip"
+        assert "not used: x" in run(f"kafka-console-producer --topic a {given} --producer-property x=1").err
+        (segment,) = broker.brokers[0].data_dir.glob("a-0/*.log")
+        assert segment.read_bytes()[22] & 7 == 1  # the codec
+        given = "--consumer-property group.id=g --command-property auto.offset.reset=earliest"
+        assert run(f"kafka-console-consumer --topic a --max-messages 1 {given}").out == "first\n"
+        broker.wait_until_consumed("g")
+        assert run("kafka-topics --describe --under-replicated-partitions").out == ""
+        assert run("kafka-topics --version").out.startswith("4.4.0 (Barnabas ")
+
+
+@pytest.mark.slow
+def test_under_replicated_partitions_are_listed(capfd):
+    with KafkaCluster(topics="a", config={"default.replication.factor": "3"}) as cluster:
+        cluster.brokers[2].stop()
+        arguments = ["--bootstrap-server", cluster.bootstrap_servers, "--describe", "--topic", "a"]
+
+        def printed():
+            assert run_tool("kafka-topics", [*arguments, "--under-replicated-partitions"]) == 0
+            return capfd.readouterr().out
+
+        assert poll(printed, bool, "a partition").startswith("\tTopic: a\tPartition: 0\tLeader: ")
 
 
 @pytest.mark.slow

@@ -1,7 +1,7 @@
 """--command-config: the properties file that Kafka's tools take."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 import click
@@ -13,6 +13,7 @@ from barnabas.security.errors import SecurityConfigError
 Command = TypeVar("Command", bound=Callable[..., Any])
 
 _KEY_PREFIXES = ("security.", "ssl.", "sasl.", "client.", "config.providers")
+_OVERRIDES = f"{__name__}.overrides"
 
 
 def command_config_option(command: Command) -> Command:
@@ -33,22 +34,32 @@ def client_options(context: click.Context | None = None) -> dict[str, Any]:
     return {} if context is None else dict(context.meta.get(__name__, {}))
 
 
+def override_properties(context: click.Context, properties: Mapping[str, str]) -> None:
+    """Make properties win over those of the file. Call it before `read_command_config`."""
+    context.meta[_OVERRIDES] = properties
+
+
 def read_command_config(context: click.Context, _: click.Parameter, path: str | None) -> None:
     """The option's callback: read the file, and keep its settings for `client_options`."""
-    if path is None:
+    overrides: Mapping[str, str] = context.meta.get(_OVERRIDES, {})
+    if path is None and not overrides:
         return
     from barnabas.config.derived import resolve_values
-    from barnabas.config.sources import SettingsError, from_file, read_text_file
+    from barnabas.config.sources import SettingsError, Values, from_file, read_text_file
 
     used = set()
+    values: Values = {}
 
     def get(key: str) -> str | None:
         used.add(key)
+        if key in overrides:
+            return overrides[key].strip()
         return values[key][0].strip() if key in values else None
 
     try:
-        values = from_file(path, read_text_file, lambda key: key.startswith(_KEY_PREFIXES))
-        resolve_values(values, [path], os.environ, read_text_file)
+        if path is not None:
+            values = from_file(path, read_text_file, lambda key: key.startswith(_KEY_PREFIXES))
+            resolve_values(values, [path], os.environ, read_text_file)
         security = ClientSecurity.from_lookup(get)
     except (SettingsError, SecurityConfigError) as error:
         raise click.BadParameter(str(error)) from None
@@ -63,4 +74,6 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
     }
     unused |= {f"{name} in sasl.jaas.config" for name in security.unused_options}
     if unused and not context.resilient_parsing:
-        print_notice(f"warning: {path}: not used: {', '.join(sorted(unused))}")
+        print_notice(f"warning: {path or 'properties'}: not used: {', '.join(sorted(unused))}")
+    if ignored := overrides.keys() - used:
+        print_notice(f"warning: properties that are not used: {', '.join(sorted(ignored))}")

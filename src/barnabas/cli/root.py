@@ -56,6 +56,25 @@ def is_command(name: str) -> bool:
     return name in _COMMANDS
 
 
+def _kafka_hint(error: click.NoSuchOption) -> str | None:
+    """Say what stands here for an option of Apache Kafka's scripts."""
+    if error.ctx is None:
+        return None
+    command, path, word = error.ctx.command, error.ctx.command_path, error.option_name.removeprefix("--")
+    if isinstance(command, click.Group):
+        if word in command.list_commands(error.ctx):
+            return f"Use `{path} {word}`."
+        if word in ("bootstrap-server", "topic", "group"):
+            return f"Name a command first: {', '.join(command.list_commands(error.ctx))}."
+    if path.endswith("topics alter") and word in ("config", "delete-config"):
+        change = "--set KEY=VALUE" if word == "config" else "--delete KEY"
+        return f"Use `barnabas configs alter topics TOPIC {change}`."
+    arguments = [one.human_readable_name for one in command.params if isinstance(one, click.Argument)]
+    if word in ("topic", "group") and any(word.upper() in name for name in arguments):
+        return f"Give the name as an argument: `{path} {word.upper()}`."
+    return None
+
+
 class CommandFailed(click.ClickException):
     """A failure that is printed as one line on standard error, with exit code 1."""
 
@@ -90,6 +109,8 @@ class LazyGroup(click.Group):
         try:
             return super().invoke(ctx)
         except click.UsageError as error:
+            if isinstance(error, click.NoSuchOption) and (hint := _kafka_hint(error)):
+                raise click.UsageError(f"No such option {error.option_name}. {hint}", error.ctx) from None
             if type(error) in (click.UsageError, click.BadParameter, click.NoSuchOption):  # not a help page
                 vars(error)["message"] = visible(error.message)
             raise
@@ -115,7 +136,7 @@ def _show_version(context: click.Context, _option: click.Parameter, is_given: bo
 @click.group(
     cls=LazyGroup,
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
-    epilog="Exit codes: 0 success, 1 failure, 2 usage error, 130 interrupted.",
+    epilog="Exit codes: 0 success, 1 failure, 2 usage error, 3 and 4 see --check, 130 interrupted.",
 )
 @click.option(
     "--version",

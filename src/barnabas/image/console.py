@@ -3,7 +3,7 @@
 import math
 import os
 from collections.abc import Callable, Mapping
-from typing import Final
+from typing import Any, Final
 
 import click
 
@@ -22,6 +22,7 @@ from barnabas.image.options import (
     config_option,
     connect,
     known_properties,
+    property_option,
     servers_option,
     single_option,
 )
@@ -35,6 +36,15 @@ _READER_PROPERTIES: Final = (
     "headers.delimiter",
     "null.marker",
 )
+_PRODUCER_OPTIONS: Final = {
+    "acks": "acks",
+    "compression.type": "codec",
+    "enable.idempotence": "idempotent",
+    "linger.ms": "linger",
+}
+"""Producer property -> the parameter of `barnabas produce`."""
+
+_ISOLATION: Final = click.Choice(["read_uncommitted", "read_committed"])
 _FIELDS: Final = ("timestamp", "partition", "offset", "headers", "key", "value")
 _FORMATTER_DEFAULTS: Final = {f"print.{field}": str(field == "value") for field in _FIELDS} | {
     "key.separator": "\t",
@@ -63,7 +73,8 @@ def _separator(properties: Mapping[str, str], name: str, switch: str) -> bytes |
 @config_option("--command-config", "--producer.config")
 @single_option("--topic", required=True)
 @click.option("--reader-property", "--property", "pairs", type=KeyValue(), multiple=True)
-def producer(servers: Bootstrap, topic: str, pairs: Pairs) -> None:
+@property_option("--producer-property", _PRODUCER_OPTIONS)
+def producer(servers: Bootstrap, topic: str, pairs: Pairs, settings: Mapping[str, str]) -> None:
     """Write each line of standard input as a record."""
     properties = known_properties(pairs, _READER_PROPERTIES)
     click.get_current_context().invoke(
@@ -76,7 +87,23 @@ def producer(servers: Bootstrap, topic: str, pairs: Pairs) -> None:
         quiet=True,
         bootstrap_server=servers,
         timeout=TIMEOUT_S,
+        **_producer_options(settings),
     )
+
+
+def _producer_options(settings: Mapping[str, str]) -> dict[str, Any]:
+    types = {parameter.name: parameter.type for parameter in produce.command.params}
+    return {
+        _PRODUCER_OPTIONS[key]: _converted(key, text, types[_PRODUCER_OPTIONS[key]])
+        for key, text in settings.items()
+    }
+
+
+def _converted(key: str, text: str, kind: click.ParamType[Any]) -> Any:
+    try:
+        return kind.convert("all" if (key, text) == ("acks", "-1") else text.lower(), None, None)
+    except click.BadParameter as error:
+        raise click.UsageError(f"the property {key}: {error.message}") from None
 
 
 @click.command(cls=Script)
@@ -89,7 +116,8 @@ def producer(servers: Bootstrap, topic: str, pairs: Pairs) -> None:
 @click.option("--from-beginning", is_flag=True)
 @single_option("--max-messages", type=click.IntRange(1))
 @single_option("--timeout-ms", type=click.IntRange(0))
-@single_option("--isolation-level", type=click.Choice(["read_uncommitted", "read_committed"]))
+@single_option("--isolation-level", type=_ISOLATION)
+@property_option("--consumer-property", ("group.id", "auto.offset.reset", "isolation.level"))
 @click.option("--formatter-property", "--property", "pairs", type=KeyValue(), multiple=True)
 def consumer(
     *,
@@ -103,8 +131,18 @@ def consumer(
     timeout_ms: int | None,
     isolation_level: str | None,
     pairs: Pairs,
+    settings: Mapping[str, str],
 ) -> None:
     """Write records to standard output."""
+    if group is not None and settings.get("group.id", group) != group:
+        raise click.UsageError("--group and the property group.id differ")
+    group = settings.get("group.id", group)
+    if "auto.offset.reset" in settings:
+        ends = click.Choice(["earliest"] if from_beginning else ["earliest", "latest"])
+        reset = _converted("auto.offset.reset", settings["auto.offset.reset"], ends)
+        from_beginning = from_beginning or (reset == "earliest" and partition is None)
+    if isolation_level is None and "isolation.level" in settings:
+        isolation_level = _converted("isolation.level", settings["isolation.level"], _ISOLATION)
     if offset is not None and (partition is None or from_beginning):
         raise click.UsageError("--offset needs --partition, and excludes --from-beginning")
     if group is not None and partition is not None:

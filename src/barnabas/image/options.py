@@ -6,10 +6,11 @@ from typing import Any, Final
 
 import click
 
+from barnabas import __version__
 from barnabas.cli import options
-from barnabas.cli.command_config import read_command_config
+from barnabas.cli.command_config import override_properties, read_command_config
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK
-from barnabas.cli.options import Bootstrap, BootstrapServers, Command
+from barnabas.cli.options import Bootstrap, BootstrapServers, Command, KeyValue
 from barnabas.cli.output import print_notice
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
@@ -17,6 +18,8 @@ from barnabas.image.links import TOOLS
 
 TIMEOUT_S: Final = 60.0
 """The Java client's default.api.timeout.ms. Init steps rely on it while their broker starts."""
+
+_KAFKA_VERSION: Final = "4.4.0"
 
 
 def connect(servers: Bootstrap, timeout_s: float = TIMEOUT_S) -> Cluster:
@@ -49,6 +52,10 @@ class Script(click.Command):
 
     allow_extra_args = True
 
+    def __init__(self, *arguments: Any, **attributes: Any) -> None:
+        super().__init__(*arguments, **attributes)
+        click.version_option(__version__, message=f"{_KAFKA_VERSION} (Barnabas %(version)s)")(self)
+
     def invoke(self, ctx: click.Context) -> Any:
         if ctx.args:
             print_notice(f"warning: ignoring the arguments {ctx.args}")
@@ -78,6 +85,18 @@ def config_option(*names: str) -> Callable[[Command], Command]:
 
     return click.option(
         *names, "config_file", metavar="FILE", multiple=True, expose_value=False, callback=read
+    )
+
+
+def property_option(name: str, applied: Collection[str]) -> Callable[[Command], Command]:
+    """Add an option for client properties. The command gets those that are `applied`, as `settings`."""
+
+    def read(context: click.Context, _: click.Parameter, pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
+        override_properties(context, {key: value for key, value in pairs if key not in applied})
+        return {key: value.strip() for key, value in pairs if key in applied}
+
+    return click.option(
+        name, "--command-property", "settings", type=KeyValue(), multiple=True, is_eager=True, callback=read
     )
 
 

@@ -10,7 +10,7 @@ from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK
 from barnabas.cli.options import Bootstrap, KeyValue
 from barnabas.cli.output import print_line, print_notice
 from barnabas.client import admin, configs
-from barnabas.client.cluster import Cluster, TopicInfo
+from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.config.java_regex import compile_java
 from barnabas.image.options import Script, config_option, connect, servers_option, single_option
@@ -18,7 +18,7 @@ from barnabas.metadata.image_types import ConfigResourceType
 
 _OPTIONS_OF_ACTION: Final = {
     "list": ("exclude_internal",),
-    "describe": ("exclude_internal", "if_exists"),
+    "describe": ("exclude_internal", "if_exists", "under_replicated_partitions", "unavailable_partitions"),
     "create": ("partitions", "replication_factor", "config", "if_not_exists"),
     "alter": ("exclude_internal", "if_exists", "partitions"),
     "delete": ("exclude_internal", "if_exists"),
@@ -40,6 +40,8 @@ _OPTIONS_OF_ACTION: Final = {
 @click.option("--if-not-exists", is_flag=True)
 @click.option("--if-exists", is_flag=True)
 @click.option("--exclude-internal", is_flag=True)
+@click.option("--under-replicated-partitions", is_flag=True)
+@click.option("--unavailable-partitions", is_flag=True)
 def command(servers: Bootstrap, topic: str | None, **options: Any) -> int:
     """List, describe, create, alter or delete topics."""
     action = _action(topic, [name for name, value in options.items() if value])
@@ -109,12 +111,30 @@ def _apply(cluster: Cluster, action: str, pattern: str | None, options: dict[str
     if pattern and not topics and not options["if_exists"]:
         raise ClientError(f"Topic '{pattern}' does not exist as expected")
     for topic in topics:
-        if action == "describe":
+        if options["under_replicated_partitions"] or options["unavailable_partitions"]:
+            for partition in topic.partitions:
+                if _is_reported(partition, options):
+                    click.echo(_partition_line(partition))
+        elif action == "describe":
             _describe(cluster, topic)
         elif action == "alter":
             admin.create_partitions(cluster, topic.name, options["partitions"])
         else:
             admin.delete_topic(cluster, topic.name)
+
+
+def _is_reported(partition: PartitionInfo, options: dict[str, Any]) -> bool:
+    if options["under_replicated_partitions"] and len(partition.isr) < len(partition.replicas):
+        return True
+    return bool(options["unavailable_partitions"]) and partition.leader < 0
+
+
+def _partition_line(partition: PartitionInfo) -> str:
+    leader = "none" if partition.leader < 0 else partition.leader
+    return (
+        f"\tTopic: {partition.topic}\tPartition: {partition.partition}\tLeader: {leader}"
+        f"\tReplicas: {','.join(map(str, partition.replicas))}\tIsr: {','.join(map(str, partition.isr))}"
+    )
 
 
 def _describe(cluster: Cluster, topic: TopicInfo) -> None:
@@ -124,10 +144,5 @@ def _describe(cluster: Cluster, topic: TopicInfo) -> None:
         f"Topic: {topic.name}\tTopicId: {uuid_text(topic.topic_id)}\tPartitionCount: {len(topic.partitions)}"
         f"\tReplicationFactor: {len(topic.partitions[0].replicas)}\tConfigs: {changed}"
     ]
-    for partition in topic.partitions:
-        leader = "none" if partition.leader < 0 else partition.leader
-        lines.append(
-            f"\tTopic: {topic.name}\tPartition: {partition.partition}\tLeader: {leader}"
-            f"\tReplicas: {','.join(map(str, partition.replicas))}\tIsr: {','.join(map(str, partition.isr))}"
-        )
+    lines += map(_partition_line, topic.partitions)
     click.echo("\n".join(lines))  # one write, because `grep -q` closes its pipe at the first match
