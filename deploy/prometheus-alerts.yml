@@ -1,4 +1,5 @@
 # Alerts for brokers that Prometheus scrapes in a job named barnabas. See docs/guides/single-node.md.
+# A failed scrape ends every series, so the rules take the last value of five minutes.
 groups:
   - name: barnabas
     rules:
@@ -16,38 +17,38 @@ groups:
           summary: The broker keeps restarting. Its log has the reason for each shutdown.
 
       - alert: BarnabasDiskLow
-        expr: barnabas_disk_free_bytes / barnabas_disk_total_bytes < 0.15
+        expr: last_over_time(barnabas_disk_free_bytes[5m]) / last_over_time(barnabas_disk_total_bytes[5m]) < 0.15
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The disk of {{ $labels.logDirectory }} has less than 15% free. Lower a retention, or add space.
 
       - alert: BarnabasDiskFull
-        expr: barnabas_disk_full == 1
+        expr: last_over_time(barnabas_disk_full[5m]) == 1
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.logDirectory }} is full and takes no records. Delete a topic, or lower a retention.
 
       - alert: BarnabasLogDirectoryOffline
-        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        expr: last_over_time(kafka_log_logmanager_offlinelogdirectorycount[5m]) > 0
         labels: {severity: critical}
         annotations:
           summary: A log directory has failed. Check its disk.
 
       - alert: BarnabasCertificateExpiring
-        expr: barnabas_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400
+        expr: last_over_time(barnabas_certificate_expiry_timestamp_seconds[5m]) - time() > 0 < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: A certificate of listener {{ $labels.listener }} expires within 14 days. Renew and reload it.
 
       - alert: BarnabasCertificateExpired
-        expr: barnabas_certificate_expiry_timestamp_seconds <= time()
+        expr: last_over_time(barnabas_certificate_expiry_timestamp_seconds[5m]) <= time()
         labels: {severity: critical}
         annotations:
           summary: A certificate of listener {{ $labels.listener }} has expired. Renew and reload it.
 
       - alert: BarnabasCorruptLog
-        expr: barnabas_damaged_logs > 0
+        expr: last_over_time(barnabas_damaged_logs[5m]) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -59,58 +60,91 @@ groups:
         annotations:
           summary: The broker has repaired corruption. Its disk may be failing.
 
+      # After a restart, the cleaner must fail again. So this one stays on for 10 more minutes.
       - alert: BarnabasCompactionFailed
-        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        expr: >-
+          last_over_time(kafka_log_logcleanermanager_uncleanable_partitions_count[5m]) > 0
+          or max_over_time(kafka_log_logcleanermanager_uncleanable_partitions_count[10m]) > 0
+            and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasCompactionFailed", alertstate="firing"}
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: A partition cannot be compacted, so it grows. The broker's log names it.
 
       - alert: BarnabasTransactionOpen
-        expr: barnabas_transaction_oldest_open_seconds > 1200
+        expr: last_over_time(barnabas_transaction_oldest_open_seconds[5m]) > 1200
         labels: {severity: warning}
         annotations:
           summary: A transaction has blocked read_committed consumers for 20 minutes. Run `barnabas transactions list`.
 
       - alert: BarnabasBackupOld
-        expr: barnabas_last_backup_timestamp_seconds == 0 or time() - barnabas_last_backup_timestamp_seconds > 26 * 3600
+        expr: >-
+          last_over_time(barnabas_last_backup_timestamp_seconds[5m]) == 0
+          or time() - last_over_time(barnabas_last_backup_timestamp_seconds[5m]) > 26 * 3600
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: No backup is newer than 26 hours. Read `journalctl -u barnabas-backup`.
 
-      # The consumer alerts drop `cause` and `instance`, so that another cause or coordinator does not restart `for`.
+      # One series for each group, so that another cause or coordinator does not restart `for`:
+      # 3 is stuck, 2 behind, 1 waiting records that cannot be judged, 0.5 catching up, and 0 anything else.
+      - record: consumergroup:barnabas_group_status:level
+        expr: >-
+          max without (status, cause, instance) (
+            3 * barnabas_group_status{status="stuck"}
+            or 2 * barnabas_group_status{status="behind"}
+            or 1 * barnabas_group_status{cause="records_waiting"}
+            or 0.5 * barnabas_group_status{cause="catching_up"}
+            or 0 * barnabas_group_status{cause!="not_checked"}
+          )
+
+      - record: consumergroup:barnabas_group_status:behind5m
+        expr: max without (status, cause, instance) (max_over_time(barnabas_group_status{status="behind"}[5m]))
+
+      # A restart makes a broker forget a group's history. So these two stay on while records wait unjudged.
+      # If a stuck group moves again but stays behind, the first one stays on until the second one fires.
       - alert: BarnabasConsumerStalled
-        expr: max without (status, cause, instance) (barnabas_group_status{status="stuck"})
+        expr: >-
+          last_over_time(consumergroup:barnabas_group_status:level[3m]) == 3
+          or last_over_time(consumergroup:barnabas_group_status:level[3m]) == 1
+            and max_over_time(consumergroup:barnabas_group_status:level[3m]) == 3
+          or last_over_time(consumergroup:barnabas_group_status:level[10m]) >= 1
+            and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasConsumerStalled", alertstate="firing"}
+            unless (
+              last_over_time(consumergroup:barnabas_group_status:level[10m]) == 2
+              and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasConsumerBehind", alertstate="firing"}
+            )
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Group {{ $labels.consumergroup }} is stuck. Run `barnabas explain group`.
 
+      # Behind for 10 minutes. A lag that falls between two bursts neither restarts them nor ends the alert.
       - alert: BarnabasConsumerBehind
-        # A group that alternates between behind and stuck or unknown counts too, as one that commits rarely does.
         expr: >-
-          max without (status, cause, instance)
-          (barnabas_group_status{status=~"behind|stuck"} or barnabas_group_status{cause="records_waiting"})
-          and max without (status, cause, instance) (max_over_time(barnabas_group_status{status="behind"}[5m]))
-        for: 10m
+          last_over_time(consumergroup:barnabas_group_status:level[3m]) >= 1
+            and min_over_time(consumergroup:barnabas_group_status:level[10m]) > 0
+            and consumergroup:barnabas_group_status:behind5m
+            and consumergroup:barnabas_group_status:behind5m offset 5m
+            and consumergroup:barnabas_group_status:behind5m offset 10m
+          or (
+            last_over_time(consumergroup:barnabas_group_status:level[10m]) >= 1
+            or last_over_time(consumergroup:barnabas_group_status:level[10m]) > 0
+              and consumergroup:barnabas_group_status:behind5m
+          ) and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasConsumerBehind", alertstate="firing"}
         labels: {severity: warning}
         annotations:
-          summary: Group {{ $labels.consumergroup }} is falling behind. Run `barnabas explain group`.
+          summary: Group {{ $labels.consumergroup }} is too far behind, or falling behind. Run `barnabas explain group`.
 
       - alert: BarnabasConsumerUnknown
-        # A group that alternates between unknown and stuck counts too, as one whose members keep restarting may.
-        expr: >-
-          max without (status, cause, instance)
-          (barnabas_group_status{cause="records_waiting"} or barnabas_group_status{status="stuck"})
-          and max without (status, cause, instance) (max_over_time(barnabas_group_status{cause="records_waiting"}[5m]))
+        expr: last_over_time(consumergroup:barnabas_group_status:level[3m]) == 1
         for: 30m
         labels: {severity: info}
         annotations:
           summary: Records wait for group {{ $labels.consumergroup }}, and nothing shows that it processes them. Run `barnabas explain group`.
 
       - alert: BarnabasGroupsNotChecked
-        expr: barnabas_group_status_age_seconds > 300
+        expr: last_over_time(barnabas_group_status_age_seconds[5m]) > 300
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -254,7 +254,8 @@ def test_the_group_pages_show_lag_and_members_and_apply_a_previewed_offset_reset
         submit(page, "Apply these offsets")
         expect(column(page, "Lag by partition", 4)).to_have_text(["9", "10"])
         page.goto(url("/groups", find=group, groups_sort="-lag"))
-        cells = [group, re.compile("stuck|unknown|healthy"), kind, "Empty", "1", "1"]
+        status, varying = re.compile("stuck|unknown|healthy"), re.compile(".*")
+        cells = [group, status, varying, kind, "Empty", "1", "1", varying, "0"]
         expect(card(page, "Group list").locator("td")).to_have_text(cells)
         audit(page, "groups")
 
@@ -482,6 +483,8 @@ def test_a_stuck_group_is_explained_on_the_overview_and_its_page_and_links_to_th
             page.goto(f"{own.url}/groups")
             expect(column(page, "Group list", 1)).to_have_text(["billing", "audit"])
             expect(column(page, "Group list", 2)).to_have_text(["stuck", "healthy"])
+            expect(column(page, "Group list", 3)).to_have_text(["stalled", ""])
+            expect(column(page, "Group list", 8).first).to_have_text(re.compile(r"[\d.]+ (s|min)"))
             audit(page, "groups-ranked")
             page.go_back()
             page.get_by_role("link", name="Explain billing").click()

@@ -3,13 +3,16 @@
 import time
 
 import pytest
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.live import LiveSource
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.testing import KafkaCluster
 from harness import kafka as apache_kafka
-from tests.diagnosis.stage import SETTINGS, SITUATIONS, STATUSES, Stage, check_all, run
+from harness.cluster import BARNABAS, KAFKA, Cluster
+from harness.waiting import poll
+from tests.diagnosis.stage import SETTINGS, SITUATIONS, STATUSES, Stage, check_all, explain, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
 
@@ -34,6 +37,30 @@ def test_each_cause_is_found_in_a_cluster_of_three(tmp_path):
     with KafkaCluster(config=SETTINGS) as cluster, Stage(cluster.bootstrap_servers, tmp_path) as stage:
         check_all(stage)
         check_by_protocol(stage)
+
+
+def test_the_allowed_delay_is_set_under_kafkas_controller(tmp_path):
+    with Cluster(tmp_path, [BARNABAS] * 3, [KAFKA]) as cluster:
+        bootstrap = cluster.brokers[1].bootstrap
+        config = {"bootstrap.servers": bootstrap}
+        producer = Producer(config)
+        for _ in range(5):
+            producer.produce("orders", "x", partition=0)
+        assert producer.flush(60) == 0
+        with Consumer(config | {"group.id": "nightly"}) as consumer:
+            consumer.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
+        for delay, status in {"1s": "stuck", "never": "healthy"}.items():
+            run(
+                "configs",
+                "alter",
+                "brokers",
+                "--default",
+                "--set",
+                f"group.max.delay=n*={delay}",
+                "-b",
+                bootstrap,
+            )
+            assert poll(lambda: explain(bootstrap, "nightly")["status"], status.__eq__, status, pause_s=1)
 
 
 def test_against_apache_kafka(tmp_path):

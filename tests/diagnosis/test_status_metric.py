@@ -3,9 +3,13 @@
 import json
 import os
 import subprocess
+import sys
+import threading
 import time
 from contextlib import ExitStack
 from functools import partial
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -17,6 +21,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.diagnosis import statuses as group_statuses
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.live import LiveSource
+from barnabas.diagnosis.overview import verdict_of
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import CommandError, ask, socket_path
 from barnabas.testing import KafkaBroker, KafkaCluster
@@ -31,7 +36,8 @@ from harness.threaded_broker import ThreadedBroker
 from harness.waiting import poll
 from harness.wire import Wire
 from tests.diagnosis.healthy import healthy_groups
-from tests.diagnosis.stage import SETTINGS
+from tests.diagnosis.lagging import BEHIND, DELAYS, WITHIN_DELAY, LaggingGroups
+from tests.diagnosis.stage import SETTINGS, explain, run
 
 RULES = Path(__file__).parents[2] / "deploy/prometheus-alerts.yml"
 WAITING, NOT_CHECKED = ("unknown", "records_waiting"), ("unknown", "not_checked")
@@ -99,7 +105,8 @@ def test_each_kind_of_group_has_the_verdict_of_the_command(broker, monkeypatch):
         collector = Collector(LiveSource(cluster))
 
         def both():
-            explained = {name: group_statuses._labels(at_once(collector.collect(name))) for name in names}
+            collected = {name: collector.collect(name) for name in names}
+            explained = {name: verdict_of(one, at_once(one))[:2] for name, one in collected.items()}
             return statuses(scraper_of(node)), explained
 
         found, _ = poll(both, lambda pair: pair[0] == pair[1], "the same verdicts", pause_s=0.5)
@@ -213,11 +220,10 @@ def start_prometheus(stack, directory, metrics):
 @pytest.mark.interop
 @pytest.mark.timeout(1800)
 def test_in_prometheus_only_blocked_consumers_get_alerts(tmp_path):
-    """The rules are unchanged, and it runs until the alert for a stuck group fires.
+    """The rules are unchanged, and it runs until the alerts for both stuck groups fire.
 
     No healthy group may have a problem in any scrape, so no `for` hides one. It does not last the 30 minutes
-    of BarnabasConsumerUnknown. It shows only that this alert stays pending for the hung consumer, and that
-    for each healthy group it was reset in the last three minutes.
+    of BarnabasConsumerUnknown. It shows only that this alert was reset in the last three minutes.
     """
     with ExitStack() as stack:
         metrics = f"127.0.0.1:{stack.enter_context(reserved_port())}"
@@ -232,7 +238,7 @@ def test_in_prometheus_only_blocked_consumers_get_alerts(tmp_path):
         healthy = stack.enter_context(healthy_groups(broker.bootstrap, tmp_path))
         time.sleep(360)  # a consumer that never commits is known as such after its max.poll.interval.ms
         firing = 'max_over_time(ALERTS{alertstate="firing",consumergroup!=""}[1h])'
-        poll(partial(query, firing), bool, "an alert", 600, pause_s=5)
+        poll(partial(query, firing), {"blocked", "hung"}.issubset, "the alerts", 600, pause_s=5)
         problems = 'max_over_time(barnabas_group_status{status=~"stuck|behind"}[1h])'
         pending = 'time() - ALERTS_FOR_STATE{alertname="BarnabasConsumerUnknown"} > 180'
         print(
@@ -241,5 +247,90 @@ def test_in_prometheus_only_blocked_consumers_get_alerts(tmp_path):
         )
         assert query('barnabas_group_status{cause!="not_checked"}') >= set(healthy)
         assert query(firing, "alertname") == {"BarnabasConsumerStalled"}
-        assert (query(firing), query(problems), query(pending)) == ({"blocked"}, {"blocked"}, {"hung"})
+        assert query(firing) == query(problems) == {"blocked", "hung"}
+        assert not query(pending)
     assert "Traceback" not in broker.log_path.read_text()
+
+
+def unreliable(stack, metrics):
+    """Return the address of a proxy of /metrics that fails one scrape in twenty."""
+    numbers = count(1)
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self):
+            try:
+                status, body = Visitor(metrics)("/metrics") if next(numbers) % 20 else (503, "")
+            except OSError:
+                status, body = 503, ""
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(body.encode())
+
+        def log_message(self, *_):
+            pass
+
+    server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Handler))
+    threading.Thread(target=server.serve_forever).start()
+    stack.callback(server.shutdown)
+    return f"127.0.0.1:{server.server_port}"
+
+
+@pytest.mark.slow
+@pytest.mark.interop
+@pytest.mark.timeout(2400)
+def test_in_prometheus_lagging_groups_page_through_failed_scrapes_and_a_restart(tmp_path):
+    with ExitStack() as stack:
+        metrics = f"127.0.0.1:{stack.enter_context(reserved_port())}"
+        broker = stack.enter_context(barnabas_broker.running(tmp_path, {"metrics.listener": metrics}))
+        run(
+            "configs",
+            "alter",
+            "brokers",
+            "--default",
+            "--set",
+            f"group.max.delay={DELAYS}",
+            "-b",
+            broker.bootstrap,
+        )
+        query = start_prometheus(stack, tmp_path, unreliable(stack, metrics))
+        config = {"bootstrap.servers": broker.bootstrap}
+        fill(config)
+        stack.enter_context(member(config, "blocked", commits=8))
+        stack.enter_context(LaggingGroups(broker.bootstrap))
+        pages = 'ALERTS{alertstate="firing",severity="warning",consumergroup!=""}'
+        poll(partial(query, pages), {"blocked"}.issubset, "the first page", 600, pause_s=5)
+        paged_s = time.monotonic()
+        time.sleep(30)
+        broker.restart()
+        poll(partial(query, pages), set(BEHIND).issubset, "the other pages", 900, pause_s=5)
+        assert query(f"max_over_time({pages}[1h])") == {"blocked", *BEHIND}
+        since = f"[{round(time.monotonic() - paged_s)}s:5s]"
+        assert not query(f'absent(ALERTS{{alertstate="firing",consumergroup="blocked"}}){since}')
+        problems = query('max_over_time(barnabas_group_status{status=~"stuck|behind"}[1h])')
+        assert problems.isdisjoint({*WITHIN_DELAY, "look"})
+        found = {
+            name: explain(broker.bootstrap, name) for name in (*BEHIND, *WITHIN_DELAY, "gaining", "look")
+        }
+        assert {found[name]["status"] for name in BEHIND} == {"behind"}
+        assert {found[name]["status"] for name in (*WITHIN_DELAY, "gaining")} == {"healthy"}
+        assert "is catching up" in found["gaining"]["summary"]
+        assert [finding["severity"] for finding in found["look"]["findings"]] == ["note"]
+    assert "Traceback" not in broker.log_path.read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_a_killed_member_is_told_from_a_blocked_one(broker, protocol):
+    config = broker.confluent_config | {"group.protocol": protocol}
+    script = f"from {__name__} import *; kept = member({config}, 'killed', commits=2); print(); input()"
+    command = [sys.executable, "-u", "-c", script]
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen(command, cwd=RULES.parents[1], **pipes) as process:
+        assert process.stdout.readline()
+        process.kill()
+
+    def advice():
+        found = explain(broker.bootstrap_servers, "killed", "--min-duration", "0")["findings"]
+        return [finding["next_step"] for finding in found]
+
+    assert poll(advice, lambda steps: "session.timeout.ms" in "".join(steps), "the advice", 40, pause_s=1)

@@ -1,18 +1,26 @@
 """The diagnosis in the command, the failure report, timeouts and metrics, and what ACLs hide of it."""
 
 import json
+import os
 import time
 from types import SimpleNamespace
 
 import pytest
+from click.exceptions import Exit
 from click.testing import CliRunner
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+from barnabas.cli.group_status import exit_by
 from barnabas.cli.root import root
+from barnabas.client.cluster import Cluster
+from barnabas.client.groups import commit_offsets
 from barnabas.diagnosis import watches as diagnoses
 from barnabas.diagnosis.findings import Cause, Diagnosis, Finding, Severity, Status
+from barnabas.diagnosis.statuses import GroupStatuses
+from barnabas.net.local_client import socket_path
 from barnabas.protocol import messages as m
 from barnabas.testing import KafkaBroker
+from barnabas.web.scrape import Scraper
 from harness.security import PASSWORD, add_acls, client_properties, write_properties
 from harness.waiting import poll
 from harness.wire import Wire
@@ -220,7 +228,7 @@ def test_the_overview_puts_stuck_groups_first_and_leaves_out_notes(monkeypatch):
         )
 
     collector = SimpleNamespace(
-        sought_groups=list, collect=lambda name, _: SimpleNamespace(name=name, group=None)
+        sought_groups=list, collect=lambda name, _: SimpleNamespace(name=name, group=None, partitions={})
     )
     listed = [SimpleNamespace(group_id=name, state="Stable") for name in statuses]
     monkeypatch.setattr(diagnoses, "diagnose", diagnose)
@@ -231,6 +239,85 @@ def test_the_overview_puts_stuck_groups_first_and_leaves_out_notes(monkeypatch):
     survey = diagnoses.Diagnoses().survey("", None)
     assert [diagnosis.status for diagnosis in survey.stuck] == ["stuck"] + ["behind"] * 9
     assert (survey.more_stuck, survey.undecided, survey.unchecked) == (3, 1, 0)
+
+
+def invoke(broker, *arguments):
+    return CliRunner().invoke(root, [*arguments, "-b", broker.bootstrap_servers], catch_exceptions=False)
+
+
+def set_delays(broker, text):
+    return invoke(broker, "configs", "alter", "brokers", "--default", "--set", f"group.max.delay={text}")
+
+
+def test_the_commands_put_a_stuck_group_first_until_its_delay_is_raised(broker):
+    for name, offset in {"done": 3, "nightly": 1}.items():
+        with Consumer(broker.confluent_config | {"group.id": name}) as consumer:
+            consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
+    commands = [("explain", "group"), ("groups", "list"), ("groups", "describe")]
+    assert [invoke(broker, *one, "--check").exit_code for one in commands] == [0] * 3
+    assert set_delays(broker, "other=never,night*=1s").exit_code == 0
+    poll(lambda: invoke(broker, "explain", "group", "nightly", "--check").exit_code, (3).__eq__, "stuck")
+    assert [invoke(broker, *one, "--check").exit_code for one in commands] == [3] * 3
+    ranked = json.loads(invoke(broker, "explain", "group", "-o", "json").stdout)
+    assert [(one["group"], one["status"]) for one in ranked] == [("nightly", "stuck"), ("done", "healthy")]
+    for one in commands:
+        result = invoke(broker, *one)
+        assert (result.exit_code, "stuck" in result.stdout, "no_members" in result.stdout) == (0, True, True)
+    assert invoke(broker, "explain", "group", "--max-delay", "1h", "--check").exit_code == 0
+    assert "is not" in set_delays(broker, "nightly=soon").stderr
+    assert set_delays(broker, "night*=26h").exit_code == 0
+    assert [invoke(broker, *one, "--check").exit_code for one in commands] == [0] * 3
+
+
+@pytest.mark.parametrize(
+    ("statuses", "code"), [([Status.UNKNOWN], 4), ([None], 4), ([None, Status.BEHIND], 3)]
+)
+def test_check_does_not_pass_a_group_that_it_could_not_judge(statuses, code):
+    with pytest.raises(Exit) as ended:
+        exit_by([Status.HEALTHY, *statuses])
+    assert ended.value.exit_code == code
+
+
+def test_the_console_counts_the_stuck_groups_of_the_metric_that_it_has_no_time_to_check(broker, monkeypatch):
+    monkeypatch.setattr(diagnoses, "_SURVEY_S", 0)
+    names, node = [f"g{number}" for number in range(14)], broker.brokers[0]
+    assert set_delays(broker, "*=1s").exit_code == 0
+    with Cluster([("127.0.0.1", node.port)]) as cluster:
+        for name in names:
+            commit_offsets(cluster, name, {("orders", 0): 1})
+        poll(lambda: explain(broker.bootstrap_servers, "g13")["status"], "stuck".__eq__, "the last group")
+        path = socket_path(str(node.data_dir))
+        statuses = GroupStatuses(path)
+        assert list(Scraper(path, os.getpid(), 60, statuses).collect())
+        survey = diagnoses.Diagnoses(statuses).survey("", cluster)
+    assert (len(survey.stuck) + survey.more_stuck, survey.unchecked) == (14, 0)
+
+
+def test_a_record_with_an_old_timestamp_has_not_waited_since_then(broker):
+    with blocked(broker.confluent_config) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 3)], asynchronous=False)
+        producer = Producer(broker.confluent_config)
+        producer.produce("orders", "old", timestamp=int(time.time() - 86_400) * 1000)
+        assert producer.flush(60) == 0
+        assert set_delays(broker, "*=1h").exit_code == 0
+        found = explain(broker.bootstrap_servers, "billing")
+    assert (found["status"], found["lag_ms"] < 600_000) == ("healthy", True)
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("topics --list", "topics list`"),
+        ("topics --bootstrap-server b --list", "Name a command first: alter, create"),
+        ("topics create --topic a", "topics create TOPIC`"),
+        ("topics alter a --config retention.ms=1", "`barnabas configs alter topics TOPIC --set KEY=VALUE`"),
+        ("groups describe --group g", "groups describe GROUP`"),
+        ("consume --topic a", "consume TOPIC`"),
+    ],
+)
+def test_an_option_of_kafkas_scripts_gets_a_hint(line, hint):
+    result = CliRunner().invoke(root, line.split())
+    assert (result.exit_code, hint in result.stderr) == (2, True), result.stderr
 
 
 def test_a_missing_group_is_an_error_even_if_a_client_has_looked_for_it(broker):

@@ -84,9 +84,9 @@ CASES = {
     "committed often, and blocks": (commits(55, 50, 45), "stuck stalled!"),
     "has no history": ({}, "unknown stalled"),
     "hangs before its first commit": (NO_COMMIT, "unknown stalled"),
-    "commits every two minutes": (commits(350, 230, 110), "healthy"),
+    "commits every two minutes": (commits(350, 230, 110), "healthy catching_up"),
     "has missed two such commits": (commits(490, 370, 250), "stuck stalled!"),
-    "some jobs take 90 seconds": (commits(190, 185, 95, 90, 85), "healthy"),
+    "some jobs take 90 seconds": (commits(190, 185, 95, 90, 85), "healthy catching_up"),
     "one long incident is forgotten": (commits(8000, 620, 615, 610), "stuck stalled!"),
     "idle time is no gap": (
         {"ends": trail((9000, 19), (51, 20), (45, 50)), "commits": trail((9000, 19), (50, 20))},
@@ -116,7 +116,7 @@ CASES = {
     "waits there for too long": (retry(150), "stuck rereading!"),
     "is slow, and its fetch connection has closed": (
         commits(200, 130, 60) | {"readers": [replace(READ_ALL, is_open=False, last_ms=ago(200))]},
-        "healthy",
+        "healthy catching_up",
     ),
     "has a spare": (CAUGHT_UP | {"members": (member(), member("spare", ()))}, "healthy unassigned"),
     "has a pattern without a match": (
@@ -148,7 +148,10 @@ CASES = {
         commits(10, 6, 1) | REMOTE | {"watched_since_ms": ago(10)},
         "unknown",
     ),
-    "was watched there for longer": (commits(70, 40, 10) | REMOTE | {"watched_since_ms": ago(70)}, "healthy"),
+    "was watched there for longer": (
+        commits(70, 40, 10) | REMOTE | {"watched_since_ms": ago(70)},
+        "healthy catching_up",
+    ),
     "blocked while it was watched": (
         commits(70, 65, 60) | REMOTE | {"watched_since_ms": ago(70)},
         "stuck stalled!",
@@ -179,7 +182,7 @@ CASES = {
     ),
     "commits rarely, and far less than arrives": (
         commits(270, 150, 30) | {"ends": trail((100, 30), (50, 40), (0, 50))},
-        "unknown",
+        "behind falling_behind!",
     ),
     "has one offset left that cannot be read": ({"committed": 49, "record": None}, "unknown"),
     "has no members, and no offsets that the user may see": (
@@ -215,14 +218,16 @@ def test_a_member_with_six_partitions_gets_one_finding_with_its_oldest_record():
 
 def test_a_backlog_waits_its_turn_and_is_not_blamed_when_the_member_blocks():
     untouched = NO_COMMIT | {"record": record(0, 9999), "readers": [replace(READ_ALL, last_ms=ago(300))]}
-    assert verdict(with_partitions(untouched, commits(11, 6, 1))) == "healthy"
+    assert verdict(with_partitions(untouched, commits(11, 6, 1))) == "unknown"
     (finding,) = diagnose(with_partitions(untouched, commits(55, 50, 45))).problems
     assert finding.partition == 1
 
 
 def test_a_backlog_that_is_older_than_the_samples_is_still_one():
     long_jobs = commits(265, 175, 85) | {"ends": trail((90, 40), (0, 50))}
-    assert verdict(with_partitions(commits(535, 445, 355), long_jobs)) == "unknown hot_partition"
+    assert (
+        verdict(with_partitions(commits(535, 445, 355), long_jobs)) == "behind falling_behind! hot_partition"
+    )
 
 
 def test_a_member_that_keeps_up_elsewhere_has_no_excuse_for_one_partition():

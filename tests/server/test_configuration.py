@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 import barnabas
+from barnabas.admin_socket.local_group_history import max_delays
 from barnabas.cli import serve
 from barnabas.cli.root import root
 from barnabas.cli.serve_options import ServeOptions
@@ -112,6 +113,7 @@ def test_a_broker_reads_exactly_the_config_keys_that_are_marked_as_applied(tmp_p
             },
         )
         GroupConfigs(lambda: settings, services.image).of("g")
+        max_delays(services)
         serve._start_metrics(settings, broker)
         _ = (
             services.groups,

@@ -195,7 +195,8 @@ def status(name, cause="none", instance="a"):
 
 
 STUCK, BEHIND = status("stuck", "stalled"), status("behind", "falling_behind")
-WAITING = status("unknown", "records_waiting")
+WAITING, NOT_CHECKED = status("unknown", "records_waiting"), status("unknown", "not_checked")
+CATCHING_UP = status("healthy", "catching_up")
 HEALTHY = {
     "up": "1x30",
     "process_start_time_seconds": "1x15 2x14",
@@ -235,13 +236,39 @@ GROUP_CASES = [
     ([], {WAITING: "_ 1x29"}),
     ([], {STUCK: "_x26 1x4"}),
     ([], {BEHIND: "_x21 1x9"}),
-    ([], {STUCK: "1x29 stale"}),
-    ([], {BEHIND: "1x29 stale"}),
+    ([], {STUCK: "1x29 stale", status("healthy"): "_x30 1"}),
+    ([], {BEHIND: "1x29 stale", status("healthy"): "_x30 1"}),
+    ([], {BEHIND: "1x24 stale", CATCHING_UP: "_x25 1x5"}),
+    ([], {BEHIND: "_x19 1x8 stale", CATCHING_UP: "_x28 1x2"}),
+    ([], {BEHIND: "1 1 stale " * 10 + "1", status("healthy"): "stale stale 1 " * 10 + "stale"}),
+    (
+        ["BarnabasConsumerBehind"],
+        {BEHIND: "1 1 stale " * 10 + "1", CATCHING_UP: "stale stale 1 " * 10 + "stale"},
+    ),
+    (["BarnabasConsumerStalled"], {STUCK: "1x24 stale", BEHIND: "_x25 1x5"}),
+    (["BarnabasConsumerBehind"], {STUCK: "1x14 stale", BEHIND: "_x15 1x15"}),
+    ([], {STUCK: "1x18 stale"}),
+    ([], {STUCK: "_x10 1 stale", WAITING: "_x11 1x19"}),
+    (["BarnabasConsumerStalled"], {STUCK: "1x9 stale", NOT_CHECKED: "_x14 1 stale", WAITING: "_x15 1x15"}),
+    (["BarnabasConsumerBehind"], {BEHIND: "1x11 stale", NOT_CHECKED: "_x16 1 stale", WAITING: "_x17 1x13"}),
+    (
+        ["BarnabasConsumerBehind"],
+        {BEHIND: "_x19 1x5 stale", status("behind", "falling_behind", "b"): "_x26 1x4"},
+    ),
     (["BarnabasConsumerStalled"], {STUCK: "1x27 stale", status("stuck", "rereading", "b"): "_x28 1x2"}),
     (["BarnabasConsumerBehind"], {STUCK: "1 stale " * 15 + "1", BEHIND: "stale 1 " * 15 + "stale"}),
     (["BarnabasConsumerBehind"], {WAITING: "1 stale " * 15 + "1", BEHIND: "stale 1 " * 15 + "stale"}),
-    (["BarnabasConsumerUnknown"], {WAITING: "1 stale " * 15 + "1", STUCK: "stale 1 " * 15 + "stale"}),
+    (["BarnabasConsumerStalled"], {WAITING: "1 stale " * 15 + "1", STUCK: "stale 1 " * 15 + "stale"}),
 ]
+
+
+def without(values, failed):
+    """Expand a series in promtool's notation, and make the scrapes of some minutes fail."""
+    samples = []
+    for part in values.split():
+        first, step, count = re.fullmatch(r"(-?\d+)(?:\+(\d+))?x(\d+)", part).groups()
+        samples += [int(first) + number * int(step or 0) for number in range(int(count) + 1)]
+    return " ".join("stale" if minute in failed else str(value) for minute, value in enumerate(samples))
 
 
 @pytest.mark.interop
@@ -260,10 +287,15 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
             "promql_expr_test": [query | {"exp_samples": expected}],
         }
 
-    assert [rule["alert"] for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]] == list(FAULTS)
+    rules = yaml.safe_load(RULES.read_text())["groups"][0]["rules"]
+    assert [rule["alert"] for rule in rules if "record" not in rule] == list(FAULTS)
     documented = set(re.findall(r"`(\w+)`", (ROOT / "docs/reference/metrics.md").read_text()))
     assert HEALTHY.keys() - documented <= {"up", "process_start_time_seconds"}
     cases = [case([], HEALTHY), *(case([name], HEALTHY | fault) for name, fault in FAULTS.items())]
+    for name, fault in FAULTS.items():
+        for failed in (range(2, 31, 4), range(28, 31)):  # some scrapes fail, or the broker is restarting
+            series = {key: without(values, failed) for key, values in (HEALTHY | fault).items()}
+            cases.append(case([name], series | {"up": (HEALTHY | fault)["up"]}))
     cases += [case(alerts, HEALTHY | series) for alerts, series in GROUP_CASES]
     cases.append(case(["BarnabasBackupOld"], HEALTHY | {"barnabas_last_backup_timestamp_seconds": "0x30"}))
     (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))

@@ -1,20 +1,25 @@
 """The commands `group_history` and `client_history`: what this broker saw of a group, and of its clients.
 
-They only report. `client/diagnosis` joins the results of all brokers, applies the user's ACLs and judges.
+They only report. `diagnosis` joins the results of all brokers, applies the user's ACLs and judges.
 All times are wall times, and hosts are in the format of DescribeGroups.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.admin_socket.group_statistics import encode_json, json_rows
 from barnabas.admin_socket.local_fetches import pending_request
+from barnabas.admin_socket.progress import Trails
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX, kept_key
+from barnabas.config import group_delays
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
 from barnabas.coordinator.consumer.epoch_group import EpochGroup
+from barnabas.coordinator.consumer.epoch_groups import SESSION
+from barnabas.coordinator.consumer.group import ConsumerGroup
 from barnabas.coordinator.consumer.member import MemberState
 from barnabas.fetch.delayed_fetch import DelayedFetch
 from barnabas.fetch.history import OFFSETS
@@ -30,6 +35,11 @@ if TYPE_CHECKING:
 
 _OVERFLOW_MS: Final = 600_000
 """For this long after the fetch history was full, a missing fetch proves nothing."""
+
+_SILENT_MS: Final = 15_000
+"""Three heartbeats at the longest default interval."""
+
+_SILENT_MAX: Final = 100
 
 Row = dict[str, Any]
 Clients = set[tuple[str, str]]
@@ -49,6 +59,7 @@ def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
         "now_ms": services.clock.wall_ms(),
         "advertised": [f"{at.host}:{at.port}" for at in services.advertised.values()],
         "lookups": lookups,
+        "max_delays": max_delays(services),
     }
     yield from with_coordinator(local, shard, group_id, result)
 
@@ -60,6 +71,7 @@ def with_coordinator(
         history = shard.context.history.of(group_id)
         result |= {"changes": [change._asdict() for change in history.changes], "topics": history.topics}
         result |= _awaited(shard.groups[group_id])
+        result["silent"] = list(islice(_silent(local.services, shard, group_id), _SILENT_MAX))
     yield from json_document(result, commits=_commit_rows(local, shard, group_id) if shard else iter(()))
 
 
@@ -104,6 +116,15 @@ def sought_groups(local: LocalServices, _: Mapping[str, Any]) -> list[str]:
     return sorted({source.group for source in refusals.lookups if (source.client_id, source.host) in refused})
 
 
+def max_delays(services: Services) -> str:
+    return str(services.controller.broker_configs().value(group_delays.SETTING)[0] or "")
+
+
+def ends_of(local: LocalServices, topic: str, number: int) -> Row:
+    partition = local.services.replicas.partitions.by_name.get((topic, number))
+    return local.progress.ends_of(partition) if local.progress and partition else {"ends": []}
+
+
 def has_all_fetches(services: Services) -> bool:
     overflow_ms = services.fetch_history.overflow_ms
     return overflow_ms is None or services.clock.monotonic_ms() - overflow_ms > _OVERFLOW_MS
@@ -145,17 +166,51 @@ def _awaited(group: object) -> Row:
     return {"awaited": awaited, "state_since_ms": group.state_since_ms}
 
 
+def _silent(services: Services, shard: GroupShard, group_id: str) -> Iterator[tuple[str, int, int]]:
+    """Yield the id, last heartbeat and session timeout of each member that has sent none for a while."""
+    group, now_ms = shard.groups[group_id], services.clock.monotonic_ms()
+    sessions: Iterable[tuple[str, int | None, int]] = ()
+    if isinstance(group, ClassicGroup):
+        sessions = (
+            (name, member.session_deadline_ms, member.session_timeout_ms)
+            for name, member in group.members.items()
+            if member.join_reply is None and member.sync_reply is None  # or it waits for the broker
+        )
+    elif isinstance(group, EpochGroup):
+        config = shard.context.config_of(group_id)
+        is_consumers = isinstance(group, ConsumerGroup)
+        timeout_ms = config.consumer_session_timeout_ms if is_consumers else config.streams.session_timeout_ms
+        sessions = (
+            (name, shard.context.timers.deadline_ms((SESSION, group_id, name)), timeout_ms)
+            for name, member in group.members.items()
+            if not member.uses_classic_protocol
+        )
+    for name, deadline_ms, timeout_ms in sessions:
+        if deadline_ms is not None and now_ms - (deadline_ms - timeout_ms) >= _SILENT_MS:
+            yield name, deadline_ms - timeout_ms + _to_wall_ms(services), timeout_ms
+
+
 def _commit_rows(local: LocalServices, shard: GroupShard, group_id: str) -> Iterator[Row]:
+    sampled = (
+        (local.progress.commits, local.progress.long_commits) if local.progress else (Trails(), Trails())
+    )
     for topic, offsets in list(shard.offsets.committed.by_group.get(group_id, {}).items()):
         for number, offset in list(offsets.items()):
-            trail = local.progress.commits.of((group_id, topic, number)) if local.progress else []
-            earlier = [point for point in trail if offset.first_ms <= point[0] < offset.moved_ms]
+            earlier, long_trail = (
+                [
+                    one
+                    for one in trails.of((group_id, topic, number))
+                    if offset.first_ms <= one[0] < offset.moved_ms
+                ]
+                for trails in sampled
+            )
             yield {
                 "topic": topic,
                 "partition": number,
                 "first_ms": offset.first_ms,
                 "last_ms": offset.commit_timestamp_ms,
                 "trail": [*earlier, (offset.moved_ms, offset.committed_offset)],
+                "long_trail": long_trail,
             }
 
 
@@ -281,9 +336,8 @@ def _partition_rows(local: LocalServices, group_id: str, topics: set[str]) -> It
                 yield {
                     "topic": topic.name,
                     "partition": number,
-                    "ends": local.progress.ends.of(key) if local.progress else [],
                     "share": share_row(services, group_id, key),
-                }
+                } | ends_of(local, topic.name, number)
 
 
 def share_row(services: Services, group_id: str, key: tuple[bytes, int]) -> Row | None:

@@ -49,8 +49,9 @@ def survey_names(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
         for name in history.sought_groups(local, {})
         if topic and topic.partitions[partition_for(name, len(topic.partitions))].leader == services.node_id
     ]
+    head = {"node_id": services.node_id, "now_ms": services.clock.wall_ms(), "sought": sought}
     yield from history.json_document(
-        {"node_id": services.node_id, "now_ms": services.clock.wall_ms(), "sought": sought},
+        head | {"max_delays": history.max_delays(services)},
         groups=(name for shard in history.group_shards(services) for name in list(shard.groups)),
     )
 
@@ -97,7 +98,7 @@ def survey_partitions(local: LocalServices, arguments: Mapping[str, Any]) -> Ite
                 row["start"], row["end"] = replica.log.log_start_offset, replica.high_watermark
                 row["stable"] = replica.last_stable_offset_metadata().message_offset
                 if is_led:
-                    row["ends"] = local.progress.ends.of((topic.topic_id, number)) if local.progress else []
+                    row |= history.ends_of(local, topic.name, number)
             elif state.leader >= 0 and not is_led:
                 remote[state.leader].append(row)
             yield b""

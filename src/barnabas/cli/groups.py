@@ -6,6 +6,7 @@ from typing import Any
 import click
 
 from barnabas.cli import group_offsets
+from barnabas.cli.group_status import check_option, exit_by, status_json, status_text, verdicts
 from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, filter_option, output_option
 from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
@@ -43,6 +44,7 @@ command.add_command(group_offsets.delete_offsets)
 @command.command("list")
 @filter_option("--state", "states", STATES, "Only groups in this state")
 @filter_option("--type", "kinds", TYPES, "Only groups of this type")
+@check_option
 @bootstrap_option
 @output_option
 def list_groups(
@@ -52,8 +54,12 @@ def list_groups(
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
+    check: bool = False,
 ) -> None:
-    """List all groups.
+    """List all groups, with their status.
+
+    Without --check, only as many groups are checked as three seconds allow, those with members first.
+    `barnabas explain group` checks all of them, and ranks them.
 
     \b
     Examples:
@@ -63,6 +69,8 @@ def list_groups(
     with connect(bootstrap_server, timeout) as cluster:
         found = groups.list_groups(cluster, states, kinds)
         print_warnings(Visibility(cluster).groups())
+        names = [group.group_id for group in sorted(found, key=lambda group: group.state == groups.EMPTY)]
+        judged = verdicts(cluster, names, is_thorough=check)
     if output == "json":
         print_json(
             [
@@ -73,20 +81,31 @@ def list_groups(
                     "state": group.state,
                     "coordinator": group.coordinator,
                 }
+                | status_json(judged.get(group.group_id))
                 for group in found
             ]
         )
-        return
-    columns = tuple(Column(heading=name) for name in ("Group", "Type", "Protocol", "State"))
-    print_table(
-        columns,
-        [[group.group_id, group.kind, group.protocol_type or None, group.state] for group in found],
-    )
+    else:
+        columns = tuple(Column(heading=name) for name in ("Group", "Type", "Protocol", "State", "Status"))
+        rows = [
+            [
+                one.group_id,
+                one.kind,
+                one.protocol_type or None,
+                one.state,
+                status_text(judged.get(one.group_id)),
+            ]
+            for one in found
+        ]
+        print_table(columns, rows)
+    if check:
+        exit_by(judged[name].status if name in judged else None for name in names)
 
 
 @command.command()
 @click.argument("names", metavar="[GROUP...]", nargs=-1, type=GroupName())
 @click.option("--members", "show_members", is_flag=True, help="Show members instead of partitions.")
+@check_option
 @bootstrap_option
 @output_option
 def describe(
@@ -96,8 +115,9 @@ def describe(
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
+    check: bool = False,
 ) -> None:
-    """Show the offsets and lag, or the members, of the named groups or of all groups.
+    """Show the status, the offsets and lag, or the members, of the named groups or of all groups.
 
     Lag is the partition's high watermark minus the group's committed offset. For a share group, the
     offset is its start offset and lag is the number of unfinished records. Behind is the lag as time:
@@ -115,13 +135,17 @@ def describe(
         visibility = Visibility(cluster)
         print_warnings([] if names else visibility.groups())
         print_warnings(f"offsets and lag may be missing: {gap}" for gap in visibility.topics() if wanted)
+        judged = verdicts(cluster, wanted, is_thorough=check)
     if output == "json":
-        print_json(described)
-        return
-    for number, group in enumerate(described):
-        if number:
-            print_line()
-        _print_members(group) if show_members else _print_partitions(group)
+        print_json([group | status_json(judged.get(group["name"])) for group in described])
+    else:
+        for number, group in enumerate(described):
+            if number:
+                print_line()
+            shown = group | {"status": status_text(judged.get(group["name"]))}
+            _print_members(shown) if show_members else _print_partitions(shown)
+    if check:
+        exit_by(judged[name].status if name in judged else None for name in wanted)
 
 
 @command.command()
@@ -243,7 +267,8 @@ def _title(group: dict[str, Any]) -> str:
     assignor = f"  {group['assignor']}" if group["assignor"] else ""
     members = counted(len(group["members"]), "member")
     missing = f"  missing topics: {', '.join(names)}" if (names := group.get("missing_topics")) else ""
-    return f"{group['name']}  {group['state']}  {group['type']}{assignor}{epoch}  {members}{missing}"
+    title = f"{group['name']}  {group['state']}  {group['type']}{assignor}{epoch}  {members}{missing}"
+    return f"{title}  status: {group['status']}"
 
 
 _PARTITION_COLUMNS = (

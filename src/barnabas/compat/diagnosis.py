@@ -9,9 +9,9 @@ from barnabas.client.groups import GroupMember
 from barnabas.diagnosis import case as cases
 from barnabas.diagnosis import collect
 from barnabas.diagnosis.evidence import PartitionEvidence
-from barnabas.diagnosis.findings import Finding
+from barnabas.diagnosis.findings import Finding, Severity
 from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.rules import error_rules, fetch_rules, member_rules
+from barnabas.diagnosis.rules import delay_rules, error_rules, fetch_rules, member_rules
 from barnabas.diagnosis.verdict import judge
 
 
@@ -59,3 +59,8 @@ def stuck_partition(
 ) -> Finding | None:
     found = fetch_rules.why_stuck(case, partition, owner, is_overdue=is_overdue)
     return found if isinstance(found, Finding) else None
+
+
+def may_be_growing(case: cases.Case, waiting: Sequence[PartitionEvidence]) -> bool:
+    late = [partition for partition in delay_rules.overdue(case, frozenset()) if partition in waiting]
+    return any(finding.severity is Severity.PROBLEM for finding in delay_rules.judge(case, late))

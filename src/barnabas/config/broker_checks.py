@@ -12,6 +12,7 @@ from types import MappingProxyType
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.config import group_delays
 from barnabas.config.definitions import BrokerConfigs
 
 THREAD_COUNTS: Final = frozenset(
@@ -53,9 +54,9 @@ def check_broker_configs(names: Iterable[str], before: BrokerConfigs, after: Bro
 
 
 def static_problems(static: Mapping[str, str]) -> Iterator[str]:
-    """Yield error messages about the static cordoned directories, cleaner buffer, retention and roll time."""
+    """Yield error messages about those static configs whose checks need no earlier value."""
     configs = BrokerConfigs(broker={}, cluster={}, static=static)
-    for check in (_check_cordoned, _check_cleaner_buffer, _check_retention_ms, _check_roll_ms):
+    for check in (_check_cordoned, _check_cleaner_buffer, _check_retention_ms, _check_roll_ms, _check_delays):
         try:
             check(configs, configs)
         except ApiError as error:
@@ -146,6 +147,13 @@ def _check_per_ip(before: BrokerConfigs, after: BrokerConfigs) -> None:  # noqa:
         raise _refused(f"Error parsing configuration property '{name}': {error}") from None
 
 
+def _check_delays(before: BrokerConfigs, after: BrokerConfigs) -> None:  # noqa: ARG001
+    try:
+        group_delays.check_delays(str(after.value(group_delays.SETTING)[0] or ""))
+    except ValueError as error:
+        raise _refused(f"{group_delays.SETTING}: {error}") from None
+
+
 def _check_cordoned(before: BrokerConfigs, after: BrokerConfigs) -> None:  # noqa: ARG001
     cordoned = after.value("cordoned.log.dirs")[0]
     if not isinstance(cordoned, tuple) or cordoned == (ALL_LOG_DIRS,):
@@ -163,6 +171,7 @@ _Check = Callable[[BrokerConfigs, BrokerConfigs], None]
 _CHECKS: Final[Mapping[str, _Check]] = MappingProxyType(
     {
         "cordoned.log.dirs": _check_cordoned,
+        group_delays.SETTING: _check_delays,
         "log.cleaner.dedupe.buffer.size": _check_cleaner_buffer,
         "log.cleaner.threads": _check_cleaner_threads,
         "log.retention.ms": _check_retention_ms,

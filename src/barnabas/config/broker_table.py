@@ -774,6 +774,9 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "Memory for the requests and responses of all connections, above which the slowest are closed."),
     ("coordinator.max.state.bytes", LONG, "536870912", LOW, "1..", "own", APPLIED,
      "Memory for groups and offsets; transactional ids, share state and classic members get a quarter each."),
+    ("group.max.delay", STRING, "", LOW, "", "own cluster", APPLIED,
+     "How long records may wait before a group is reported, such as `nightly-*=26h,scratch=never,*=10m`."
+     " The first matching pattern counts. Without one, a group with members may take five minutes."),
     ("producer.id.max.count", INT, "1000000", LOW, "1..", "own", APPLIED,
      "Producer ids that all partitions remember together, above which new ones are refused."),
     ("partition.max.count", INT, "200000", LOW, "1..", "own", APPLIED,

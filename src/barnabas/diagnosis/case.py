@@ -58,6 +58,7 @@ class Case:
         self.watched_ms = evidence.now_ms - evidence.watched_since_ms
         self.knows_commits = evidence.sees_coordinator and not evidence.is_share
         self.has_commits = any(partition.committed is not None for partition in self.partitions)
+        self.max_delay_ms = limits.MAX_DELAY_MS if evidence.max_delay_ms is None else evidence.max_delay_ms
         self.is_immediate = min_duration_ms == 0
         self.grace_ms = min_duration_ms // 2
         self.settle_ms = min_duration_ms // 4
@@ -84,6 +85,12 @@ class Case:
             return self.since(self.evidence.changes[-1].at_ms)
         return math.inf if self.evidence.sees_coordinator else self.unchanged_ms
 
+    @property
+    def has_other_committer(self) -> bool:
+        """Whether commits were seen to move without any member, as with assign()."""
+        has_moved = any(len(partition.commits) > 1 for partition in self.partitions)
+        return has_moved and not (self.members or self.evidence.changes)
+
     def joined_ms(self, member: GroupMember | Change) -> int | None:
         member_id = member.member_id[:KEPT_NAME_CHARS_MAX]
         for change in self.evidence.changes:
@@ -102,12 +109,18 @@ class Case:
         return self.since(since_ms)
 
     def waiting_ms(self, partition: PartitionEvidence) -> int:
-        """Return how long the next record has waited; by its timestamp, unless it was seen to arrive."""
-        seen_ms = next(
-            (at_ms for at_ms, end in partition.ends if end > partition.next_offset), self.evidence.now_ms
-        )
-        saw_arrival = bool(partition.ends) and partition.ends[0][1] <= partition.next_offset
-        if not saw_arrival and partition.record and partition.record.timestamp_ms >= 0:
+        """Return how long the next record has waited. Its timestamp counts only where samples allow it."""
+        offset = partition.next_offset
+        seen_ms = next((at_ms for at_ms, end in partition.ends if end > offset), self.evidence.now_ms)
+        if partition.ends and partition.ends[0][1] <= offset:
+            return self.since(seen_ms)
+        absent_ms = 0
+        for at_ms, end in partition.long_ends:
+            if end > offset:
+                seen_ms = min(seen_ms, at_ms)
+                break
+            absent_ms = at_ms
+        if partition.record and partition.record.timestamp_ms >= absent_ms:
             seen_ms = min(seen_ms, partition.record.timestamp_ms)
         return self.since(seen_ms)
 

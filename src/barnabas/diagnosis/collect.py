@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.groups import GroupInfo, TopicPartition
+from barnabas.config.group_delays import delay_of
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import client_of
 from barnabas.diagnosis.evidence import (
@@ -63,6 +64,11 @@ class Collector:
             evidence.is_redrive = any(map(is_progress, self._source.commit_metadata(group_id)))
         coordinator = histories.get(group.coordinator, {}) if group else {}
         _add_membership(evidence, coordinator, earlier)
+        if group is not None:
+            delays = coordinator.get("max_delays")
+            if delays is None:
+                delays = self._source.max_delays(group.coordinator)
+            evidence.max_delay_ms = delay_of(delays, group_id)
         former = [*coordinator.get("topics", ()), *(earlier.topics if earlier else ()), *topics]
         evidence.topics = topics_of(group, [*former, *(topic for topic, _ in offsets)])
         for node_id, history in histories.items():
@@ -112,6 +118,7 @@ class Collector:
                 stable=min(bounds.stable, bounds.end),
                 end=bounds.end,
                 ends=bounds.ends,
+                long_ends=bounds.long_ends,
                 committed=bounds.end if offsets.get(key) == FINISHED else offsets.get(key),
             )
         if silent:
@@ -212,6 +219,9 @@ def _add_membership(evidence: Evidence, coordinator: Mapping[str, Any], earlier:
             reason = re.split(r"(?: from)? ?[\[({]", row["client_reason"], maxsplit=1)[0]
             evidence.changes.append(Change(**row | {"client_reason": reason}))
         evidence.awaited = coordinator.get("awaited", ())
+        evidence.silent = {
+            name: (at_ms, timeout_ms) for name, at_ms, timeout_ms in coordinator.get("silent", ())
+        }
         if coordinator.get("state_since_ms", -1) >= 0:
             evidence.state_since_ms = coordinator["state_since_ms"]
         return
@@ -249,6 +259,7 @@ def _add_commits(evidence: Evidence, coordinator: Mapping[str, Any]) -> None:
             1
         ] >= 0:
             partition.commits = list(map(tuple, row["trail"]))
+            partition.long_commits = list(map(tuple, row.get("long_trail", ())))
             partition.committed = partition.commits[-1][1]
             partition.first_commit_ms, partition.last_commit_ms = row["first_ms"], row["last_ms"]
 
@@ -268,6 +279,8 @@ def _add_traffic(evidence: Evidence, traffic: Histories, clients: set[Client]) -
             if partition := evidence.partitions.get((row["topic"], row["partition"])):
                 partition.sees_fetches = seen["is_complete"]
                 partition.ends = list(map(tuple, row["ends"]))
+                partition.long_ends = list(map(tuple, row.get("long_ends", ())))
+                partition.sampled_since_ms = row.get("sampled_since_ms")
                 if row["share"]:
                     partition.share = ShareState(**row["share"])
                     partition.committed = partition.share.start_offset

@@ -134,6 +134,9 @@ class PartitionEvidence:
     Attributes:
         start, stable, end: the log start offset, last stable offset and high watermark.
         committed: for a share group, its start offset.
+        long_commits, long_ends: sparser samples that reach further back. In `long_ends`, a value also has the
+            time at which it was last seen.
+        sampled_since_ms: earlier points of `long_ends` are only bounds.
         record: the next one to process.
         is_drained: only markers and aborted records are left.
         other_record: the one at which fetches repeat or began, if that is not the next one.
@@ -158,6 +161,17 @@ class PartitionEvidence:
     sees_fetches: bool = False
     readers: list[Reader] = field(default_factory=list)
     share: ShareState | None = None
+    long_commits: Trail = field(default_factory=list)
+    long_ends: Trail = field(default_factory=list)
+    sampled_since_ms: int | None = None
+
+    @property
+    def all_ends(self) -> Trail:
+        return sorted({*self.long_ends, *self.ends})
+
+    @property
+    def all_commits(self) -> Trail:
+        return sorted({*self.long_commits, *self.commits})
 
     @property
     def key(self) -> TopicPartition:
@@ -203,6 +217,8 @@ class Evidence:
         is_redrive: its offsets hold the progress of a redrive.
         is_partial: some of its partitions are missing from `partitions`.
         advertised: each visible broker's addresses.
+        max_delay_ms: the allowed delay, if the operator has set one. It may be infinite.
+        silent: by member id, the last heartbeat and the session timeout of those that have stopped sending.
         unseen: a sentence for each gap in all this.
     """
 
@@ -226,6 +242,8 @@ class Evidence:
     is_partial: bool = False
     advertised: dict[int, Sequence[str]] = field(default_factory=dict)
     unseen: list[str] = field(default_factory=list)
+    max_delay_ms: float | None = None
+    silent: dict[str, tuple[int, int]] = field(default_factory=dict)
 
     @property
     def is_share(self) -> bool:

@@ -27,6 +27,7 @@ class Cause(StrEnum):
     NO_MEMBERS = auto()
     UNASSIGNED = auto()
     FALLING_BEHIND = auto()
+    CATCHING_UP = auto()
     COMMIT_BEYOND_END = auto()
     COMMIT_ONE_SHORT = auto()
     NO_COMMITS = auto()
@@ -104,6 +105,8 @@ class Diagnosis:
     status: Status = Status.UNKNOWN
     summary: str = ""
     has_waiting_records: bool = False
+    lag_ms: int = 0
+    """How long the oldest waiting record has waited."""
 
     @property
     def problems(self) -> list[Finding]:

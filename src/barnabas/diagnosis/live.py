@@ -11,13 +11,15 @@ from functools import cached_property
 from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
-from barnabas.client import admin, groups, share_groups, transactions
+from barnabas.client import admin, configs, groups, share_groups, transactions
 from barnabas.client.cluster import Cluster, PartitionInfo, metadata_request, topic_info_of
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.groups import GroupInfo, TopicPartition
+from barnabas.config import group_delays
 from barnabas.diagnosis.evidence import Client, Transaction
 from barnabas.diagnosis.source import FINISHED, Bounds, Histories, Topics
 from barnabas.diagnosis.waiting_records import Waiting, waiting_records
+from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.net.local_client import CommandError, NoBrokerError, ask, socket_path
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
@@ -37,6 +39,7 @@ class LiveSource:
     def __init__(self, cluster: Cluster, sockets: Mapping[int, str] | None = None) -> None:
         self._cluster = cluster
         self._silent: set[int] = set()
+        self._max_delays: dict[int, str] = {}
         self._sockets = self._find_sockets() if sockets is None else dict(sockets)
 
     def _find_sockets(self) -> dict[int, str]:
@@ -93,13 +96,24 @@ class LiveSource:
     def commit_metadata(self, group_id: str) -> list[str]:
         return [metadata for _, metadata in groups.committed_with_metadata(self._cluster, group_id).values()]
 
+    def max_delays(self, node_id: int) -> str:
+        if node_id not in self._max_delays:
+            self._max_delays[node_id] = ""
+            with suppress(ClientError):  # it needs DescribeConfigs on the cluster
+                broker = configs.Resource(kind=ConfigResourceType.BROKER, name=str(node_id))
+                for config in configs.describe(self._cluster, broker, keys=[group_delays.SETTING]):
+                    self._max_delays[node_id] = config.value or ""
+        return self._max_delays[node_id]
+
     @cached_property
     def _topic_names(self) -> dict[str, str]:
         return {topic.name.lower(): topic.name for topic in self._cluster.topics() if not topic.internal}
 
     def topics(self, names: Sequence[str]) -> Topics:
         found = Topics(set(), {}, [])
-        for topic in self._cluster.request_any(ApiKey.METADATA, metadata_request(names, create=False)).topics:
+        for topic in self._cluster.request_any(
+            ApiKey.METADATA, metadata_request(list(names), create=False)
+        ).topics:
             if topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                 found.hidden.add(topic.name)
             elif topic.error_code in _MISSING:
@@ -120,7 +134,7 @@ class LiveSource:
         stable = admin.offsets_at(cluster, responding, admin.LATEST, committed=True)
         starts = admin.offsets_at(cluster, responding, admin.EARLIEST)
         self._silent |= {info.leader for info in asked} - {info.leader for info in responding}
-        return {key: Bounds(starts[key], stable[key], ends[key], []) for key in stable.keys() & starts}
+        return {key: Bounds(starts[key], stable[key], ends[key], [], []) for key in stable.keys() & starts}
 
     def offsets_at(self, partitions: Sequence[PartitionInfo], at_ms: int) -> dict[TopicPartition, int]:
         return admin.offsets_at(self._cluster, partitions, at_ms)

@@ -30,12 +30,13 @@ class Topics(NamedTuple):
 
 
 class Bounds(NamedTuple):
-    """A partition's log start offset, last stable offset and high watermark, and earlier values of that."""
+    """A partition's log start offset, last stable offset and high watermark, and samples of that."""
 
     start: int
     stable: int
     end: int
     ends: Trail
+    long_ends: Trail
 
 
 class Source(Protocol):
@@ -53,6 +54,9 @@ class Source(Protocol):
     def group_history(self, group: str) -> Histories: ...
 
     def client_history(self, group: str, clients: Sequence[Client], topics: Sequence[str]) -> Histories: ...
+
+    def max_delays(self, node_id: int) -> str:
+        """Return `group.max.delay` of a broker whose history does not have it."""
 
     def topics(self, names: Sequence[str]) -> Topics: ...
 

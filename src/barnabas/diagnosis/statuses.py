@@ -1,7 +1,7 @@
-"""Keeps the verdict on each group of one broker for its metrics.
+"""Keeps the verdict on each group of one broker for its metrics and its console.
 
-Only scrapes start checks, so a broker that nobody scrapes does no work. A check runs on its own thread,
-because with many groups it takes longer than a scrape may.
+Only scrapes and pages start checks, so a broker that nobody watches does no work. A check runs on its own
+thread, because with many groups it takes longer than a scrape may.
 """
 
 import logging
@@ -14,7 +14,8 @@ from typing import Any, Final
 from barnabas.admin_socket.progress import TRAILS_MAX
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
-from barnabas.diagnosis.findings import Diagnosis, Status
+from barnabas.diagnosis.findings import Status
+from barnabas.diagnosis.overview import Verdict, verdict_of
 from barnabas.diagnosis.survey import Batches, RemoteEnds, Survey
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.net.local_client import CommandError, NoBrokerError
@@ -31,49 +32,57 @@ _GIVE_WAY_S: Final = 0.02
 _GROUPS_PER_S: Final = 100
 """A cautious estimate, to decide whether a scrape should wait for a check."""
 
-_NOT_CHECKED: Final = Status.UNKNOWN.value, "not_checked"
+_NOT_CHECKED: Final = Verdict(Status.UNKNOWN, "not_checked")
 
 _log = logging.getLogger("barnabas.web.metrics_process")  # the one logger of the web process
 
-Verdicts = dict[str, tuple[str, str]]
-"""The labels `status` and `cause` by group."""
+Verdicts = dict[str, Verdict]
 
 
 class GroupStatuses:
-    """The result of the last check. Call it from one thread at a time.
+    """The result of the last check. Thread-safe.
 
-    Args:
-        idle: is cleared while a scrape needs the interpreter, and a check should give way.
+    Attributes:
+        idle: clear it while a scrape needs the interpreter, and a check should give way.
     """
 
-    def __init__(self, broker_socket: str, idle: threading.Event) -> None:
-        self._idle = idle
+    def __init__(self, broker_socket: str) -> None:
+        self.idle = threading.Event()
+        self.idle.set()
+        self._starting = threading.Lock()
         self._broker_socket = broker_socket
         self._thread: threading.Thread | None = None
         self._due_s = time.monotonic()
         self._result: tuple[float, Verdicts, Verdicts] = time.monotonic(), {}, {}
-        """When the check began, the groups that exist, and those that clients cannot join."""
         self._ends = RemoteEnds()
         self._batches: Batches = {}
         self._watched: dict[str, Evidence] = {}
 
     def start_check(self, wait_s: float = 0) -> None:
         """Start a check if one is due, and wait for it for up to `wait_s`."""
-        if not (self._thread and self._thread.is_alive()) and time.monotonic() >= self._due_s:
-            self._thread = threading.Thread(target=self._run, name="group-status", daemon=True)
-            self._thread.start()
-            self._thread.join(wait_s)
+        with self._starting:
+            if (self._thread and self._thread.is_alive()) or time.monotonic() < self._due_s:
+                return
+            thread = self._thread = threading.Thread(target=self._run, name="group-status", daemon=True)
+            thread.start()
+        thread.join(wait_s)
+
+    def latest(self, count: int, wait_s: float) -> tuple[float, Verdicts, Verdicts]:
+        """Return when the last check began, the groups that exist, and those that clients cannot join.
+
+        A check that is due is started, and waited for if `count` groups allow that.
+        """
+        if count <= wait_s * _GROUPS_PER_S:
+            self.start_check(wait_s)
+        began_s, existing, sought = self._result
+        return (began_s, existing, sought) if time.monotonic() - began_s <= VALID_S else (began_s, {}, {})
 
     def statistics(self, names: Sequence[str], wait_s: float) -> dict[str, Any]:
         """Return a row of name, status and cause for each of the broker's present groups, and their age."""
-        if len(names) <= wait_s * _GROUPS_PER_S:
-            self.start_check(wait_s)
-        began_s, existing, sought = self._result
-        age_s = time.monotonic() - began_s
-        if age_s > VALID_S:
-            existing, sought = {}, {}
+        began_s, existing, sought = self.latest(len(names), wait_s)
         verdicts = sought | {name: existing.get(name, _NOT_CHECKED) for name in names}
-        return {"age_s": age_s, "rows": [(name, *verdict) for name, verdict in verdicts.items()]}
+        rows = [(name, verdict.status.value, verdict.cause) for name, verdict in verdicts.items()]
+        return {"age_s": time.monotonic() - began_s, "rows": rows}
 
     def _run(self) -> None:
         cpu_before_s = time.thread_time()
@@ -91,7 +100,7 @@ class GroupStatuses:
         existing, sought, watched = {}, {}, {}
         room, has_failed = TRAILS_MAX, False
         for name in survey.names:
-            self._idle.wait(_GIVE_WAY_S)
+            self.idle.wait(_GIVE_WAY_S)
             try:
                 evidence = Collector(survey).collect(name, self._watched.get(name))
                 diagnosis = diagnose(evidence)
@@ -101,9 +110,9 @@ class GroupStatuses:
                 has_failed = True
                 continue
             if evidence.group is not None:
-                existing[name] = _labels(diagnosis)
+                existing[name] = verdict_of(evidence, diagnosis)
             elif diagnosis.problems:
-                sought[name] = _labels(diagnosis)
+                sought[name] = verdict_of(evidence, diagnosis)
             # The broker keeps no history of a share group's start offsets.
             if evidence.is_share and len(evidence.partitions) < room:
                 room -= 1 + len(evidence.partitions)
@@ -114,10 +123,3 @@ class GroupStatuses:
                 watched[name] = replace(evidence, partitions=partitions, lookups=[], refusals=[])
         self._batches, self._watched = survey.batches, watched
         self._result = began_s, existing, sought
-
-
-def _labels(diagnosis: Diagnosis) -> tuple[str, str]:
-    if problems := diagnosis.problems:
-        return diagnosis.status.value, problems[0].cause.value
-    is_waiting = diagnosis.status is Status.UNKNOWN and diagnosis.has_waiting_records
-    return diagnosis.status.value, "records_waiting" if is_waiting else "none"

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from barnabas.admin_socket.progress import Trails
+from barnabas.admin_socket.progress import LONG_INTERVAL_MS, LongTrails, Trails
 from barnabas.base.limits import kept_key
 from barnabas.client import groups
 from barnabas.client.cluster import PartitionInfo
@@ -23,7 +23,7 @@ from barnabas.net.local_client import ask
 from barnabas.protocol import messages as m
 
 _PAGE: Final = 500
-_SAMPLE_INTERVALS_MS: Final = (4000, 120_000)
+_SAMPLE_INTERVAL_MS: Final = 4000
 _TIMEOUT_S: Final = 60.0
 _CONNECTIONS_MAX: Final = 32
 """For one client id, host and partition. Without a limit, groups that share an id take quadratic time."""
@@ -41,15 +41,11 @@ Batches = dict[tuple[str, int, int], tuple[int, int, bool] | None]
 
 
 class RemoteEnds:
-    """The log ends that surveys saw on other brokers.
-
-    Without a replica, only these show how long a record has waited. So a second, coarse trail reaches further
-    back, however often the broker is scraped.
-    """
+    """The log ends that surveys saw on other brokers, sampled as a leader samples its own."""
 
     def __init__(self) -> None:
-        self._trails = {interval_ms: Trails() for interval_ms in _SAMPLE_INTERVALS_MS}
-        self._sampled_ms = dict.fromkeys(_SAMPLE_INTERVALS_MS, 0)
+        self._trails = {_SAMPLE_INTERVAL_MS: Trails(), LONG_INTERVAL_MS: LongTrails(has_plateaus=True)}
+        self._sampled_ms = dict.fromkeys(self._trails, 0)
 
     def add(self, now_ms: int, rows: Sequence[Row]) -> None:
         for interval_ms, trails in self._trails.items():
@@ -57,9 +53,9 @@ class RemoteEnds:
                 self._sampled_ms[interval_ms] = now_ms
                 list(trails.update(((row["id"], row["partition"]), now_ms, row["end"]) for row in rows))
 
-    def of(self, row: Row) -> Trail:
-        key = row["id"], row["partition"]
-        return sorted({point for trails in self._trails.values() for point in trails.of(key)})
+    def of(self, row: Row) -> list[Trail]:
+        """Return the recent trail and the long one."""
+        return [trails.of((row["id"], row["partition"])) for trails in self._trails.values()]
 
 
 class Survey:
@@ -74,6 +70,7 @@ class Survey:
         self._socket, self._ends = broker_socket, ends
         listed = self._command("names")
         self._node_id, self._now_ms = listed["node_id"], listed["now_ms"]
+        self._max_delays: str = listed["max_delays"]
         self._histories = {
             row["group"]: row
             for page in _pages(listed["groups"])
@@ -241,6 +238,10 @@ class Survey:
         }
         return {self._node_id: history}
 
+    def max_delays(self, node_id: int) -> str:
+        del node_id
+        return self._max_delays
+
     def topics(self, names: Sequence[str]) -> Topics:
         partitions = [
             PartitionInfo(
@@ -255,7 +256,7 @@ class Survey:
         rows = (self._partitions[info.topic][info.partition] for info in partitions)
         return {
             (row["topic"], row["partition"]): Bounds(
-                row["start"], row["stable"], row["end"], self._ends.of(row)
+                row["start"], row["stable"], row["end"], *self._ends.of(row)
             )
             for row in rows
             if row.keys() >= {"start", "stable", "end"}

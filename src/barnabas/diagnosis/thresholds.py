@@ -67,8 +67,16 @@ WATCHED_GROWTH_FACTOR: Final = 1.25
 TREND_COVERAGE: Final = 0.4
 """The part of a period that its commits must span. Two commits in a watch span just under half of it."""
 
-OLD_BACKLOG_MS: Final = 300_000
-"""A backlog of this age is no passing burst, so it is not healthy while it seems to grow."""
+MAX_DELAY_MS: Final = 300_000
+"""The allowed delay of a group for which none is set: the default of max.poll.interval.ms."""
+
+FALL_PERIOD_MS: Final = 300_000
+FALL_MIN: Final = 0.05
+FALL_DEVIATIONS: Final = 2
+"""A lag must shrink by more than traffic varies: by this share of it plus these standard deviations."""
+
+FALL_PERIOD_MS_MIN: Final = 60_000
+"""After a restart or a join, a lag is judged by the samples that there are, once they cover this."""
 
 HOT_FACTOR: Final = 4
 """A hot partition receives this many times the mean of the others, which evenly spread keys do not cause."""

@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
+from typing import Final
 
 from barnabas.diagnosis.case import Case
 from barnabas.diagnosis.evidence import Evidence, PartitionEvidence
@@ -17,6 +18,7 @@ from barnabas.diagnosis.findings import (
 )
 from barnabas.diagnosis.rules import (
     commit_rules,
+    delay_rules,
     error_rules,
     fetch_rules,
     lag_rules,
@@ -26,6 +28,9 @@ from barnabas.diagnosis.rules import (
 from barnabas.diagnosis.rules.judgement import Judgement, joined
 from barnabas.diagnosis.thresholds import MIN_DURATION_MS
 from barnabas.redrive.progress import default_group
+
+_UNDECIDED: Final = (Cause.STALLED, Cause.REREADING, Cause.NOT_FETCHING, Cause.NO_MEMBERS)
+"""As notes, these say that it is too early to tell."""
 
 
 def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diagnosis:
@@ -68,11 +73,48 @@ def diagnose(evidence: Evidence, min_duration_ms: int = MIN_DURATION_MS) -> Diag
         status=status,
         summary=summary,
         has_waiting_records=bool(waiting),
+        lag_ms=max(map(case.waiting_ms, waiting), default=0),
     )
 
 
 def judge(case: Case) -> Judgement:
     """Apply all rules. One that depends on another's result gets that as an argument."""
+    judgement = _causes(case)
+    findings, late = judgement.findings, delay_rules.overdue(case, judgement.finished)
+    judgement.overdue = {partition.key for partition in late}
+    if not late and _has_set_delay(case):
+        findings = [delay_rules.within_delay(case, finding, judgement.throttled) for finding in findings]
+    for finding in delay_rules.judge(case, late):
+        findings = _merged(case, judgement, findings, finding)
+    judgement.findings = [
+        member_rules.with_silence(case, delay_rules.with_setting(case, finding)) for finding in findings
+    ]
+    return judgement
+
+
+def _has_set_delay(case: Case) -> bool:
+    return case.evidence.max_delay_ms is not None and not case.is_immediate
+
+
+def _merged(case: Case, judgement: Judgement, findings: list[Finding], late: Finding) -> list[Finding]:
+    """Add a finding of the allowed delay, unless a problem of its member or of the group says as much."""
+    if late.severity is Severity.NOTE:
+        in_doubt = any(one.severity is Severity.PROBLEM or one.cause is Cause.NO_MEMBERS for one in findings)
+        return findings if in_doubt else [*findings, late]
+    related = [
+        finding
+        for finding in findings
+        if finding.member in (late.member, None) or finding.cause is Cause.REBALANCING
+    ]
+    for finding in related:
+        is_as_bad = _only_delays(case, judgement, late) or not _only_delays(case, judgement, finding)
+        if finding.severity is Severity.PROBLEM and is_as_bad:
+            return findings
+    undecided = [one for one in related if one.severity is Severity.NOTE and one.cause in _UNDECIDED]
+    return [*(finding for finding in findings if finding not in undecided), late]
+
+
+def _causes(case: Case) -> Judgement:
     skipped, errors = fetch_rules.skipped_at_start(case), error_rules.lasting_errors(case)
     plain = [
         *member_rules.unknown_topics(case),
@@ -117,9 +159,21 @@ def _verdict(
         return Status.UNKNOWN, f"{position}, but some of its partitions could not be seen."
     if not (case.members or case.evidence.topics or case.evidence.sees_coordinator):
         return Status.UNKNOWN, f"{case.name} has no members, and no offsets that this user can see."
-    if lag_rules.may_be_growing(case, waiting):
-        return Status.UNKNOWN, f"{position}, which seems to grow: compare it after its next commits."
-    if all(_is_in_order(case, judgement, partition) for partition in waiting):
+    return _without_problem(case, judgement, findings, waiting)
+
+
+def _without_problem(
+    case: Case, judgement: Judgement, findings: Sequence[Finding], waiting: Sequence[PartitionEvidence]
+) -> tuple[Status, str]:
+    position = f"{case.name} {_position(case, waiting)}"
+    for finding in findings:
+        if finding.cause is Cause.CATCHING_UP:
+            return Status.HEALTHY, f"{finding.summary} It {_position(case, waiting)}."
+    if judgement.overdue:
+        position += f". That is more than the allowed {duration(case.max_delay_ms)}"
+    elif _has_set_delay(case) and waiting:
+        return Status.HEALTHY, f"{position}, which is within its allowed delay."
+    elif all(_is_in_order(case, judgement, partition) for partition in waiting):
         if unread := [
             partition.name
             for partition in case.partitions
@@ -134,6 +188,8 @@ def _verdict(
         what_tells = "watching for longer, with --watch SECONDS, may tell"
     else:
         what_tells = f"its next {'commits' if case.members else 'run'} will tell"
+    if judgement.overdue:
+        return Status.UNKNOWN, f"{position}, and whether it catches up is not known yet: {what_tells}."
     return Status.UNKNOWN, f"{position}, which cannot be judged yet: {what_tells}."
 
 

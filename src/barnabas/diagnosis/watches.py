@@ -1,7 +1,8 @@
 """Diagnoses groups for the console's pages, which cannot wait while a group is watched.
 
-So each load continues the evidence of the last one, and the lists take their groups in turns. Only a status
-is shown from memory, never a finding: every load applies the user's present ACLs.
+So each load continues the evidence of the last one. The lists begin with the results of the metric, and take
+the other groups in turns. Only a verdict is shown from memory, never a finding: every load applies the user's
+present ACLs.
 """
 
 import threading
@@ -15,10 +16,13 @@ from barnabas.base.limits import kept_key
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
+from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
 from barnabas.diagnosis.findings import Diagnosis, Status
 from barnabas.diagnosis.live import LiveSource
+from barnabas.diagnosis.overview import PROBLEMS, RECORDS_WAITING, Verdict, rank, verdict_of
+from barnabas.diagnosis.statuses import GroupStatuses
 from barnabas.diagnosis.verdict import diagnose
 
 _ENTRIES_MAX: Final = 30_000
@@ -28,23 +32,19 @@ _WATCH_GAP_S: Final = 120
 _VALID_S: Final = 300
 _SURVEY_S: Final = 0.3
 _GROUPS_SHOWN_MAX: Final = 10
-_PROBLEMS: Final = (Status.STUCK, Status.BEHIND)
-_RANKS: Final = (*_PROBLEMS, Status.UNKNOWN, None, Status.HEALTHY)
-
-
-def rank(status: Status | None) -> int:
-    """Return a sort key that puts the most urgent first. None stands for a group that is not checked yet."""
-    return _RANKS.index(status)
+_METRIC_WAIT_S: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
 class _Check:
     at_s: float = -float("inf")
-    status: Status | None = None
-    has_waiting_records: bool = False
-    is_partial: bool = False
+    verdict: Verdict | None = None
     watched: Evidence | None = None
     entries: int = 1
+
+    @property
+    def status(self) -> Status | None:
+        return self.verdict and self.verdict.status
 
 
 @dataclass
@@ -65,7 +65,8 @@ class Survey:
 class Diagnoses:
     """The last check of each group, by login. Thread-safe."""
 
-    def __init__(self) -> None:
+    def __init__(self, statuses: GroupStatuses | None = None) -> None:
+        self._statuses = statuses
         self._lock = threading.Lock()
         self._checks: OrderedDict[tuple[str, str], _Check] = OrderedDict()
         self._entries = 0
@@ -90,9 +91,7 @@ class Diagnoses:
             group_id, last.watched if time.monotonic() - last.at_s < _WATCH_GAP_S else None
         )
         diagnosis = diagnose(evidence)
-        check = _Check(
-            time.monotonic(), diagnosis.status, diagnosis.has_waiting_records, bool(diagnosis.unseen)
-        )
+        check = _Check(time.monotonic(), verdict_of(evidence, diagnosis))
         if evidence.group and (evidence.is_share or evidence.unseen):
             partitions = {
                 key: replace(partition, record=None, other_record=None, readers=[])
@@ -104,15 +103,33 @@ class Diagnoses:
         self._keep(login, group_id, check)
         return evidence, diagnosis
 
-    def status(self, login: str, group_id: str) -> Status | None:
+    def verdict(self, login: str, group_id: str) -> Verdict | None:
         """Return the result of a group's last check, unless that is too old."""
         check = self._last(login, group_id)
-        return check.status if time.monotonic() - check.at_s <= _VALID_S else None
+        return check.verdict if time.monotonic() - check.at_s <= _VALID_S else None
+
+    def status(self, login: str, group_id: str) -> Status | None:
+        verdict = self.verdict(login, group_id)
+        return verdict and verdict.status
+
+    def adopt_metric(self, login: str, cluster: Cluster, names: Sequence[str]) -> None:
+        """Take the metric's newer results. They ignore ACLs, so the user must be able to see everything."""
+        if self._statuses is None or not names:
+            return
+        visibility = Visibility(cluster)
+        if visibility.groups() or visibility.topics(with_names=False):
+            return
+        began_s, existing, sought = self._statuses.latest(len(names), _METRIC_WAIT_S)
+        self._statuses.start_check()
+        for name in names:
+            verdict, last = existing.get(name) or sought.get(name), self._last(login, name)
+            if verdict and began_s > last.at_s:
+                self._keep(login, name, replace(last, at_s=began_s, verdict=verdict))
 
     def refresh(self, login: str, collector: Collector, names: Sequence[str]) -> list[Diagnosis]:
         """Check the most urgent groups, and then for a moment those whose last check is oldest."""
         checks = {name: self._last(login, name) for name in names}
-        urgent = [name for name, check in checks.items() if check.status in _PROBLEMS]
+        urgent = [name for name, check in checks.items() if check.status in PROBLEMS]
         urgent = sorted(urgent, key=lambda name: (rank(checks[name].status), name))[:_GROUPS_SHOWN_MAX]
         others = sorted((name for name in checks if name not in urgent), key=lambda name: checks[name].at_s)
         diagnoses = []
@@ -124,7 +141,7 @@ class Diagnoses:
                 try:
                     diagnoses.append(self.check(login, collector, name)[1])
                 except ClientError:
-                    self._keep(login, name, _Check(time.monotonic(), Status.UNKNOWN, is_partial=True))
+                    self._keep(login, name, _Check(time.monotonic(), Verdict(Status.UNKNOWN)))
         return diagnoses
 
     def survey(self, login: str, cluster: Cluster) -> Survey:
@@ -132,18 +149,19 @@ class Diagnoses:
         collector = Collector(LiveSource(cluster))
         listed = sorted(groups.list_groups(cluster), key=lambda group: group.state == groups.EMPTY)
         names = [*collector.sought_groups(), *(group.group_id for group in listed)]
+        self.adopt_metric(login, cluster, names)
         checked = self.refresh(login, collector, names)
         stuck = [diagnosis for diagnosis in checked if diagnosis.problems]
         stuck.sort(key=lambda diagnosis: (rank(diagnosis.status), diagnosis.group_id))
         survey = Survey(stuck[:_GROUPS_SHOWN_MAX])
         shown = {diagnosis.group_id for diagnosis in survey.stuck}
-        for check in (self._last(login, group.group_id) for group in listed if group.group_id not in shown):
-            if time.monotonic() - check.at_s > _VALID_S:
+        for verdict in (self.verdict(login, one.group_id) for one in listed if one.group_id not in shown):
+            if verdict is None:
                 survey.unchecked += 1
-            elif check.status in _PROBLEMS:
+            elif verdict.status in PROBLEMS:
                 survey.more_stuck += 1
-            elif check.status is Status.UNKNOWN and check.has_waiting_records:
+            elif verdict.cause == RECORDS_WAITING:
                 survey.undecided += 1
-            elif check.is_partial:
+            elif verdict.is_partial:
                 survey.partial += 1
         return survey

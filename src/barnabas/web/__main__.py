@@ -53,13 +53,15 @@ def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict
     """Return uvicorn's settings for each listening socket. Only what is served is imported."""
     apps: dict[int, dict[str, Any]] = {}
     if inherited & {LISTEN_FD, CONSOLE_FD}:
+        from barnabas.diagnosis.statuses import GroupStatuses
         from barnabas.web.app import CONCURRENT_REQUESTS_MAX, make_app
 
+        statuses = GroupStatuses(broker_socket)
         limits = {"limit_concurrency": CONCURRENT_REQUESTS_MAX, "timeout_keep_alive": 30}
     if LISTEN_FD in inherited:
         from barnabas.web.scrape import Scraper
 
-        apps[LISTEN_FD] = {"app": make_app(Scraper(broker_socket, broker_pid)), **limits}
+        apps[LISTEN_FD] = {"app": make_app(Scraper(broker_socket, broker_pid, statuses=statuses)), **limits}
     store, parser = None, None
     if REGISTRY_FD in inherited:
         from barnabas.registry.formats import Parser
@@ -78,7 +80,7 @@ def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict
         from barnabas.web.console.app import make_console
 
         target = Target(**json.loads(read_inherited(TARGET_FD)))
-        apps[CONSOLE_FD] = {"app": make_console(target, broker_socket, store, parser), **limits}
+        apps[CONSOLE_FD] = {"app": make_console(target, broker_socket, store, parser, statuses), **limits}
     return apps
 
 

@@ -29,15 +29,21 @@ class Scraper:
 
     Args:
         status_wait_s: how long a scrape may wait for a new check of the groups.
+        statuses: those that the console uses too.
     """
 
-    def __init__(self, broker_socket: str, broker_pid: int, status_wait_s: float = 2.0) -> None:
+    def __init__(
+        self,
+        broker_socket: str,
+        broker_pid: int,
+        status_wait_s: float = 2.0,
+        statuses: GroupStatuses | None = None,
+    ) -> None:
         self._status_wait_s = status_wait_s
-        self._statuses: GroupStatuses | None = None
+        self._statuses = statuses or GroupStatuses(broker_socket)
+        self._has_groups = False
         self._broker_socket = broker_socket
         self._lock = threading.RLock()
-        self._idle = threading.Event()
-        self._idle.set()
         self._recent = RecentTimes()
         self._recent_flushes = RecentTimes()
         self._process = ProcessCollector(pid=lambda: broker_pid, registry=None)
@@ -54,7 +60,7 @@ class Scraper:
             registry.register(_FixedCollector(self.collect()))
             with self._before_checks():
                 body = encoder(registry)
-            if self._statuses:
+            if self._has_groups:
                 self._statuses.start_check()  # only now, so that a long one does not slow this scrape
             return content_type, body
 
@@ -63,7 +69,7 @@ class Scraper:
         with self._lock:
             statistics = ask(self._broker_socket, "statistics", timeout_s=RESPONSE_TIMEOUT_S)
             if groups := statistics["groups"]:
-                self._statuses = self._statuses or GroupStatuses(self._broker_socket, self._idle)
+                self._has_groups = True
                 names = [row[0] for row in groups["rows"]]
                 groups["statuses"] = self._statuses.statistics(names, self._status_wait_s)
             times, recent = self._recent.update(statistics["now_us"], statistics["requests"])
@@ -76,11 +82,11 @@ class Scraper:
     @contextmanager
     def _before_checks(self) -> Iterator[None]:
         """Make a running check of the groups give way, since it would take half of the processor time."""
-        self._idle.clear()
+        self._statuses.idle.clear()
         try:
             yield
         finally:
-            self._idle.set()
+            self._statuses.idle.set()
 
     def health(self) -> dict[str, Any]:
         """Return the broker's health, without waiting for scrapes. Raises NoBrokerError or CommandError."""

@@ -1,23 +1,29 @@
 """`barnabas explain group`: why a group makes no progress."""
 
 import difflib
+import shlex
 import threading
 import time
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from typing import Any
 
 import click
 
+from barnabas.cli.group_status import check_option, exit_by
 from barnabas.cli.options import Bootstrap, GroupName, bootstrap_option, connect, output_option
-from barnabas.cli.output import counted, print_json, print_line
+from barnabas.cli.output import Column, counted, print_json, print_line, print_table, print_warnings
 from barnabas.cli.root import CommandFailed
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.client.visibility import Visibility
+from barnabas.config.group_delays import parse_delay
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
-from barnabas.diagnosis.findings import Cause, Status, some
+from barnabas.diagnosis.findings import Cause, Diagnosis, Status, duration, some
 from barnabas.diagnosis.live import LiveSource
+from barnabas.diagnosis.overview import NO_CAUSE, collect_all, needs_watching, rank, verdict_of
 from barnabas.diagnosis.thresholds import MIN_DURATION_MS, WATCH_MS
 from barnabas.diagnosis.verdict import diagnose
 
@@ -60,23 +66,21 @@ class _Watch(threading.Thread):
                 for gap in Visibility(self._cluster).topics(with_names=False)
             ]
         while (
-            self._always or _needs_watching(evidence)
+            self._always or needs_watching(evidence)
         ) and evidence.now_ms - evidence.watched_since_ms < self._watch_ms:
             time.sleep(_INTERVAL_S)
             evidence = self.evidence = collector.collect(self._group_id, evidence)
 
 
-def _needs_watching(evidence: Evidence) -> bool:
-    if evidence.group is None:
-        return False
-    return not evidence.sees_coordinator or any(
-        partition.lag and not partition.is_drained and (evidence.is_share or not partition.sees_fetches)
-        for partition in evidence.partitions.values()
-    )
+def _delay_ms(_context: click.Context, _parameter: click.Parameter, text: str | None) -> float | None:
+    try:
+        return None if text is None else parse_delay(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from error
 
 
 @click.command("group")
-@click.argument("group", type=GroupName())
+@click.argument("group", type=GroupName(), required=False)
 @click.option(
     "--min-duration", type=click.IntRange(0, 86_400), default=MIN_DURATION_MS // 1000, show_default=True,
     metavar="SECONDS", help="Report what has lasted this long. 0 explains every waiting record at once.",
@@ -85,34 +89,117 @@ def _needs_watching(evidence: Evidence) -> bool:
     "--watch", "watch_s", type=click.IntRange(0, 86_400), metavar="SECONDS",
     help="Observe the group for this long first.  [default: 10 if the broker's history is out of reach]",
 )  # fmt: skip
+@click.option(
+    "--max-delay", "max_delay_ms", metavar="DELAY", callback=_delay_ms,
+    help="How long records may wait, such as 90s, 26h or never.  [default: the broker's group.max.delay]",
+)  # fmt: skip
+@check_option
 @bootstrap_option
 @output_option
 def explain_group(
     *,
-    group: str,
+    group: str | None,
     min_duration: int,
     bootstrap_server: Bootstrap,
     timeout: float,
     output: str,
     watch_s: int | None = None,
+    max_delay_ms: float | None = None,
+    check: bool = False,
 ) -> None:
-    """Explain why GROUP gets no records or makes no progress.
+    """Explain why GROUP gets no records or makes no progress. Without GROUP, rank all groups.
 
-    The status is stuck, behind, healthy or unknown, and the exit code is 0 for all four. Each problem comes
-    with its evidence and a next step. Brokers on this machine also report the group's fetches, rebalances and
-    errors. With any other broker, including Apache Kafka, the command watches the group for 10 seconds and
-    names what it could not see. It ends within 15 seconds plus --watch, whatever --timeout is.
+    The status is stuck, behind, healthy or unknown, and without --check the exit code is 0 for all four. Each
+    problem comes with its evidence and a next step. Brokers on this machine also report the group's fetches,
+    rebalances and errors. With any other broker, including Apache Kafka, the command watches the group for 10
+    seconds and names what it could not see. For one group, it ends within 15 seconds plus --watch, whatever
+    --timeout is.
 
     \b
     Examples:
+      barnabas explain group
       barnabas explain group billing
-      barnabas explain group billing --watch 150
+      barnabas explain group billing --watch 150 --max-delay 30m
       barnabas explain group billing --min-duration 10 --output json
     """
     cluster = connect(bootstrap_server, min(timeout, _DEADLINE_S - _REQUEST_TIMEOUT_S))
     cluster.timeout_s = min(timeout, _REQUEST_TIMEOUT_S)
     watch_ms = min(WATCH_MS, min_duration * 1000) if watch_s is None else watch_s * 1000
-    watch = _Watch(cluster, group, watch_ms, always=watch_s is not None)
+
+    def judge(evidence: Evidence) -> Diagnosis:
+        if max_delay_ms is not None:
+            evidence.max_delay_ms = max_delay_ms
+        return diagnose(evidence, min_duration * 1000)
+
+    statuses: Sequence[Status | None]
+    if group is None:
+        statuses = _rank_all(cluster, watch_ms, judge, output)
+    else:
+        watch = _Watch(cluster, group, watch_ms, always=watch_s is not None)
+        statuses = [_explain(group, watch, watch_s, judge, output=output, min_duration=min_duration)]
+    if check:
+        exit_by(statuses)
+
+
+def _rank_all(
+    cluster: Cluster, watch_ms: int, judge: Callable[[Evidence], Diagnosis], output: str
+) -> list[Status | None]:
+    """Print all groups, the most urgent first. Return their statuses."""
+    with cluster:
+        collector = Collector(LiveSource(cluster))
+        listed = [group.group_id for group in groups.list_groups(cluster)]
+        print_warnings(Visibility(cluster).groups())
+        found = collect_all(
+            collector, list(dict.fromkeys([*listed, *collector.sought_groups()])), watch_ms=watch_ms
+        )
+    judged = [(evidence, judge(evidence)) for evidence in found.values()]
+    judged = [(evidence, diagnosis) for evidence, diagnosis in judged if evidence.group or diagnosis.problems]
+    judged.sort(key=lambda pair: (rank(pair[1].status), -pair[1].lag_ms, pair[1].group_id))
+    missed = [name for name in listed if name not in found]
+    print_warnings([f"these groups could not be described: {some(missed)}"] if missed else [])
+    if output == "json":
+        print_json([_as_json(evidence, diagnosis, diagnosis.unseen) for evidence, diagnosis in judged])
+    else:
+        _print_ranking(judged)
+    return [*(diagnosis.status for _, diagnosis in judged), *(None for _ in missed)]
+
+
+def _print_ranking(judged: Sequence[tuple[Evidence, Diagnosis]]) -> None:
+    rows = []
+    for evidence, diagnosis in judged:
+        verdict = verdict_of(evidence, diagnosis)
+        cause = None if verdict.cause == NO_CAUSE else verdict.cause
+        waited = duration(diagnosis.lag_ms) if diagnosis.has_waiting_records else None
+        members = len(evidence.group.members) if evidence.group else 0
+        rows.append([diagnosis.group_id, str(diagnosis.status), cause, waited, members])
+    columns = [Column(heading=name) for name in ("Group", "Status", "Cause", "Oldest record")]
+    print_table((*columns, Column(heading="Members", number=True)), rows)
+    if judged and judged[0][1].status is not Status.HEALTHY:
+        print_line(f"For the evidence, run: barnabas explain group {shlex.quote(judged[0][1].group_id)}")
+
+
+def _as_json(evidence: Evidence, diagnosis: Diagnosis, unseen: Sequence[str]) -> dict[str, Any]:
+    return {
+        "group": diagnosis.group_id,
+        "type": evidence.group and evidence.group.kind,
+        "state": evidence.group and evidence.group.state,
+        "status": diagnosis.status,
+        "summary": diagnosis.summary,
+        "lag_ms": diagnosis.lag_ms,
+        "findings": [finding.as_json() for finding in diagnosis.findings],
+        "unseen": unseen,
+    }
+
+
+def _explain(
+    group: str,
+    watch: _Watch,
+    watch_s: int | None,
+    judge: Callable[[Evidence], Diagnosis],
+    *,
+    output: str,
+    min_duration: int,
+) -> Status:
     watch.start()
     watch.join(_DEADLINE_S)
     if watch_s and watch.evidence:
@@ -121,7 +208,7 @@ def explain_group(
     if evidence is None or (error and not isinstance(error, ClientError)):
         raise error or CommandFailed(f"the cluster did not describe {group} within {_DEADLINE_S:g} s")
     evidence.is_partial |= bool(watch.gaps)
-    diagnosis = diagnose(evidence, min_duration * 1000)
+    diagnosis = judge(evidence)
     unseen = [*diagnosis.unseen, *watch.gaps, *([f"Watching ended early: {error}."] if error else [])]
     has_only_lookups = all(finding.cause is Cause.NOT_FETCHING for finding in diagnosis.findings)
     if evidence.group is None and has_only_lookups and not diagnosis.problems:
@@ -133,18 +220,8 @@ def explain_group(
             " ".join([f"there is no group {group}: nobody has joined it or committed.", *hints, *unseen])
         )
     if output == "json":
-        print_json(
-            {
-                "group": group,
-                "type": evidence.group and evidence.group.kind,
-                "state": evidence.group and evidence.group.state,
-                "status": diagnosis.status,
-                "summary": diagnosis.summary,
-                "findings": [finding.as_json() for finding in diagnosis.findings],
-                "unseen": unseen,
-            }
-        )
-        return
+        print_json(_as_json(evidence, diagnosis, unseen))
+        return diagnosis.status
     print_line(f"Status: {diagnosis.status}. {diagnosis.summary}", bold=True)
     for line in diagnosis.lines():
         print_line(line, bold=not line.startswith(" "))
@@ -160,3 +237,4 @@ def explain_group(
         )
     for text in unseen:
         print_line(f"Note: {text}")
+    return diagnosis.status

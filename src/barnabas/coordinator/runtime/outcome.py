@@ -78,3 +78,6 @@ class Timers(Protocol):
 
     def is_scheduled(self, key: Hashable) -> bool:
         """Whether a timer with this key is pending."""
+
+    def deadline_ms(self, key: Hashable) -> int | None:
+        """Return the monotonic time at which the timer with this key fires, if it is pending."""

@@ -84,6 +84,10 @@ class ShardTimers:
     def is_scheduled(self, key: Hashable) -> bool:
         return key in self._timers
 
+    def deadline_ms(self, key: Hashable) -> int | None:
+        timer = self._timers.get(key)
+        return None if timer is None else timer.deadline_ms
+
     def close(self) -> None:
         """Cancel all timers and ignore any scheduled later."""
         self._is_closed = True

@@ -24,6 +24,7 @@ class Judgement:
         throttled: a quota holds them back.
         finished: nothing waits in them, although there is a lag.
         on_time: their records wait no longer than usual.
+        overdue: a record has waited for longer than the allowed delay.
     """
 
     findings: list[Finding] = field(default_factory=list)
@@ -32,6 +33,7 @@ class Judgement:
     throttled: set[TopicPartition] = field(default_factory=set)
     finished: set[TopicPartition] = field(default_factory=set)
     on_time: set[TopicPartition] = field(default_factory=set)
+    overdue: set[TopicPartition] = field(default_factory=set)
 
 
 def joined(parts: Iterable[Judgement]) -> Judgement:
@@ -43,4 +45,5 @@ def joined(parts: Iterable[Judgement]) -> Judgement:
         whole.throttled |= part.throttled
         whole.finished |= part.finished
         whole.on_time |= part.on_time
+        whole.overdue |= part.overdue
     return whole

@@ -110,27 +110,6 @@ def falling_behind(
             )
 
 
-def may_be_growing(case: Case, waiting: Sequence[PartitionEvidence]) -> bool:
-    """Return whether more arrives in old backlogs than is committed, over all the samples of each.
-
-    The two cover different periods, so this proves nothing. But `falling_behind` needs two commits among the
-    samples of the end, which a rare committer on a busy topic never has.
-    """
-    old = [
-        partition
-        for partition in waiting
-        if case.waiting_ms(partition) - case.idle_ms(partition) >= limits.OLD_BACKLOG_MS
-        and partition.ends
-        and not _has_steady_delay(case, partition)
-    ]
-    produced = sum(_slope([*partition.ends, (case.evidence.now_ms, partition.end)]) for partition in old)
-    return produced > limits.GROWTH_FACTOR * sum(_slope(partition.commits) for partition in old)
-
-
-def _slope(trail: Trail) -> float:
-    return (trail[-1][1] - trail[0][1]) / max(1, trail[-1][0] - trail[0][0]) if trail else 0
-
-
 def _has_steady_delay(case: Case, partition: PartitionEvidence) -> bool:
     """Return whether records wait no longer than they did, as in a retry topic whose traffic grows."""
     commits = [commit for commit in partition.commits if commit[0] >= partition.ends[0][0]]

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
+from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
@@ -190,11 +191,26 @@ def unfinished_rebalance(case: Case) -> Finding | None:
     )
 
 
+def with_silence(case: Case, finding: Finding) -> Finding:
+    """Correct the advice for a member that sends no heartbeats, which is more often dead than blocked."""
+    if finding.member not in case.evidence.silent:
+        return finding
+    at_ms, timeout_ms = case.evidence.silent[finding.member]
+    return replace(
+        finding,
+        evidence=[*finding.evidence, f"That member's last heartbeat was {case.ago(at_ms)}."],
+        next_step="It sends no heartbeats, so check whether it was killed, frozen or cut off. It keeps its "
+        f"partitions until its session.timeout.ms of {timeout_ms} ends, in "
+        f"{duration(timeout_ms - case.since(at_ms))}. A lower timeout, or closing the consumer at shutdown, "
+        "shortens that wait.",
+    )
+
+
 def _usual_absence_ms(case: Case) -> int | None:
     """Return for how long the group usually goes without a consumer, or None if nothing shows that."""
     periods = runs(case)
-    if not periods:  # consumers that assign partitions themselves have only their commits
-        pace = pace_of(case, case.partitions)
+    if not periods:
+        pace = pace_of(case, case.partitions) if case.has_other_committer else None
         return pace.gap_ms if pace else None
     if not case.evidence.sees_coordinator:
         return None

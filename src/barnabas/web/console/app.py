@@ -17,6 +17,8 @@ from starlette.routing import Route
 
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, LoginError, error_name
+from barnabas.diagnosis.statuses import GroupStatuses
+from barnabas.diagnosis.watches import Diagnoses
 from barnabas.net.local_client import CommandError, NoBrokerError
 from barnabas.registry.errors import RegistryError
 from barnabas.registry.formats import Parser
@@ -119,7 +121,11 @@ PAGES: dict[str, Page] = {
 
 
 def make_console(
-    target: Target, broker_socket: str, store: Store | None = None, parser: Parser | None = None
+    target: Target,
+    broker_socket: str,
+    store: Store | None = None,
+    parser: Parser | None = None,
+    statuses: GroupStatuses | None = None,
 ) -> Starlette:
     """Return the console's web application, and start a thread that samples the broker's activity."""
     console = Console(
@@ -129,6 +135,7 @@ def make_console(
         store=store or Store(),
         parser=parser or Parser(),
         protos=Protos(target.protobuf_paths),
+        diagnoses=Diagnoses(statuses),
     )
     threading.Thread(target=console.activity.follow, daemon=True).start()
     return Starlette(routes=[Route("/{path:path}", _Site(console).serve, methods=["GET", "POST"])])

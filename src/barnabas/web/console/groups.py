@@ -13,8 +13,9 @@ from barnabas.client.groups import TopicPartition
 from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.collect import Collector
 from barnabas.diagnosis.evidence import Evidence
+from barnabas.diagnosis.findings import Status
 from barnabas.diagnosis.live import LiveSource
-from barnabas.diagnosis.watches import rank
+from barnabas.diagnosis.overview import rank
 from barnabas.web.console.history import Points
 from barnabas.web.console.offsets import offsets_at, seek
 from barnabas.web.console.visit import InputError, Row, Visit, integer, url
@@ -65,9 +66,11 @@ def _record_lag(visit: Visit, name: str, lag: int | None) -> Points:
 def _add_statuses(visit: Visit, rows: Sequence[Row]) -> None:
     diagnoses = visit.console.diagnoses
     names = [row["group_id"] for row in sorted(rows, key=lambda row: row["state"] == groups.EMPTY)]
+    diagnoses.adopt_metric(visit.login, visit.cluster, names)
     diagnoses.refresh(visit.login, Collector(LiveSource(visit.cluster)), names)
     for row in rows:
-        row["status"] = diagnoses.status(visit.login, row["group_id"])
+        verdict = row["verdict"] = diagnoses.verdict(visit.login, row["group_id"])
+        row["status"] = verdict and verdict.status
         row["rank"] = rank(row["status"])
 
 
@@ -82,8 +85,11 @@ def group_list(visit: Visit) -> Row:
         raise InputError(f"Filter the list to {SORTED_GROUPS_MAX} groups or fewer to sort it by lag.")
     _add_statuses(visit, rows)
     for row in rows if by_lag else visit.table("groups", rows, "rank").rows:
-        with suppress(BrokerError):  # Describe on the cluster lists groups that the user may not describe
+        try:
             row["lag"] = _total(_progress(visit.cluster, row["group_id"], row["kind"]))
+        except BrokerError:  # Describe on the cluster lists groups that the user may not describe
+            row["verdict"], row["status"] = None, Status.UNKNOWN
+        else:
             _record_lag(visit, row["group_id"], row["lag"])
     visibility = Visibility(visit.cluster)
     gaps = visibility.groups() + (visibility.topics(with_names=False) if rows else [])

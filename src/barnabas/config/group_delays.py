@@ -1,0 +1,48 @@
+"""`group.max.delay`: how long records may wait for the groups that match a pattern."""
+
+import math
+import re
+from contextlib import suppress
+from fnmatch import fnmatchcase
+from typing import Final
+
+SETTING: Final = "group.max.delay"
+
+_UNITS_MS: Final = {"": 1000, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+
+
+def parse_delay(text: str) -> float:
+    """Return a delay such as `90s`, `5m`, `26h` or `2d` in ms; infinity for `never`. Raises ValueError."""
+    text = text.strip().lower()
+    if text == "never":
+        return math.inf
+    found = re.fullmatch(r"([0-9]{1,9}) ?([smhd]?)", text)
+    if found is None or not int(found[1]):
+        raise ValueError(f"{text!r} is not a delay such as 90s, 5m, 26h or 2d, or never")
+    return int(found[1]) * _UNITS_MS[found[2]]
+
+
+def _parse_entry(entry: str) -> tuple[str, float]:
+    pattern, _, delay = entry.rpartition("=")
+    if not pattern.strip():
+        raise ValueError(f"{entry.strip()!r} is not PATTERN=DELAY; for all groups, write *={entry.strip()}")
+    return pattern.strip(), parse_delay(delay)
+
+
+def check_delays(text: str) -> None:
+    """Raise ValueError unless each entry is PATTERN=DELAY."""
+    for entry in filter(str.strip, text.split(",")):
+        _parse_entry(entry)
+
+
+def delay_of(text: str, group_id: str) -> float | None:
+    """Return the delay in ms of the first pattern that matches, or None.
+
+    A malformed entry, which another broker may have stored, is skipped.
+    """
+    for entry in text.split(",") if text else ():
+        with suppress(ValueError):
+            pattern, delay_ms = _parse_entry(entry)
+            if fnmatchcase(group_id, pattern):
+                return delay_ms
+    return None
