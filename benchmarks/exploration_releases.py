@@ -72,7 +72,7 @@ def explore(source: Path, language: str, service: str) -> Result:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", default="13dea403")
+    parser.add_argument("--release", default="36c4382e")
     parser.add_argument("--jobs", type=int, default=4)
     parser.add_argument("--mode", choices=bug_collection.MODES, default="restarted")
     parser.add_argument("languages", nargs="*", default=list(SERVICES))

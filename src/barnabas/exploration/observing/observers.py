@@ -21,9 +21,6 @@ READ_TIMEOUT_S: Final = 10
 _FIRST_CALL_WAIT_S: Final = 2
 """Other calls wait this long for the reading at the first one. They may be the observer's own."""
 
-_EARLY_READINGS_S: Final = 3
-"""In one run, readings during the test's body may hold up the service and the test for this long in all."""
-
 Rows = Counter[tuple[str, str]]
 
 
@@ -110,8 +107,9 @@ class Observers:
             self.read("before")
         done.set()
 
-    def allow_early_readings(self, *, are_allowed: bool) -> None:
-        self._early_s = _EARLY_READINGS_S if are_allowed else 0
+    def allow_early_readings(self, seconds: float) -> None:
+        """Let readings during the test's body hold up the service and the test for this long in all."""
+        self._early_s = seconds
 
     def read_early(self, wait_for_service: Callable[[], object] = lambda: None) -> None:
         """Read during the test's body, before the caller goes on, unless the time for that is used up."""

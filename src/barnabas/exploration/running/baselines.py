@@ -14,6 +14,9 @@ from barnabas.exploration.running.cleanup import emptied_tables
 from barnabas.exploration.running.expectation import Expectation, why_unread, with_repeats
 
 _TRIES: Final = 3
+_GLANCE_S: Final = 3
+_SEARCH_S: Final = 20
+"""How long readings may delay the body of a test that shows no sign of a cleanup, and of one that does."""
 
 
 class NoBaselineError(Exception):
@@ -22,6 +25,12 @@ class NoBaselineError(Exception):
 
 def _problem(histories: Sequence[History]) -> str:
     return next(filter(None, map(why_unread, histories)), "")
+
+
+def _has_unchanged_store(history: History) -> bool:
+    readings = history.readings
+    changed = {observer for observer, table in readings.after if readings.written((observer, table))}
+    return any(name not in changed for name, source in readings.sources.items() if source != "requests")
 
 
 def _usable(
@@ -57,9 +66,10 @@ def baselines_of(
             first = _usable(run, expectation)
     if not (is_strict or any(history.readings.sources for history in first)):
         return list(first), expectation
-    second = _usable(run, replace(expectation, reads_early=True))
+    delay_s = _SEARCH_S if any(map(_has_unchanged_store, first)) else _GLANCE_S
+    second = _usable(run, replace(expectation, early_readings_s=delay_s))
     if emptied := [table for history in second for table in emptied_tables(history, given)]:
-        careful = replace(expectation, reads_early=True, emptied=emptied)
+        careful = replace(expectation, early_readings_s=_SEARCH_S, emptied=emptied)
         with suppress(NoBaselineError):  # those tables then show no change, which the summary says
             first, second, expectation = _usable(run, careful), _usable(run, careful), careful
     baselines = with_repeats(first, second)

@@ -63,14 +63,14 @@ def _is_committed(events: Sequence[Event]) -> bool:
 class EarlyReadings:
     """The readings of one run during its test's body."""
 
-    def __init__(self, stage: Stage, emptied: Sequence[Sequence[str]]) -> None:
+    def __init__(self, stage: Stage, emptied: Sequence[Sequence[str]], delay_s: float) -> None:
         self._stage, self._emptied = stage, [(observer, table) for observer, table in emptied]
         self._has_body_ended = threading.Event()
         self._kept: Tables = {}
         self._left: Tables = {}
         self._unknown: set[Table] = set()
         self._may_change = False
-        stage.observers.allow_early_readings(are_allowed=True)
+        stage.observers.allow_early_readings(delay_s)
 
     def follow(self) -> None:
         """Read after each commit and output, until the body ends. A proxy reads after each call by itself."""
@@ -91,7 +91,7 @@ class EarlyReadings:
         """After the body, make each further reading include what the test has deleted."""
         stage, self._may_change = self._stage, has_more_input
         self._has_body_ended.set()
-        stage.observers.allow_early_readings(are_allowed=False)
+        stage.observers.allow_early_readings(0)
         if not self._emptied:
             return
         stage.observers.read("working")

@@ -19,7 +19,7 @@ class Expectation:
         lagging: the patterns of the groups that keep some lag, as one that never commits does.
         outcomes: the norms of each broker of the test or command.
         has_input: False if the service reads no topic. Without a fault, it then has `sent` records.
-        reads_early: the outcome is also read during the test's body.
+        early_readings_s: the outcome is also read during the test's body, which may delay that this long.
         emptied: each observer and table that the test empties before its body ends.
     """
 
@@ -27,7 +27,7 @@ class Expectation:
     outcomes: Sequence[Sequence[Norm]] = ()
     has_input: bool = True
     sent: int = 0
-    reads_early: bool = False
+    early_readings_s: float = 0
     emptied: Sequence[Sequence[str]] = ()
 
     @classmethod

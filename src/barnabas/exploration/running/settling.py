@@ -63,9 +63,9 @@ class Settling:
         self._waits = waits_for_lag and not (fault and fault.is_lasting and fault.spec.is_retried)
         self._has_run = self.has_backlog = False
         self._threads: list[threading.Thread] = []
-        self.early_readings = (
-            EarlyReadings(self._stage, self._expected.emptied) if self._expected.reads_early else None
-        )
+        self.early_readings: EarlyReadings | None = None
+        if delay_s := self._expected.early_readings_s:
+            self.early_readings = EarlyReadings(self._stage, self._expected.emptied, delay_s)
 
     def begin(self) -> None:
         """Start the part of the fault's script that runs during the test."""
