@@ -168,6 +168,14 @@ def test_a_kind_beyond_the_budget_and_a_table_that_is_not_compared_are_gaps():
     ]
 
 
+def test_a_topic_whose_values_are_new_in_each_run_is_a_gap():
+    values = iter("123456789")
+    summary, _ = explored(
+        lambda fault: f"{correct_run(fault)}, store a{next(values)}", budget=1, is_strict=True
+    )
+    assert "unjudged,topic=invoices" in [str(gap.name) for gap in summary.gate.gaps]
+
+
 def test_an_exploration_that_judged_nothing_fails():
     assert explored(with_work(A))[0].why_it_fails == "it judged no run"
 

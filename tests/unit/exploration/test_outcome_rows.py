@@ -60,7 +60,8 @@ def test_any_result_becomes_rows(result, table, row):
 
 def test_only_what_differs_without_a_fault_is_left_out():
     norms = norms_of([run([order(1, at=None), order(2, at=None)]) for _ in range(2)])
-    assert compare(norms, run([order(2, at=NOW), order(1, at=None)])) == []
+    assert compare(norms, run([order(2, at=None), order(1, at=None)])) == []
+    assert compare(norms, run([order(2, at=NOW), order(1, at=None)]))[0].changed[0].columns == ["at"]
     assert compare(norms, run([order(2)]))[0].missing == [{"order": 1, "audit.by": "shop", "at": None}]
 
 

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from barnabas.exploration.observing.marks import ALL_IDS
 from barnabas.exploration.observing.readings import Readings, Table
-from barnabas.exploration.observing.rows import NOW, Scalar
+from barnabas.exploration.observing.rows import Scalar
 
 Row = dict[str, Scalar]
 
@@ -94,12 +94,8 @@ class Change(NamedTuple):
 
     @property
     def columns(self) -> list[str]:
-        """Those that differ. The time of a harmless second write, as in `updated_at`, is no difference."""
-        return [
-            column
-            for column, value in self.expected.items()
-            if self.actual[column] != value and (value, self.actual[column]) != (None, NOW)
-        ]
+        """Those that differ."""
+        return [column for column, value in self.expected.items() if self.actual[column] != value]
 
     @property
     def is_excess(self) -> bool:
@@ -216,9 +212,7 @@ def _difference(norm: Norm, run: Readings) -> TableDifference:
             unpaired.append(row)
             continue
         absent.remove(wanted)
-        change = Change(wanted, row, row if row in replaced else _closest(wanted, replaced))
-        if change.columns:
-            changed.append(change)
+        changed.append(Change(wanted, row, row if row in replaced else _closest(wanted, replaced)))
     deleted = set(norm.replaced)
     return TableDifference(
         norm,

@@ -30,6 +30,11 @@ from barnabas.testing.name_patterns import DECLARED_SERVICE
 DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQUESTS)
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
+_VALUES_DIFFER: Final = (
+    "its values differ between two runs without a fault, so only its keys and counts are compared. To "
+    "compare their other fields, return the decoded records from observe"
+)
+
 
 def parse_kinds(text: str) -> tuple[str, ...]:
     """Read a comma-separated list of kinds, `default` and `all`, or raise ValueError.
@@ -123,7 +128,7 @@ class Plan:
         roles: what it took for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
         source: of the roles; empty if some are only inferred.
-        uncompared: the tables that no run can judge, each with the reason.
+        uncompared: each `table` or `topic` with its name, if no run can judge its content, and why.
     """
 
     faults: list[Fault]
@@ -131,7 +136,7 @@ class Plan:
     roles: list[str] = field(default_factory=list)
     written: dict[str, str] = field(default_factory=dict)
     source: str = ""
-    uncompared: dict[str, str] = field(default_factory=dict)
+    uncompared: dict[tuple[str, str], str] = field(default_factory=dict)
 
 
 def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
@@ -291,12 +296,17 @@ def _lagging(base: Ledger) -> Iterator[str]:
             yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
 
 
-def _uncompared(base: Ledger) -> Iterator[tuple[str, str]]:
+def _uncompared(base: Ledger) -> Iterator[tuple[tuple[str, str], str]]:
     for norm in base.history.norms:
         if not norm.is_steady:
-            yield norm.name, "its rows differ between two runs without a fault"
+            yield ("table", norm.name), "its rows differ between two runs without a fault"
         elif UNREADABLE in norm.columns:
-            yield norm.name, "the database's user may write it, but cannot read all its rows"
+            yield ("table", norm.name), "the database's user may write it, but cannot read all its rows"
+    for topic in base.roles.outputs:
+        runs = (base.history, *base.history.repeats)
+        first, *others = (sorted(record.value for record in run.records.get(topic, ())) for run in runs)
+        if any(values != first for values in others):
+            yield ("topic", topic), _VALUES_DIFFER
 
 
 def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
@@ -336,5 +346,5 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
         list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
         {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
         min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
-        {table: reason for ledger in ledgers for table, reason in _uncompared(ledger)},
+        {place: reason for ledger in ledgers for place, reason in _uncompared(ledger)},
     )

@@ -20,7 +20,7 @@ UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _QUALIFIERS: Final = {
     **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind")),
-    UNJUDGED: ("kind", "target", "table"),
+    UNJUDGED: ("kind", "target", "table", "topic"),
 }
 
 

@@ -69,7 +69,7 @@ class Gate:
             for fault in plan.faults
             if fault.is_injected and (fault.fixture, name := gap_name(fault)) not in judged
         }
-        reasons |= {Name.of(UNJUDGED, table=table): reason for table, reason in plan.uncompared.items()}
+        reasons |= {Name(UNJUDGED, (place,)): reason for place, reason in plan.uncompared.items()}
         gaps = []
         for name, reason in reasons.items():
             covering = [text for text in self._accepted if covers_gap(text, name)]
