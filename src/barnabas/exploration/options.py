@@ -69,6 +69,8 @@ def _texts(name: str, value: object) -> list[str]:
 def _table_of(path: Path) -> dict[str, Any] | None:
     """Return the checked options of a file, or None if it has none."""
     table: Any = tomllib.loads(path.read_text("utf-8"))
+    if path.name == "barnabas.toml":
+        arguments.fields("the file", table, _FILES[path.name])
     for key in _FILES[path.name]:
         table = table.get(key) if isinstance(table, dict) else None
     if table is None:

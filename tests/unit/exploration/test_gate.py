@@ -286,3 +286,17 @@ def test_a_wrong_configuration_file_is_named(tmp_path, monkeypatch, text, messag
     monkeypatch.chdir(tmp_path)
     with pytest.raises(ValueError, match=f"barnabas.toml: .*({message})"):
         parse_options(COMMAND)
+
+
+@pytest.mark.parametrize("text", ["[explor]\nstrict = true", "strict = true", "[tool.barnabas.explore]"])
+def test_options_outside_their_table_are_refused(tmp_path, monkeypatch, text):
+    (tmp_path / "barnabas.toml").write_text(text)
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValueError, match=r"barnabas\.toml: the file has the unknown key '\w+'; use explore"):
+        parse_options(COMMAND)
+
+
+def test_a_store_without_a_proxy_is_named_as_not_held():
+    note = "not explored: a commit that precedes its rows"
+    assert note in explored(lambda fault: re.sub(r"call \w, ", "", correct_run(fault)))[1]
+    assert note not in explored()[1]

@@ -283,6 +283,8 @@ def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]
     for account in base.accounts:
         if "hold_output" in scope.kinds and account.groups and not account.has_commits:
             yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
+    if "calls" in scope.kinds and history.norms and history.committers and not base.accounts:
+        yield "a commit that precedes its rows, because no call to their store can be held"
     yield from _lagging(base)
     if history.of("called") and not roles.targets:
         yield "calls, because none of them followed the delivery of a record"
