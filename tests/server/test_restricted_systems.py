@@ -191,3 +191,20 @@ def test_a_broker_works_when_optional_system_calls_are_missing_or_refused(tmp_pa
         assert_holds(broker, "small", 2)
         assert_holds(broker, "large", 2)
     broker.assert_no_errors()
+
+
+@pytest.mark.parametrize("is_journal", [True, False])
+def test_a_line_in_systemds_journal_has_no_time_of_its_own(tmp_path, is_journal):
+    (tmp_path / "data/lost+found").mkdir(parents=True)
+    command = [sys.executable, "-m", "barnabas", "serve", "--data-dir", "data", "--listen", "127.0.0.1:0"]
+    with (tmp_path / "log").open("w") as log:
+        stream = os.fstat(log.fileno())
+        environment = os.environ | {"JOURNAL_STREAM": f"{stream.st_dev}:{stream.st_ino + (not is_journal)}"}
+        with subprocess.Popen(
+            command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=log
+        ) as broker:
+            assert any(line.startswith(b"ready") for line in broker.stdout)
+            broker.terminate()
+    lines = (tmp_path / "log").read_text().splitlines()
+    assert {line.startswith("INFO ") for line in lines} == {is_journal}
+    assert not [line for line in lines if "WARNING" in line]

@@ -342,12 +342,21 @@ def _interrupt_startup(number: int, _frame: "FrameType | None") -> None:
     raise KeyboardInterrupt
 
 
+def _log_format() -> str:
+    """Leave out the time if standard error is systemd's journal, which adds its own."""
+    with suppress(OSError):
+        stream = os.fstat(_STDERR)
+        if os.environ.get("JOURNAL_STREAM") == f"{stream.st_dev}:{stream.st_ino}":
+            return _LOG_FORMAT.removeprefix("%(asctime)s ")
+    return _LOG_FORMAT
+
+
 def _log_signal(action: str, number: int) -> None:
     """Log past `sys.stderr`, which is not reentrant: the signal may have interrupted a write to it."""
     text = f"{action}: received {signal.Signals(number).name}"
     record = logging.makeLogRecord({"name": "barnabas.server.broker", "levelname": "INFO", "msg": text})
     with suppress(OSError):  # after SIGHUP the terminal may be gone
-        os.write(_STDERR, f"{logging.Formatter(_LOG_FORMAT).format(record)}\n".encode())
+        os.write(_STDERR, f"{logging.Formatter(_log_format()).format(record)}\n".encode())
 
 
 def _stop_signals() -> list[int]:
@@ -432,7 +441,7 @@ def _log_to_stderr() -> None:
             return super().formatMessage(record)
 
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(Bounded(_LOG_FORMAT))
+    handler.setFormatter(Bounded(_log_format()))
     logging.basicConfig(level=logging.INFO, handlers=[handler])
 
 

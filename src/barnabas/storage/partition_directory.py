@@ -9,6 +9,7 @@ from barnabas.storage.topic_partition import TopicPartition
 DELETE_SUFFIX = "-delete"
 STRAY_SUFFIX = "-stray"
 FUTURE_SUFFIX = "-future"
+FSCK_DIRECTORY = "lost+found"
 _NAME_BYTES_MAX = 255
 _UNIQUE_DIGITS = 32
 _PARTITION_MAX = 2**31 - 1

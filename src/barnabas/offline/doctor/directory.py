@@ -21,7 +21,7 @@ from barnabas.storage.letter_case import as_in_metadata
 from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_notes import suspect_facts
-from barnabas.storage.partition_directory import parse_name
+from barnabas.storage.partition_directory import FSCK_DIRECTORY, parse_name
 from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile
@@ -141,7 +141,7 @@ def partitions_to_examine(
         if key is None:
             report.findings.append(
                 Finding(
-                    severity=Severity.START,
+                    severity=Severity.NOTE if name == FSCK_DIRECTORY else Severity.START,
                     kind="unknown-name",
                     file=path,
                     fix=Fix.SET_ASIDE,

@@ -8,6 +8,7 @@ import os
 import stat
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from barnabas.offline.doctor.backup_mark import compare_mark
@@ -182,11 +183,15 @@ def _examine_all(
         found.partitions.append((target, report))
         on_progress(report, len(found.partitions), len(targets))
 
-    if jobs <= 1 or len(targets) <= 1:
+    pool = None
+    if jobs > 1 and len(targets) > 1:
+        with suppress(OSError, NotImplementedError):  # its semaphores need a writable /dev/shm
+            pool = ProcessPoolExecutor(min(jobs, len(targets)))
+    if pool is None:
         for target in targets:
             done(target, _examine_one(target))
         return
-    with ProcessPoolExecutor(min(jobs, len(targets))) as pool:
+    with pool:
         for target, report in zip(targets, pool.map(_examine_one, targets), strict=True):
             done(target, report)
 

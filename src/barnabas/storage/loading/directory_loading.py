@@ -25,7 +25,13 @@ from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.log_directory import LogDirectory
-from barnabas.storage.partition_directory import DELETE_SUFFIX, FUTURE_SUFFIX, STRAY_SUFFIX, parse_name
+from barnabas.storage.partition_directory import (
+    DELETE_SUFFIX,
+    FSCK_DIRECTORY,
+    FUTURE_SUFFIX,
+    STRAY_SUFFIX,
+    parse_name,
+)
 from barnabas.storage.repair.condition import Condition, State
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.topic_partition import TopicPartition
@@ -377,4 +383,5 @@ def _skip_entry(directory: LogDirectory, name: str, opening: LogOpening) -> None
     if name.endswith(DELETE_SUFFIX):
         opening.deletions.add(path, opening.clock.monotonic_ms())
     elif not name.endswith((STRAY_SUFFIX, FUTURE_SUFFIX)):
-        log.warning("%s is not a partition and is ignored; Apache Kafka would not start on it", path)
+        level = logging.INFO if name == FSCK_DIRECTORY else logging.WARNING
+        log.log(level, "%s is not a partition and is ignored; Apache Kafka would not start on it", path)

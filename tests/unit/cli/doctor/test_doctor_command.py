@@ -466,7 +466,7 @@ def test_a_log_without_a_recovery_point_is_rebuilt_wherever_the_repair_is_interr
     epochs = (data / "t-0/leader-epoch-checkpoint").read_text()
     for name in (CLEAN_SHUTDOWN_FILE, checkpoint_file.RECOVERY_POINT_FILE, "t-0/leader-epoch-checkpoint"):
         (data / name).unlink()
-    (data / "lost+found").mkdir()
+    (data / "photos").mkdir()
     for step in itertools.count():
         copy = shutil.copytree(data, data.parent / f"{step}/data")
         interrupted = repair_until(copy, "lossless", step)
@@ -530,7 +530,7 @@ def test_startup_keeps_compaction_gaps_after_a_repair_writes_a_lost_checkpoint(
     (data / checkpoint_file.RECOVERY_POINT_FILE).unlink()
     if checkpoint is not None:
         (data / checkpoint_file.RECOVERY_POINT_FILE).write_text(checkpoint)
-    (data / "lost+found").mkdir()
+    (data / "photos").mkdir()
     assert doctor(data, "--repair", "lossless")[0] == 0
     assert_startup_changes_no_segment(data)
 
@@ -569,8 +569,28 @@ def test_repair_moves_a_misnamed_log_file_out_of_its_partition(data: Path) -> No
     assert Path(rows[-1]["copies"][0], "t-0", "copy.log").read_bytes() == b"not a segment"
 
 
-def test_repair_moves_unknown_files_away_and_fixes_corrupt_checkpoints_and_snapshots(data: Path) -> None:
+def test_the_root_of_a_file_system_is_a_sound_data_directory(data: Path) -> None:
     (data / "lost+found").mkdir()
+    assert doctor(data)[0] == 0
+    (data / "other").mkdir()
+    assert doctor(data)[0] == 1
+
+
+def test_partitions_are_examined_without_shared_memory(data: Path, monkeypatch) -> None:
+    def refuse(*_, **__) -> None:
+        refused.append(True)
+        raise FileNotFoundError
+
+    refused = []
+    monkeypatch.setattr("multiprocessing.synchronize.SemLock.__init__", refuse)
+    shutil.copytree(data / "t-0", data / "t-1")
+    wreck(data, 3, segment=1)
+    assert doctor(data, "--jobs", "2") == doctor(data, "--jobs", "1")
+    assert refused
+
+
+def test_repair_moves_unknown_files_away_and_fixes_corrupt_checkpoints_and_snapshots(data: Path) -> None:
+    (data / "photos").mkdir()
     (data / checkpoint_file.HIGH_WATERMARK_FILE).write_text("0\n1\nt 0 x\n")
     (data / CLEAN_SHUTDOWN_FILE).write_text("{nothing")
     snapshot = max((data / "t-0").glob("*.snapshot"))
@@ -581,8 +601,8 @@ def test_repair_moves_unknown_files_away_and_fixes_corrupt_checkpoints_and_snaps
     code, rows = doctor(data, "--repair", "lossless")
     assert code == 0, rows
     assert doctor(data)[0] == 0
-    assert not (data / "lost+found").exists()
-    assert os.path.isdir(f"{rows[-1]['copies'][0]}/lost+found")
+    assert not (data / "photos").exists()
+    assert os.path.isdir(f"{rows[-1]['copies'][0]}/photos")
     assert checkpoint_file.read_offsets(OsDisk(), f"{data}/{checkpoint_file.HIGH_WATERMARK_FILE}") == {
         KEY: 2 * BATCHES
     }
