@@ -143,7 +143,13 @@ def test_a_record_has_not_waited_longer_than_the_broker_has_had_it():
         samples = [(ago(9000), 20), (ago(200), 20), (ago(170), 50)]
         return diagnose(evidence(record=record(20, timestamp_s), long_ends=samples)).lag_ms // 1000
 
-    assert [waited_s(seconds) for seconds in (10**8, 300, 190, -500)] == [170, 170, 190, 170]
+    assert [waited_s(seconds) for seconds in (10**8, 300, 201, 190, -500)] == [170, 170, 200, 190, 170]
+
+
+@pytest.mark.parametrize(("timestamp_s", "expected"), [(901, "stuck stalled"), (10**8, "unknown")])
+def test_a_restart_does_not_make_a_blocked_member_healthy(timestamp_s, expected):
+    restarted = {"long_ends": [(ago(900), 0), (ago(10), 50)], "sampled_since_ms": ago(10), "ends": []}
+    assert verdict(**BLOCKED | restarted | {"record": record(20, timestamp_s)}) == expected
 
 
 def test_a_member_without_heartbeats_is_not_called_blocked():

@@ -120,9 +120,16 @@ class Case:
                 seen_ms = min(seen_ms, at_ms)
                 break
             absent_ms = at_ms
-        if partition.record and partition.record.timestamp_ms >= absent_ms:
-            seen_ms = min(seen_ms, partition.record.timestamp_ms)
+        if partition.record and partition.record.timestamp_ms >= absent_ms - limits.SEND_MS:
+            seen_ms = min(seen_ms, max(absent_ms, partition.record.timestamp_ms))
         return self.since(seen_ms)
+
+    def may_have_waited_longer(self, partition: PartitionEvidence) -> bool:
+        """Return whether the next record is from before its leader's startup, and has no usable timestamp."""
+        began_ms = partition.sampled_since_ms
+        if began_ms is None or self.waiting_ms(partition) > self.since(began_ms):
+            return False
+        return any(at_ms <= began_ms and end > partition.next_offset for at_ms, end in partition.long_ends)
 
     def stuck_ms(self, partition: PartitionEvidence) -> float:
         """Return how long a record has waited without a commit, or -1 if none is known to wait."""

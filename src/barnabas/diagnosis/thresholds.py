@@ -70,6 +70,9 @@ TREND_COVERAGE: Final = 0.4
 MAX_DELAY_MS: Final = 300_000
 """The allowed delay of a group for which none is set: the default of max.poll.interval.ms."""
 
+SEND_MS: Final = 60_000
+"""A producer sets a timestamp before it sends, and perhaps before its topic exists, but not much earlier."""
+
 FALL_PERIOD_MS: Final = 300_000
 FALL_MIN: Final = 0.05
 FALL_DEVIATIONS: Final = 2

@@ -171,6 +171,8 @@ def _without_problem(
             return Status.HEALTHY, f"{finding.summary} It {_position(case, waiting)}."
     if judgement.overdue:
         position += f". That is more than the allowed {duration(case.max_delay_ms)}"
+    elif any(case.may_have_waited_longer(one) and not case.is_moving(one) for one in waiting):
+        position += " since its leader started"
     elif _has_set_delay(case) and waiting:
         return Status.HEALTHY, f"{position}, which is within its allowed delay."
     elif all(_is_in_order(case, judgement, partition) for partition in waiting):
