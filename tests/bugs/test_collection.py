@@ -109,8 +109,8 @@ def test_the_guide_lists_what_the_collection_finds_and_misses():
 @pytest.mark.extended
 def test_the_finding_in_the_readme_is_real_and_its_command_replays_it(tmp_path):
     found = explore(tmp_path, "python", "plain ignores_delivery once", "refuse_output", 1)
-    shown = re.search(r"(?s)```text\n(test_billing .*?)```", (ROOT / "README.md").read_text())[1]
-    for line in shown.splitlines()[1:]:
+    shown = re.search(r"(?s)```text\n(  A failed send .*?)```", (ROOT / "README.md").read_text())[1]
+    for line in shown.splitlines():
         assert re.sub(r"^ +[\d.]+ s ", "", line).strip() in found.output, found.output
     replay = shlex.split(re.search(r"Replay: pytest (.*)", found.output)[1])
     replayed = pytest_on(tmp_path, "plain ignores_delivery once", *replay)

@@ -12,7 +12,7 @@ from barnabas.exploration import driver
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.options import COMMAND, Options, parse_options
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.planning.plan import Scope
+from barnabas.exploration.planning.plan import Scope, choose
 from barnabas.exploration.reporting import page
 from barnabas.exploration.reporting.acceptances import Name, parse_acceptance
 from barnabas.exploration.reporting.findings import Outcome, check_acceptance
@@ -166,6 +166,15 @@ def test_a_kind_beyond_the_budget_and_a_table_that_is_not_compared_are_gaps():
         "unjudged,kind=backlog,target=orders",
         "unjudged,table=polls",
     ]
+
+
+@pytest.mark.parametrize(("pattern", "gaps"), [("ordrs", ["ordrs"]), ("ord*", []), ("!other", [])])
+def test_a_filter_that_matches_nothing_is_a_gap(pattern, gaps):
+    base = History(
+        [replace(one, topic="orders") if one.kind == "request" else one for one in history(BASE).recorded]
+    )
+    plan = choose({}, [base], Scope(topics=[pattern]))
+    assert list(plan.uncompared) == [("target", name) for name in gaps]
 
 
 def test_a_topic_whose_values_are_new_in_each_run_is_a_gap():

@@ -128,7 +128,7 @@ class Plan:
         roles: what it took for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
         source: of the roles; empty if some are only inferred.
-        uncompared: each `table` or `topic` with its name, if no run can judge its content, and why.
+        uncompared: each `table`, `topic` or filter's `target` with its name, if no run can judge it, and why.
     """
 
     faults: list[Fault]
@@ -311,6 +311,16 @@ def _uncompared(base: Ledger) -> Iterator[tuple[tuple[str, str], str]]:
             yield ("topic", topic), _VALUES_DIFFER
 
 
+def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[tuple[str, str], str]]:
+    """A misspelt filter leaves nothing to explore, which must not look like a pass."""
+    requests = [event for base in bases for event in base.of("request")]
+    topics = {topic for event in requests for topic in event.topic.split()}
+    for patterns, names in ((scope.topics, topics), (scope.clients, {event.client for event in requests})):
+        wanted = [pattern for pattern in patterns if not pattern.startswith("!")]
+        if requests and wanted and not any(fnmatchcase(name, one) for name in names for one in wanted):
+            yield ("target", wanted[0]), "this filter matches no request of the test"
+
+
 def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
     roles, history = base.roles, base.history
     if "take_partitions" in scope.kinds and not roles.source:
@@ -348,5 +358,6 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
         list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
         {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
         min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
-        {place: reason for ledger in ledgers for place, reason in _uncompared(ledger)},
+        {place: reason for ledger in ledgers for place, reason in _uncompared(ledger)}
+        | dict(_idle_filters(complete, scope)),
     )
