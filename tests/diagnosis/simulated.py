@@ -29,6 +29,7 @@ class Workload:
     restarts: tuple[range, ...] = ()
     failed_scrapes: float = 0.0
     burst_s: int = 0
+    paused: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -85,7 +86,8 @@ def scrapes(load, seed=0, duration_s=3000):
                 for number, position in enumerate(positions):
                     if position > commits.get(number, (0, 0))[1]:
                         commits[number] = wall_ms(now_s), position
-            number = min(range(count), key=lambda one: (*arrivals[one][positions[one] :][:1], duration_s))
+            read = [one for one in range(count) if one not in load.paused]
+            number = min(read, key=lambda one: (*arrivals[one][positions[one] :][:1], duration_s))
             taken = min(load.poll_records, ends[number] - positions[number])
             if not taken:
                 break

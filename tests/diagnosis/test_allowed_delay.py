@@ -134,6 +134,17 @@ def test_records_from_before_a_member_began_at_the_end_do_not_wait():
     assert verdict(**old, readers=[], sees_fetches=False) == "unknown"
 
 
+def test_before_a_first_commit_a_group_is_not_healthy_beyond_its_delay():
+    new = NO_COMMIT | {"record": record(0, 50), "changes": [change(9000, "joined")], "ends": []}
+    assert [verdict(**new, max_delay_ms=delay_ms) for delay_ms in (60_000, 20_000)] == ["healthy", "unknown"]
+
+
+def test_catching_up_names_a_partition_that_does_not_move():
+    load = Workload(produced=10, handled=20, poll_records=100, backlog_s=3600, partitions=2, paused=(0,))
+    *_, last = scrapes(load, duration_s=601)
+    assert (last.verdict.cause, "if it also gets to t-0" in last.summary) == ("catching_up", True)
+
+
 def test_a_new_member_gets_the_whole_delay():
     assert verdict(**BLOCKED | {"changes": [change(30, "joined")]}) == "unknown"
 
@@ -167,14 +178,14 @@ def test_a_long_trail_keeps_its_start_its_last_minutes_and_the_end_of_a_pause():
 
 
 def test_the_first_matching_pattern_counts_and_mistakes_are_refused():
-    text = "nightly-*=26h, a=b=90, broken, scratch=Never, *=10m"
+    text = "nightly-*=26h, a=b=90s, broken, scratch=Never, *=10m"
     delays = [delay_of(text, name) for name in ("nightly-1", "a=b", "scratch", "other")]
     assert (delays, delay_of("", "g"), delay_of("h=1d", "g")) == (
         [26 * HOUR_MS, 90_000, math.inf, 600_000],
         None,
         None,
     )
-    for wrong in ("5m", "g=", "g=0", "g=-1", "g=5 minutes", "=5m", text):
+    for wrong in ("5m", "g=", "g=0", "g=-1", "g=5 minutes", "=5m", "g=300000", "a=5m;b=6m", text):
         with pytest.raises(ValueError, match="is not"):
             check_delays(wrong)
     source = random.Random(1)

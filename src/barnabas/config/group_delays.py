@@ -8,7 +8,7 @@ from typing import Final
 
 SETTING: Final = "group.max.delay"
 
-_UNITS_MS: Final = {"": 1000, "s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
 
 
 def parse_delay(text: str) -> float:
@@ -16,7 +16,7 @@ def parse_delay(text: str) -> float:
     text = text.strip().lower()
     if text == "never":
         return math.inf
-    found = re.fullmatch(r"([0-9]{1,9}) ?([smhd]?)", text)
+    found = re.fullmatch(r"([0-9]{1,9}) ?([smhd])", text)
     if found is None or not int(found[1]):
         raise ValueError(f"{text!r} is not a delay such as 90s, 5m, 26h or 2d, or never")
     return int(found[1]) * _UNITS_MS[found[2]]
@@ -26,6 +26,8 @@ def _parse_entry(entry: str) -> tuple[str, float]:
     pattern, _, delay = entry.rpartition("=")
     if not pattern.strip():
         raise ValueError(f"{entry.strip()!r} is not PATTERN=DELAY; for all groups, write *={entry.strip()}")
+    if re.search(r"= *([0-9]+ ?[smhd]|never)\b", pattern):
+        raise ValueError(f"{entry.strip()!r} is not one PATTERN=DELAY; separate them with commas")
     return pattern.strip(), parse_delay(delay)
 
 

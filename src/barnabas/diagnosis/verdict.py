@@ -173,7 +173,7 @@ def _without_problem(
         position += f". That is more than the allowed {duration(case.max_delay_ms)}"
     elif any(case.may_have_waited_longer(one) and not case.is_moving(one) for one in waiting):
         position += " since its leader started"
-    elif _has_set_delay(case) and waiting:
+    elif _has_set_delay(case) and waiting and max(map(case.waiting_ms, waiting)) <= case.max_delay_ms:
         return Status.HEALTHY, f"{position}, which is within its allowed delay."
     elif all(_is_in_order(case, judgement, partition) for partition in waiting):
         if unread := [

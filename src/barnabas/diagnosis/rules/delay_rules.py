@@ -19,7 +19,7 @@ from barnabas.config.group_delays import SETTING
 from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, name_of
 from barnabas.diagnosis.evidence import PartitionEvidence, Trail
-from barnabas.diagnosis.findings import Cause, Finding, Severity, duration
+from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, some
 from barnabas.diagnosis.rules import fetch_rules
 from barnabas.diagnosis.rules.pace import runs
 
@@ -113,7 +113,9 @@ def _without_members(case: Case, oldest: PartitionEvidence) -> list[Finding]:
             cause=Cause.NO_MEMBERS,
             summary=f"{case.name} has no members, and its records have waited for too long.",
             evidence=[_too_long(case, oldest), case.progress(oldest)],
-            next_step="Start a consumer with this group.id, or find out why its scheduled run is missing.",
+            next_step="Start a consumer with this group.id, or find out why its scheduled run is missing. "
+            f"If it is never to read {oldest.topic} again, remove that topic's offsets with `barnabas groups "
+            "delete-offsets`.",
             **at(oldest),
         )
     ]
@@ -146,15 +148,22 @@ def _by_lag(case: Case, oldest: PartitionEvidence, read: Sequence[PartitionEvide
     growth, falls = _trend(case, read, first_ms) or (None, False)
     fields = at(oldest) | about(_owner(case, oldest))
     if growth and falls:
+        summary = f"{case.name} is catching up, and will be done in about {duration(lag / -growth)}"
+        evidence = [_too_long(case, oldest), f"Its lag of {lag:,} falls by {-growth * 60_000:,.1f} a minute."]
+        next_step = "Wait, or add members to finish sooner."
+        if resting := [one.name for one in read if case.stuck_ms(one) > case.max_delay_ms]:
+            summary += f", if it also gets to {some(resting)}"
+            evidence.append(
+                f"It has committed nothing in {some(resting)} for all of that delay. Many clients work off "
+                "one partition after the other, but a paused partition looks the same until the rest is done."
+            )
+            next_step = f"Check that the consumer has not paused or lost {resting[0]}. Otherwise wait."
         return Finding(
             cause=Cause.CATCHING_UP,
             severity=Severity.NOTE,
-            summary=f"{case.name} is catching up, and will be done in about {duration(lag / -growth)}.",
-            evidence=[
-                _too_long(case, oldest),
-                f"Its lag of {lag:,} falls by {-growth * 60_000:,.1f} a minute.",
-            ],
-            next_step="Wait, or add members to finish sooner.",
+            summary=f"{summary}.",
+            evidence=evidence,
+            next_step=next_step,
             **fields,
         )
     trend = "has not been seen to fall"
@@ -234,7 +243,7 @@ def within_delay(case: Case, finding: Finding, throttled: Set[TopicPartition]) -
     if finding.severity is Severity.NOTE or is_worse:
         return finding
     allowed = "any time" if case.max_delay_ms == math.inf else duration(case.max_delay_ms)
-    text = f"That is no problem, because {SETTING} lets its records wait for {allowed}."
+    text = f"That is no problem, because its records may wait for {allowed}."
     return replace(finding, severity=Severity.NOTE, evidence=[*finding.evidence, text])
 
 
