@@ -5,7 +5,6 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import cached_property
 from typing import Final
 
 from barnabas.exploration.judging.outcome_entry import NO_OUTCOME
@@ -57,7 +56,7 @@ def gaps(scope: Scope, unplanned: Sequence[str], option: str) -> list[str]:
     return lines
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Summary:
     """Describes the result of one test or command.
 
@@ -78,7 +77,7 @@ class Summary:
     is_strict: bool = False
     run_lines: Sequence[str] = ()
 
-    @cached_property
+    @property
     def gate(self) -> Gate:
         return Gate(self.findings, self.plan, self.accepted)
 
