@@ -28,7 +28,7 @@ def test_nothing_acknowledged_is_lost(seed):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("seed", seeds(2, 60, 300))
+@pytest.mark.parametrize("seed", seeds(5, 60, 300))
 def test_nothing_acknowledged_is_lost_when_all_nodes_crash_and_one_has_the_wrong_data(seed):
     assert simulate(seed, mistakes=True).acknowledged
 

@@ -116,7 +116,7 @@ def heal(world, node_id, caplog, tmp_path):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("kind", [Standalone, World])
-@pytest.mark.parametrize("seed", seeds(1, 60, 600))
+@pytest.mark.parametrize("seed", seeds(2, 60, 600))
 def test_every_served_record_is_the_acknowledged_one(kind, seed, tmp_path, caplog):
     chance = Random(seed)
     with kind() as world:

@@ -173,7 +173,7 @@ EVERY.sort(key=lambda case: "step" in case[3] and Random(str(case)).random() < 0
 
 @pytest.mark.extended
 @pytest.mark.parametrize(
-    "number", seeds(4, 300, len(EVERY)), ids=lambda number: " / ".join(map(str, EVERY[number]))
+    "number", seeds(10, 300, len(EVERY)), ids=lambda number: " / ".join(map(str, EVERY[number]))
 )
 def test_r26_no_repair_ends_worse_than_none(number, monkeypatch, record_property):
     case = EVERY[number]

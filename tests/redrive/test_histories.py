@@ -185,7 +185,9 @@ class History:
 
 @pytest.mark.extended
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.slow) for n in range(1, 40))])
+@pytest.mark.parametrize(
+    "seed", [*range(3), *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 40))]
+)
 def test_each_letter_is_sent_or_named_and_a_second_run_sends_nothing(kafka, topic, monkeypatch, seed):
     generator = random.Random(seed)
     monkeypatch.setattr(engine, "CHUNK_LETTERS", generator.choice([1, 3, 1000]))
