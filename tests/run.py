@@ -77,14 +77,12 @@ class Toolchain:
     Attributes:
         users: the folders and files in tests/ that need it. An unlisted test sets it up itself.
         needs: keys of DEBIAN_PACKAGES.
-        is_slow_only: only slow tests use it.
     """
 
     name: str
     users: tuple[str, ...]
     needs: tuple[str, ...] = ()
     prepare: Callable[[], object] = lambda: None
-    is_slow_only: bool = False
 
     def is_used_by(self, chosen: list[Path]) -> bool:
         users = [toolchain.TESTS.resolve() / user for user in self.users]
@@ -148,24 +146,16 @@ TOOLCHAINS = (
         lambda: toolchain.installed_node(INTEROP / "node", "confluent"),
     ),
     Toolchain(
-        "franz-go's registry client",
+        "the schema registry's Go clients",
         ("interop/test_schema_registry.py",),
         ("go",),
-        lambda: toolchain.built_go(INTEROP / "registry_go"),
-    ),
-    Toolchain(
-        "Confluent's registry client for Go",
-        ("interop/test_schema_registry.py",),
-        ("go",),
-        lambda: toolchain.built_go(INTEROP / "registry_confluent_go"),
-        is_slow_only=True,
+        lambda: [toolchain.built_go(INTEROP / name) for name in ("registry_go", "registry_confluent_go")],
     ),
     Toolchain(
         "the schema registry's Node.js clients",
         ("interop/test_schema_registry.py",),
         ("npm",),
         lambda: toolchain.installed_node(INTEROP / "registry_node", "clients"),
-        is_slow_only=True,
     ),
     Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
@@ -208,7 +198,7 @@ def main(arguments: list[str]) -> int:
         arguments.insert(0, "--tier=quick")
         left_out.insert(0, LEFT_OUT_EXTENDED + (" --changed" if "--changed" in flags else ""))
     else:
-        prepare([one for one in toolchains_for(chosen) if is_slow or not one.is_slow_only])
+        prepare(toolchains_for(chosen))
     if "--extended" in flags:
         arguments.insert(0, "--tier=extended")
     status = run_pytest(arguments, workers, is_portable="--portable" in flags)
