@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import json
+import os
 import subprocess
 import sys
 import threading
@@ -201,6 +202,20 @@ def test_the_topic_must_be_compacted_and_its_corrupt_records_are_skipped():
         assert "ignoring alias in the config" in kafka.brokers[0].log
         kafka.delete_topic("_schemas")
         assert registry.request("GET", "/subjects") == []
+
+
+def test_a_test_broker_has_started_only_when_its_registry_responds(tmp_path, monkeypatch):
+    started = tmp_path / "started"
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys, time\n"
+        "if 'barnabas.web' in sys.orig_argv:\n"
+        "    time.sleep(1)\n"
+        f"    print('late', file=open({str(started)!r}, 'a'), flush=True)\n"
+    )
+    with KafkaBroker(schema_registry=True) as kafka:
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+        kafka.restart()
+        assert started.read_text() == "late\n"
 
 
 def test_a_secured_broker_needs_a_login_and_applies_acls():

@@ -8,7 +8,7 @@ import time
 import warnings
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
-from contextlib import AbstractContextManager, ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -36,6 +36,18 @@ def claim_port(cleanup: ExitStack, port: int = 0, host: str = HOST) -> int:
         return reserve_port(cleanup, host, port)
     except OSError as error:
         raise StartupError(f"cannot listen on port {port}: {error.strerror}") from None
+
+
+def _wait_for_response(port: int) -> None:
+    """Wait for the web process, which starts after the broker. Some registry clients wait only 5 seconds."""
+    from http.client import HTTPConnection  # noqa: PLC0415 - slow to import
+
+    with closing(HTTPConnection(HOST, port, timeout=2 * TIMEOUT_S)) as connection:
+        try:
+            connection.request("GET", "/no-such-route")  # so that the registry sends the broker no request
+            connection.getresponse().read()
+        except OSError as error:
+            raise StartupError(f"the schema registry does not respond: {error}") from None
 
 
 def no_effect_warnings(ignored: Mapping[str, str], given: Collection[str]) -> list[str]:
@@ -241,7 +253,10 @@ class Node:
     def _wait_until_started(self) -> dict[str, str]:
         assert self._process is not None
         try:
-            return self._process.wait_until_started()
+            ignored = self._process.wait_until_started()
+            if self._registry_port:
+                _wait_for_response(self._registry_port)
+            return ignored
         except (StartupError, OSError) as error:
             raise StartupError(f"{error}\n{self.log[-2000:]}".strip()) from None
 
