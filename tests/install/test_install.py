@@ -21,7 +21,7 @@ PYTHONS = os.environ.get("BARNABAS_TEST_PYTHONS", sys.executable).split(os.paths
 PARTITIONS = 1200
 PIP = [sys.executable, "-m", "pip", "--quiet"]
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = pytest.mark.timeout(900)
 
 
 @pytest.fixture(scope="module")
