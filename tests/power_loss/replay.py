@@ -22,8 +22,8 @@ STORY_LINES = 60
 class FaultLines(logging.Handler):
     """Collects the errors that the broker logs: with a working disk there should be none."""
 
-    def __init__(self) -> None:
-        super().__init__(logging.ERROR)
+    def __init__(self, level: int) -> None:
+        super().__init__(level)
         self.lines: list[str] = []
         self.setFormatter(logging.Formatter("%(name)s: %(message)s"))
 
@@ -32,9 +32,9 @@ class FaultLines(logging.Handler):
 
 
 @contextmanager
-def listening() -> Iterator[list[str]]:
-    """Yield the errors that the broker logs, and keep its warnings off the terminal."""
-    handler = FaultLines()
+def listening(level: int = logging.ERROR) -> Iterator[list[str]]:
+    """Yield what the broker logs at `level` or above, and keep the rest off the terminal."""
+    handler = FaultLines(level)
     logger = logging.getLogger("barnabas")
     kept, logger.propagate = logger.propagate, False
     logger.addHandler(handler)

@@ -54,12 +54,14 @@ class PowerLossRun:
 
     offsets_topic = OFFSETS_TOPIC
 
-    def __init__(self, seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES) -> None:
+    def __init__(
+        self, seed: int, *, steps_max: int = STEPS_MAX, crashes: int = CRASHES, durable: bool = False
+    ) -> None:
         self.seed = seed
         self.random = random.Random(seed)
         self._stops = random.Random(f"stops {seed}")  # separate, so other seeds are unaffected
         self.machine = SimulatedMachine(self.random)
-        self.internal_durable = self.random.randrange(2) == 0
+        self.internal_durable = self.random.randrange(2) == 0 or durable
         self.settings = self._make_settings()
         self.topics: list[TopicHistory] = []
         self.producer_ids: set[int] = set()

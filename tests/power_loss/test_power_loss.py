@@ -9,8 +9,10 @@ process dies. After each, `check.py` compares the broker's state with what clien
 import pytest
 
 from tests.fast_path.paths import taking_the_fast_path
+from tests.power_loss.alarms import alarms_of
 from tests.power_loss.broken_rules import RULES, broken
 from tests.power_loss.replay import run_many, run_seed
+from tests.support.efforts import seeds
 
 SEEDS_UNTIL_NOTICED = 1000
 SEEDS = 25, SEEDS_UNTIL_NOTICED, 2000
@@ -29,6 +31,12 @@ QUICKLY_NOTICED = (
 @pytest.mark.parametrize("seed", range(SEEDS[0]))
 def test_after_power_loss_the_broker_has_everything_it_guaranteed(seed: int) -> None:
     run_seed(seed)
+
+
+@pytest.mark.quick(cases=1)
+@pytest.mark.parametrize("seed", seeds(10, 100, 1000))
+def test_a_power_loss_that_lost_nothing_raises_no_alarm(seed: int) -> None:
+    assert alarms_of(seed) == []
 
 
 @pytest.mark.quick(cases=3)

@@ -139,7 +139,8 @@ def command(
         )
         _show(found, output)
         code = EXIT_OK if found.is_clean else EXIT_FAILURE
-        if repair is not None and (restore or copy_from or not found.is_clean):
+        has_work = any(finding.starts_repair for finding in found.all_findings())
+        if repair is not None and (restore or copy_from or has_work):
             copy = restore or copy_from
             code = _repair(found, repair, backup_to, output, copy=copy, replaces=bool(restore), scope=scope)
     except StoreError as error:

@@ -244,6 +244,7 @@ class MetadataLog:
                 known_end=self._known_end,
                 log_start=covered if replay.is_behind_snapshot else 0,
                 gapless_from=covered,
+                acks_after_sync=True,
             ),
             topic_id=METADATA_TOPIC_ID,
         )

@@ -328,8 +328,9 @@ class Broker:
             deleted_topic_ids = self._cluster.controller.deleted_topic_ids
         formatted = plan.log_dirs
         self._log_configs = LogConfigs(self._controller.broker_configs)
-        directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
         self._logs.start(progress)
+        # Only now, so that a clean shutdown marker never belongs to an older run than the lock file.
+        directory_check.note_use(self._logs.locks, self._controller.broker_epoch, formatted.cluster_id)
         self._host(formatted, deleted_topic_ids)
         self._serve(formatted, advertised)
         if new_history is not None:

@@ -26,6 +26,7 @@ from barnabas.metadata.records import MetadataError
 from barnabas.metadata.takeover import check_not_tiered
 from barnabas.server import component_configs as configs
 from barnabas.server.directory_failures import refuse_missing_directory, usable_directories
+from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
 from barnabas.storage.loading import directory_check
 from barnabas.storage.log_manager import LogManager
 from barnabas.storage.topic_partition import TopicPartition
@@ -99,7 +100,8 @@ class StartDirectories:
             return  # `cluster/admission.py` decides about missing data
         if not directory_check.used_here_last(self._logs.locks, known.broker_epoch if known else -1):
             directory_check.check_formats(self._disk, roots)
-            if image.features:  # otherwise it was only formatted
+            # Unless the last run shut down cleanly, it may be ours, ended before it wrote the lock files.
+            if known is not None and known.broker_epoch in map(clean_marker_epoch, self._logs.directories):
                 _log.info(
                     "another broker used %s last; taking over %d topics at metadata.version %d",
                     ", ".join(roots), len(image.topics), image.metadata_version,

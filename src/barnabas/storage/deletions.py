@@ -8,9 +8,8 @@ import errno
 import heapq
 import logging
 from collections.abc import Callable
-from contextlib import closing
 
-from barnabas.storage.log_notes import SYNCED_FILE
+from barnabas.storage.log_notes import SYNCED_FILE, sync_start
 from barnabas.system.disk import Disk
 from barnabas.system.worker import RunBlocking, run_inline
 
@@ -113,9 +112,8 @@ class PendingDeletions:
 
 def _sync_start(disk: Disk, directory: str) -> None:
     """Sync the note of a log start offset, or after a power failure its deleted segments would look lost."""
-    with closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
-        note.sync()
-    disk.sync_dir(directory)
+    if sync_start(disk, directory):
+        disk.sync_dir(directory)
 
 
 def remove_tree(disk: Disk, path: str) -> None:

@@ -743,7 +743,7 @@ class Log:
         self.log_end_offset_metadata = LogOffsetMetadata(end, base_offset, 0)
         self.producers.map_end_offset = base_offset
         self.producers.take_snapshot()
-        if is_synced and self.producers.producers:  # recovery will not replay the sealed segment
+        if is_synced:  # recovery will not replay the sealed segment
             sync_files(self.directory.disk, self.producers.paths(base_offset))
             self.directory.disk.sync_dir(self.path)
         return segment
@@ -1015,6 +1015,8 @@ class Log:
                 self._write_idle()
                 return None
             self.producers.take_snapshot()
+            # The one that recovery wrote is not synced, so it must not outlast a clean shutdown.
+            self.producers.drop_stray_snapshots(self.segments.base_offsets)
             self.segment_factory.trim(self.segments.active)
             active = self.segments.active
             active.finish_indexes()

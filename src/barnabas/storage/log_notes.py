@@ -4,6 +4,7 @@ Apache Kafka and earlier releases ignore them and may change the log, so none is
 synced end counts only for the run that wrote it, and the log start is one of three copies.
 """
 
+import errno
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
@@ -49,6 +50,18 @@ def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
     """
     with closing(open_synced(disk, directory)) as file:
         file.write_at(0, [encode_synced(run, *offsets)])
+
+
+def sync_start(disk: Disk, directory: str) -> bool:
+    """Sync SYNCED_FILE. Return False if it is missing or the disk is full. Raises any other OSError."""
+    try:
+        with closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
+            note.sync()
+    except OSError as error:
+        if error.errno not in (errno.ENOENT, errno.ENOSPC, errno.EDQUOT):
+            raise
+        return False
+    return True
 
 
 def open_synced(disk: Disk, directory: str) -> DiskFile:

@@ -3,9 +3,10 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from barnabas.offline.doctor.findings import Finding, Fix, Loss, Severity
+from barnabas.offline.doctor.findings import Finding, Fix, Loss, Patch, Severity
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.storage.leader_epochs import EpochEntry
+from barnabas.storage.loading.segment_check import is_flipped_at
 from barnabas.storage.repair.survey import Damage, Survey
 from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 from barnabas.storage.verifier import Verifier
@@ -65,6 +66,7 @@ class SegmentScan:
         """`next_offset` is expected first: the base offset or, if higher, the previous segment's end."""
         self.findings: list[Finding] = []
         self.next_offset = next_offset
+        self._file = file
         self._place = place
         is_last = place.limit is None
         verifier = Verifier(
@@ -91,8 +93,28 @@ class SegmentScan:
     def _add_findings(self) -> bool:
         damage, self._survey.damage = self._survey.damage, []
         place = self._place
-        self.findings += (finding_of(one, place.path, place.synced_to, live=place.live) for one in damage)
+        for one in damage:
+            found = finding_of(one, place.path, place.synced_to, live=place.live)
+            if one.patches and self._is_torn(one):
+                found = replace(
+                    found, severity=Severity.NOTE, cause="an unfinished write left zeros in the batch"
+                )
+            self.findings.append(found)
         return bool(damage)
+
+    def _is_torn(self, damage: Damage) -> bool:
+        """Whether a batch that could be restored only lacks a few bytes that were never synced."""
+        file = self._file
+        return (
+            damage.first_offset >= self._place.synced_to
+            and not is_flipped_at(file, damage.position, damage.first_offset)
+            and all(_only_fills_zeros(file, patch) for patch in damage.patches)
+        )
+
+
+def _only_fills_zeros(file: DiskFile, patch: Patch) -> bool:
+    stored = file.read_at(patch.position, len(patch.content))
+    return all(found in (0, right) for found, right in zip(stored, patch.content, strict=False))
 
 
 def finding_of(damage: Damage, path: str, synced_to: int, *, live: bool = False) -> Finding:

@@ -181,7 +181,7 @@ def _compare_registration(disk: Disk, cluster: Cluster) -> None:
                 cause = f"node.id is {properties.node_id}, the metadata has {known}"
                 cluster.findings.append(_finding("meta-properties", path, cause))
             continue
-        cluster_id = _cluster_of_last_use(disk, root, broker.broker_epoch)
+        cluster_id = cluster_in_lock_file(disk, root, broker.broker_epoch)
         if cluster_id not in (None, properties.cluster_id):
             cause = (
                 f"cluster.id is {properties.cluster_id}, but {LOCK_FILE} records the cluster id {cluster_id}"
@@ -201,7 +201,8 @@ def _compare_registration(disk: Disk, cluster: Cluster) -> None:
             cluster.findings.append(_finding("meta-properties", path, cause))
 
 
-def _cluster_of_last_use(disk: Disk, root: str, broker_epoch: int) -> str | None:
+def cluster_in_lock_file(disk: Disk, root: str, broker_epoch: int) -> str | None:
+    """Return the lock file's cluster id, if the run with this epoch was the last to open the logs."""
     try:
         lock = disk.open_readonly(f"{root}/{LOCK_FILE}")
     except OSError:

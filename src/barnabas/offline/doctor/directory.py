@@ -3,12 +3,13 @@
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.metadata.formatting import BOOTSTRAP_CHECKPOINT
 from barnabas.metadata.log_replay import known_end
-from barnabas.offline.doctor.cluster import Cluster
+from barnabas.metadata.snapshots import list_snapshots
+from barnabas.offline.doctor.cluster import Cluster, cluster_in_lock_file
 from barnabas.offline.doctor.epochs import is_as_written
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
 from barnabas.offline.doctor.metadata_files import check_snapshot
@@ -22,7 +23,12 @@ from barnabas.storage.loading.evidence import DirectoryEvidence
 from barnabas.storage.loading.verdict import Evidence
 from barnabas.storage.log_notes import suspect_facts
 from barnabas.storage.partition_directory import FSCK_DIRECTORY, parse_name
-from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
+from barnabas.storage.partition_metadata import (
+    PartitionMetadataError,
+    TornPartitionMetadataError,
+    read_topic_id,
+)
+from barnabas.storage.repair.replacement import base_offset_of, segments_in
 from barnabas.storage.topic_partition import TopicPartition
 from barnabas.system.disk import Disk, DiskFile
 
@@ -158,8 +164,10 @@ def partitions_to_examine(
         _check_known(disk, report, cluster, key, path)
         config = cluster.log_config(key.topic, suspect_facts(disk, path))
         evidence = Evidence(compacted=True) if leaving else of_root.of(key, config)
+        unsynced_from = None if report.clean else evidence.scan_from
         if is_metadata:
             evidence = Evidence(known_end=known_end(disk, path), gapless_from=0)
+            unsynced_from = _metadata_unsynced_from(disk, report, cluster, path)
         yield PartitionToExamine(
             path=path,
             topic=key.topic,
@@ -173,19 +181,27 @@ def partitions_to_examine(
             topic_id=METADATA_TOPIC_ID if is_metadata else cluster.topic_id(key.topic),
             evidence=evidence,
             last_run=None if is_metadata or leaving else cluster.last_run(report.path),
+            unsynced_from=unsynced_from,
         )
 
 
-def compare_marker(report: RootReport, cluster: Cluster) -> None:
-    """Record a finding if the clean shutdown marker is not from the broker's last run."""
-    properties = cluster.properties.get(report.path)
-    if cluster.image is None or properties is None or report.broker_epoch is None:
+def _metadata_unsynced_from(disk: Disk, report: RootReport, cluster: Cluster, path: str) -> int | None:
+    """Startup writes to the metadata log before it removes the clean shutdown marker."""
+    if report.clean and report.broker_epoch in (None, -1, cluster.last_run(report.path)):
+        return None
+    return max((snapshot.end_offset for snapshot in list_snapshots(disk, path)), default=0)
+
+
+def compare_marker(disk: Disk, report: RootReport, cluster: Cluster) -> None:
+    """Record a finding if the clean shutdown marker is not from the last run that opened the logs."""
+    marked, last_run = report.broker_epoch, cluster.last_run(report.path)
+    if marked is None or last_run is None or marked in (-1, last_run):
         return
-    broker = cluster.image.brokers.get(properties.node_id)
-    if broker is not None and report.broker_epoch not in (-1, broker.broker_epoch):
-        path = f"{report.path}/{CLEAN_SHUTDOWN_FILE}"
-        cause = f"has broker epoch {report.broker_epoch}, the metadata has {broker.broker_epoch}"
-        report.findings.append(_finding("clean-marker", path, cause, Fix.SET_ASIDE))
+    if marked < last_run and cluster_in_lock_file(disk, report.path, marked) is not None:
+        return  # a later startup registered, and was interrupted before it removed the marker
+    path = f"{report.path}/{CLEAN_SHUTDOWN_FILE}"
+    cause = f"has broker epoch {marked}, the metadata has {last_run}"
+    report.findings.append(_finding("clean-marker", path, cause, Fix.SET_ASIDE))
 
 
 def _suffixed_finding(path: str, how: str) -> Finding:
@@ -205,7 +221,7 @@ def _check_known(disk: Disk, report: RootReport, cluster: Cluster, key: TopicPar
     if image is None or key.topic == METADATA_TOPIC:
         return
     if image.partition(key.topic, key.partition) is None:
-        if _was_deleted(disk, cluster, path):
+        if _was_deleted(disk, cluster, path) or (not report.clean and _was_never_used(disk, path)):
             cause = "belongs to a deleted topic; Barnabas removes it at startup"
             report.findings.append(Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause))
             return
@@ -218,6 +234,16 @@ def _was_deleted(disk: Disk, cluster: Cluster, path: str) -> bool:
         return read_topic_id(disk, path) in cluster.deleted_topic_ids
     except (PartitionMetadataError, OSError):
         return False  # reported with the partition
+
+
+def _was_never_used(disk: Disk, path: str) -> bool:
+    """Whether a log has neither offsets nor a topic id, which is written before its first record."""
+    try:
+        if any(disk.size(one) or base_offset_of(one) for one in segments_in(disk, path)):
+            return False
+        return read_topic_id(disk, path) is None
+    except (PartitionMetadataError, OSError) as error:
+        return isinstance(error, TornPartitionMetadataError)
 
 
 def compare_checkpoints(
@@ -258,8 +284,9 @@ def _missing_log(report: RootReport, path: str, key: TopicPartition, offset: int
             )
         )
     elif not known and cluster.image is not None:
-        cause = f"names {key}, which is not in the metadata"
-        report.findings.append(_finding("checkpoint", path, cause, Fix.REBUILD))
+        found = _finding("checkpoint", path, f"names {key}, which is not in the metadata", Fix.REBUILD)
+        # A deleted topic stays in a checkpoint until its next write, at the latest at shutdown.
+        report.findings.append(found if report.clean else replace(found, severity=Severity.NOTE))
 
 
 def _checkpoint_mismatch(

@@ -19,6 +19,7 @@ def check_epoch_file(
     may_lack_from: int | None,
     compacted: bool,
     ends: Mapping[int, int] | None = None,
+    unsynced_from: int | None = None,
 ) -> tuple[list[tuple[int, int]] | None, Finding | None]:
     """Check leader-epoch-checkpoint; return its entries (None if it is corrupt) and any finding.
 
@@ -27,6 +28,7 @@ def check_epoch_file(
         log_start_offset: records below it are deleted, though their segment may still exist.
         may_lack_from: epochs that start at or after this offset may be missing; None if none may.
         ends: by epoch, the offset after its last batch. By default no gap follows an epoch.
+        unsynced_from: a crash may have taken the batches of epochs that start at or after this offset.
     """
     try:
         lines = read_lines(disk, path) or []
@@ -44,8 +46,9 @@ def check_epoch_file(
     if may_lack_from is not None and entries:
         # The broker may have been killed after deleting records but before checkpointing the new start.
         log_start_offset = max(log_start_offset, entries[0][1])
+    with_batches = dict(seen)
     cause = _difference(
-        entries,
+        [one for one in entries if unsynced_from is None or one[1] < unsynced_from or one[0] in with_batches],
         seen,
         log_start_offset=log_start_offset,
         log_end_offset=report.log_end_offset,

@@ -87,6 +87,11 @@ class Finding:
     patches: tuple[Patch, ...] = ()
     markers: tuple[bytes, ...] = ()
 
+    @property
+    def starts_repair(self) -> bool:
+        """Whether `--repair` has work to do. It also rebuilds the files that startup would."""
+        return self.severity is not Severity.NOTE or self.fix in (Fix.REBUILD, Fix.RESTORE)
+
     def to_json(self) -> dict[str, Any]:
         """Return the finding as a JSON-serializable dict, whose keys are stable across releases."""
         return {

@@ -5,12 +5,13 @@ bounded by the index files of one segment and the producers of one partition.
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 
 from barnabas.base.errors import ApiError, DecodeError
 from barnabas.base.uuids import uuid_text
+from barnabas.metadata.log_replay import known_end as metadata_known_end
 from barnabas.offline.doctor.batches import GoodBatch, SegmentPlace, SegmentScan, finding_of
 from barnabas.offline.doctor.epochs import check_epoch_file
 from barnabas.offline.doctor.findings import Finding, Fix, Loss, PartitionReport, Severity
@@ -27,7 +28,7 @@ from barnabas.storage.indexes.index_check import IndexCheck
 from barnabas.storage.indexes.index_file import read_entries
 from barnabas.storage.leader_epochs import UNDEFINED_EPOCH, EpochEntry
 from barnabas.storage.loading.directory_check import differs_in_one
-from barnabas.storage.loading.evidence import lost_segments, with_own_evidence
+from barnabas.storage.loading.evidence import lost_segments, unsynced_snapshots, with_own_evidence
 from barnabas.storage.loading.segment_check import with_indexed_to
 from barnabas.storage.loading.verdict import (
     Evidence,
@@ -40,7 +41,11 @@ from barnabas.storage.loading.verdict import (
 )
 from barnabas.storage.log import HOLE
 from barnabas.storage.partition_metadata import FILE_NAME as PARTITION_METADATA_FILE
-from barnabas.storage.partition_metadata import PartitionMetadataError, read_topic_id
+from barnabas.storage.partition_metadata import (
+    PartitionMetadataError,
+    TornPartitionMetadataError,
+    read_topic_id,
+)
 from barnabas.storage.producer_state import snapshots
 from barnabas.storage.repair.quarantined import batches_only_in, old_log
 from barnabas.storage.repair.replacement import quarantined_segments, segments_in
@@ -80,6 +85,7 @@ class PartitionToExamine:
         topic_id: from the metadata; None if unknown.
         evidence: from the log directory; by default it is made of the fields above.
         last_run: see `log_notes.read_synced`.
+        unsynced_from: without a clean shutdown, the offset from which startup rebuilds the derived files.
     """
 
     path: str
@@ -93,6 +99,7 @@ class PartitionToExamine:
     topic_id: bytes | None = None
     evidence: Evidence | None = None
     last_run: int | None = None
+    unsynced_from: int | None = None
 
     @property
     def name(self) -> str:
@@ -114,7 +121,9 @@ def examine_partition(disk: Disk, question: PartitionToExamine) -> PartitionRepo
     _check_topic_id(disk, question, report, files)
     _check_quarantine(disk, question, report, files)
     if question.topic == METADATA_TOPIC:
-        last_epoch = report.epochs[-1][0] if report.epochs else -1
+        # The first flush of an epoch makes its quorum-state durable.
+        synced_to = EVERYTHING if question.unsynced_from is None else metadata_known_end(disk, question.path)
+        last_epoch = max((epoch for epoch, start in report.epochs if start < synced_to), default=-1)
         report.add_all(check_metadata_files(disk, question.path, last_epoch))
     return report
 
@@ -205,6 +214,10 @@ def _check_topic_id(disk: Disk, target: PartitionToExamine, report: PartitionRep
         report.topic_id = read_topic_id(disk, target.path)
     except PartitionMetadataError as error:
         wrong = str(error)
+        if isinstance(error, TornPartitionMetadataError) and not report.size_bytes + report.log_end_offset:
+            cause = "names no topic id; the log is empty, so the broker rewrites it"
+            report.add(_leftover(target, PARTITION_METADATA_FILE, cause))
+            return
     if wrong is None and report.topic_id is not None and not _is_as_written(disk, path, report.topic_id):
         wrong = "has an invalid format: Apache Kafka would not load the log"
     if wrong is None and report.topic_id is None and target.topic != METADATA_TOPIC:
@@ -261,6 +274,13 @@ class _Examination:
             compacted=target.compacted,
         )  # fmt: skip
         self._evidence = with_own_evidence(evidence, disk, target.path, names, target.last_run)
+        is_recovered = not target.live and not self._evidence.clean
+        self._rebuilt_from = target.unsynced_from if is_recovered else None
+        self._unsynced_snapshots: set[int] = set()
+        if self._rebuilt_from is not None:
+            self._unsynced_snapshots = unsynced_snapshots(
+                files.snapshots, set(files.bases), self._rebuilt_from
+            )
         self._findings = log_notes.read_findings(disk, target.path)
         self._lost_segments = [] if target.live else lost_segments(disk, target.path, names)
         self._ends: list[SegmentEnd] = []
@@ -312,19 +332,29 @@ class _Examination:
         if limit is None and target.live:
             return  # the active segment's indexes are written when it rolls
         indexes.finish(is_closed=(is_closed := is_finished or limit is not None))
-        report.add_all(index_findings(self._disk, index_paths, indexes))
-        report.add_all(
-            abort_findings(
-                self._disk, stem + TRANSACTION_INDEX_SUFFIX, self._aborts.end_segment(),
-                is_exact=self._producers.is_certain, may_lack=not is_closed, may_keep=target.compacted,
-            )
+        is_scanned = self._rebuilt_from is not None and (limit is None or limit > self._rebuilt_from)
+        for found in index_findings(self._disk, index_paths, indexes):
+            # Not even a shutdown syncs the names of an empty log's files.
+            is_new = not size and not base and not self._disk.exists(found.file)
+            self._add_derived([found], is_unsynced=is_scanned or is_new)
+        of_aborts = abort_findings(
+            self._disk, stem + TRANSACTION_INDEX_SUFFIX, self._aborts.end_segment(),
+            is_exact=self._producers.is_certain, may_lack=not is_closed, may_keep=target.compacted,
         )  # fmt: skip
+        self._add_derived(of_aborts, is_unsynced=is_scanned)
+
+    def _add_derived(self, findings: Iterable[Finding], *, is_unsynced: bool) -> None:
+        """Add findings about derived files; as notes if a crash explains them and startup rebuilds them."""
+        for found in findings:
+            cause = f"{found.cause} (not synced before the broker stopped; no repair is needed)"
+            self._report.add(replace(found, severity=Severity.NOTE, cause=cause) if is_unsynced else found)
 
     def _add_end(self, end: SegmentEnd, findings: Sequence[Finding]) -> None:
         flaws = [one for one in findings if one.fix in (Fix.CUT, Fix.DROP, Fix.RESTORE)]
         self._ends_corrupt = any(one.end == end.valid_bytes and one.fix is Fix.DROP for one in flaws)
         for first in flaws[:1]:
-            flaw = Flaw(first.cause, first.offset or 0, is_flipped=first.fix is Fix.RESTORE)
+            is_flipped = first.fix is Fix.RESTORE and first.severity is Severity.DAMAGE
+            flaw = Flaw(first.cause, first.offset or 0, is_flipped=is_flipped)
             end = end._replace(valid_bytes=first.position or 0, next_offset=flaw.offset, flaw=flaw)
         self._ends.append(end)
 
@@ -419,18 +449,19 @@ class _Examination:
         while self._snapshots and (self._snapshots[0] <= end or next_base is None):
             offset = self._snapshots.pop(0)
             path = f"{self._target.path}/{offset:020d}{snapshots.SUFFIX}"
+            is_unsynced = offset in self._unsynced_snapshots
             if next_base is None and offset > self._report.log_end_offset:
-                self._report.add(
-                    Finding(
-                        severity=Severity.DERIVED,
-                        kind="producer-snapshot",
-                        file=path,
-                        fix=Fix.REBUILD,
-                        cause=f"is for offset {offset}, the log ends at {self._report.log_end_offset}",
-                    )
+                cause = f"is for offset {offset}, the log ends at {self._report.log_end_offset}"
+                found = Finding(
+                    severity=Severity.DERIVED,
+                    kind="producer-snapshot",
+                    file=path,
+                    fix=Fix.REBUILD,
+                    cause=cause,
                 )
+                self._add_derived([found], is_unsynced=is_unsynced)
                 continue
-            self._report.add_all(self._producers.compare(self._disk, path))
+            self._add_derived(self._producers.compare(self._disk, path), is_unsynced=is_unsynced)
 
     def _decode_records(self, batch: GoodBatch, path: str) -> None:
         assert self._decode is not None
@@ -529,6 +560,7 @@ class _Examination:
             may_lack_from=self._epochs_incomplete_from(),
             compacted=target.compacted,
             ends=self._epoch_ends,
+            unsynced_from=target.unsynced_from,
         )
         if finding is not None:
             self._report.add(finding)

@@ -81,7 +81,7 @@ def plan_repair(
         and verdict.state is not State.DAMAGED
         and not batches
         and not any(f.kind == "log-start" and f.severity is Severity.DAMAGE for f in findings)
-        and all(f.severity is Severity.NOTE for f in fixable)
+        and not any(finding.starts_repair for finding in fixable)
     ):
         return None
     plan = Plan(target=target, report=report, set_aside=[f.file for f in fixable if f.fix is Fix.SET_ASIDE])

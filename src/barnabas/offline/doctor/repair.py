@@ -465,6 +465,8 @@ def _examine_again(
     start = root.offsets.get(checkpoint_file.LOG_START_OFFSET_FILE, {}).get(key, 0)
     evidence = _evidence_after(plan, points.get(key), start)
     repaired = replace(target, recovery_point=points.get(key), log_start_offset=start, evidence=evidence)
+    if plan.rebuild:
+        repaired = replace(repaired, unsynced_from=None)
     report = examine_partition(
         disk, replace(repaired, clean=not is_metadata and (plan.rebuild or target.clean))
     )

@@ -9,7 +9,9 @@ deleted one of the same name. An older write on the worker thread cannot overwri
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
+from barnabas.storage import log_notes
 from barnabas.storage.checkpoints import checkpoint_file
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.topic_partition import TopicPartition
@@ -110,8 +112,21 @@ class _File:
     def write(self, directory: LogDirectory) -> int:
         directory.require_in_place()
         number, offsets = self.content
+        if self.path.endswith(checkpoint_file.LOG_START_OFFSET_FILE):
+            self._sync_notes(directory, offsets)
         self.turns.write(number, lambda: checkpoint_file.write_offsets(directory.disk, self.path, offsets))
         return number
+
+    def _sync_notes(self, directory: LogDirectory, starts: Mapping[TopicPartition, int]) -> None:
+        """Sync the notes of changed log start offsets: startup suspects a checkpoint that is ahead of one."""
+        stored: Mapping[TopicPartition, int] = {}
+        with suppress(checkpoint_file.CheckpointError):
+            stored = checkpoint_file.read_offsets(directory.disk, self.path)
+        for key, start in starts.items():
+            path = f"{directory.path}/{key}"
+            # The note of a replica in a cluster has no run, and startup does not compare it.
+            if stored.get(key) != start and log_notes.read_synced(directory.disk, path, last_run=0):
+                log_notes.sync_start(directory.disk, path)
 
     def notify_waiters(self, written: int | None) -> None:
         """Run the callbacks that wait for sequence numbers up to `written`, or all if it is None."""

@@ -115,7 +115,7 @@ def used_here_last(locks: Iterable[DiskFile], broker_epoch: int) -> bool:
 
 
 def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> None:
-    """Write the broker epoch and cluster id to the lock files. Losing them only costs a format check.
+    """Durably write the broker epoch and cluster id to the lock files.
 
     Args:
         cluster_id: a second copy, which is the only way to detect a flipped bit in meta.properties.
@@ -123,8 +123,11 @@ def note_use(locks: Iterable[DiskFile], broker_epoch: int, cluster_id: str) -> N
     note = use_note(broker_epoch, cluster_id)
     for lock in locks:
         try:
-            lock.truncate(0)
+            if lock.size() not in (0, len(note)):  # a torn write must not shift the cluster id
+                lock.truncate(0)
+                lock.sync()
             lock.write_at(0, [note])
+            lock.sync()
         except OSError:
             continue  # the directory's first real write will report it
 
@@ -134,9 +137,9 @@ def use_note(broker_epoch: int, cluster_id: str) -> bytes:
 
 
 def cluster_of_last_use(lock: DiskFile, broker_epoch: int) -> str | None:
-    """Return the cluster id in a lock file written at `broker_epoch`; otherwise None. Raises OSError."""
+    """Return the cluster id in a lock file completely written at `broker_epoch`, or None. Raises OSError."""
     use, found, rest = lock.read_at(0, _USE_BYTES_MAX).partition(_CLUSTER.encode())
-    if not found or use != _epoch_line(broker_epoch):
+    if not found or use != _epoch_line(broker_epoch) or not rest.endswith(b"\n"):
         return None
     return rest.removesuffix(b"\n").decode("utf-8", "replace")
 

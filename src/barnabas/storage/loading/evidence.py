@@ -1,6 +1,6 @@
 """Collects the evidence for `verdict.judge`, from a log directory and from a partition's own files."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -67,6 +67,7 @@ class DirectoryEvidence(NamedTuple):
             gapless_from=None if is_unbounded else max(point or 0, self.cleaner_offsets.get(key, 0)),
             gapless=(),
             expires=config.delete,
+            acks_after_sync=config.flush_messages == 1,
             tiered=config.remote_storage_enable,
             was_tiered=config.remote_log_delete_on_disable,
         )
@@ -154,6 +155,14 @@ def _reaches(disk: Disk, path: str, base_offset: int, start: int) -> bool:
     with closing(disk.open_readonly(renamed)) as file, suppress(ApiError):
         return any(head.last_offset >= start for head in batch_scan.read_heads(file, 0, file.size()))
     return False
+
+
+def unsynced_snapshots(offsets: Iterable[int], base_offsets: Collection[int], scan_from: int) -> set[int]:
+    """Return the producer snapshots that a crash may have torn.
+
+    One at a segment's base offset is synced before the recovery point passes it. Recovery writes others.
+    """
+    return {offset for offset in offsets if offset >= scan_from or offset not in base_offsets}
 
 
 def lost_segments(disk: Disk, path: str, names: Sequence[str]) -> list[int]:

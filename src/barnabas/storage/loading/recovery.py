@@ -16,17 +16,23 @@ import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from itertools import takewhile
 from typing import NamedTuple
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
 from barnabas.storage import log_notes
-from barnabas.storage.batch_scan import read_heads
+from barnabas.storage.batch_scan import BatchHead, read_heads
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.flush.durability import Durability
 from barnabas.storage.leader_epochs import LeaderEpochs
-from barnabas.storage.loading.evidence import lost_segments, mark_suspect, with_own_evidence
+from barnabas.storage.loading.evidence import (
+    lost_segments,
+    mark_suspect,
+    unsynced_snapshots,
+    with_own_evidence,
+)
 from barnabas.storage.loading.segment_check import (
     ScanRequest,
     SegmentScan,
@@ -56,13 +62,15 @@ from barnabas.storage.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
     SEGMENT_SUFFIXES,
+    TIME_INDEX_SUFFIX,
     LogSegment,
 )
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_factory import SegmentFactory
-from barnabas.storage.segment_files import sync_files
+from barnabas.storage.segment_files import DELETED_SUFFIX, sync_files
 from barnabas.storage.segments import Segments
 from barnabas.storage.swap_files import (
+    OFFSET_DIGITS,
     finish_swaps,
     is_left_by_restore,
     is_offset,
@@ -168,6 +176,7 @@ class OpeningLog:
         self.stored_topic_id: bytes | None = None
         self.sound_below, self.keeps_start, self.problem = 0, False, ""
         self._names = names
+        self._listed: Sequence[str] = ()  # before swaps and deletions were finished
         self._fresh = False
         self._segments = Segments()
         self._unflushed: list[LogSegment] = []
@@ -198,7 +207,7 @@ class OpeningLog:
             self._fresh = listed is None
             if listed is None:
                 self._disk.make_dir(self.path)
-            listed = listed or []
+            listed = self._listed = listed or []
             names = finish_swaps(self._disk, self.path, listed, self._discard)
             present = set(names)
             self._producers.found_snapshots(snapshots.offsets_in(names))
@@ -253,6 +262,7 @@ class OpeningLog:
                 self._producers, self._segments, start, end, self._factory.clock.wall_ms(),
                 clean=evidence.clean and not self._fresh and not self._segments.size,
             )  # fmt: skip
+            self._producers.unsynced_snapshots = ()
             if self._segments.active.size:
                 _ = self._segments.active.leased  # only an open file can be written back if it is removed
             result = self._result(start, end)
@@ -316,7 +326,8 @@ class OpeningLog:
         except TornPartitionMetadataError as error:
             if self._segments.size:
                 raise
-            log.warning("%s; the log is empty, so it is rewritten", error)
+            level = logging.WARNING if self.has_offsets else logging.INFO
+            log.log(level, "%s; the log is empty, so it is rewritten", error)
 
     def _load_epochs(self, names: set[str]) -> bool:
         """Read the leader epochs. Return False if they are corrupt and must be rebuilt from the batches."""
@@ -377,7 +388,8 @@ class OpeningLog:
             for last in self.to_scan[-1:]
         )
         for segment in segments[:trusted]:
-            if not segment.size and f"{segment.base_offset:020d}{INDEX_SUFFIX}" not in names:
+            stem = f"{segment.base_offset:020d}"
+            if not segment.size and not {stem + INDEX_SUFFIX, stem + TIME_INDEX_SUFFIX} <= names:
                 segment.reset_indexes()
                 segment.write_indexes(even_if_empty=True)
 
@@ -389,9 +401,8 @@ class OpeningLog:
             for segment in self._segments.from_floor(start):
                 if segment.base_offset >= end:
                     return True
-                for head in read_heads(segment.leased.file, 0, segment.size):
-                    if head.last_offset >= start:
-                        return head.base_offset >= end
+                for head in _heads_from(segment, start):
+                    return head.base_offset >= end
         return False
 
     def _next_base(self, segment: LogSegment) -> int | None:
@@ -429,6 +440,10 @@ class OpeningLog:
         first = self._segments.first.base_offset
         self._later_snapshots = {one for one in producers.snapshot_offsets if one > offset}
         producers.found_snapshots(producers.snapshot_offsets - self._later_snapshots)
+        if not self.evidence.clean:
+            producers.unsynced_snapshots = unsynced_snapshots(
+                producers.snapshot_offsets, set(self._segments.base_offsets), self.evidence.scan_from
+            )
         below = Segments()
         for segment in self._segments:
             if segment.base_offset < offset:
@@ -449,11 +464,15 @@ class OpeningLog:
         if verdict.warning:
             log.warning("%s: %s", self.name, verdict.warning)
         for name in self._orphans:
-            log.warning("%s: %s belongs to no segment and is deleted", self.name, name)
+            level = logging.INFO if self._was_being_deleted(name[:OFFSET_DIGITS]) else logging.WARNING
+            log.log(level, "%s: %s belongs to no segment and is deleted", self.name, name)
             self._disk.unlink(f"{self.path}/{name}")
         if verdict.last is not None:
             last = next(one for one in self._unflushed if one.path(LOG_SUFFIX) == verdict.last.path)
-            self._cut(last, verdict.last.valid_bytes, f"{verdict.reason}: the log ends at offset {end}")
+            reason, level = f"{verdict.reason}: the log ends at offset {end}", logging.WARNING
+            if self.evidence.is_unacknowledged(end) and not self._is_rebuilt and not self._lost_segments:
+                reason, level = f"an unfinished write left {reason}", logging.INFO
+            self._cut(last, verdict.last.valid_bytes, reason, level)
         if end < start:
             # As in Kafka, the checkpoint keeps deleted records deleted.
             self._cut(None, 0, f"the log ends at {end} and restarts at its log start offset {start}")
@@ -466,7 +485,30 @@ class OpeningLog:
         self._epochs.truncate_from_end(end)
         if start and (verdict.lost_from is None or not self.keeps_start):
             self._epochs.truncate_from_start(start)
+        if not self.evidence.clean and start >= self._segments.first.base_offset:
+            self._restore_first_epochs(start)
         return start, end
+
+    def _was_being_deleted(self, stem: str) -> bool:
+        """Whether a crash interrupted the deletion of the segment whose indexes have this name."""
+        is_renamed = stem + LOG_SUFFIX + DELETED_SUFFIX in self._listed
+        return is_renamed and not self.evidence.clean and int(stem) not in self._lost_segments
+
+    def _restore_first_epochs(self, start: int) -> None:
+        """Put back the epochs from `start` on, if a DeleteRecords removed them and a crash undid it."""
+        later = list(self._epochs.entries)
+        if not later or later[0].start_offset <= start:
+            return
+        heads = (head for segment in self._segments.from_floor(start) for head in _heads_from(segment, start))
+        earlier: dict[int, int] = {}
+        with suppress(ApiError):  # the scrub or a read reports it
+            for head in takewhile(lambda head: head.base_offset < later[0].start_offset, heads):
+                if 0 <= head.leader_epoch <= later[0].epoch:
+                    earlier.setdefault(head.leader_epoch, max(head.base_offset, start))
+        if earlier:
+            self._epochs.clear()
+            for epoch, offset in (*earlier.items(), *later):
+                self._epochs.assign(epoch, offset)
 
     def _keep_start(self, lost_from: int) -> int:
         """Let an empty segment stand for the missing first ones, and return the log start offset."""
@@ -497,7 +539,7 @@ class OpeningLog:
             }
         )
 
-    def _cut(self, last: LogSegment | None, position: int, reason: str) -> None:
+    def _cut(self, last: LogSegment | None, position: int, reason: str, level: int = logging.WARNING) -> None:
         """Quarantine all that follows `position` in `last`, newest first, so that a crash leaves no gap."""
         later = [one for one in self._segments if last is None or one.base_offset > last.base_offset]
         cut_bytes = last.size - position if last else 0
@@ -515,8 +557,8 @@ class OpeningLog:
             kept.insert(int(last is not None), quarantine(self._disk, segment.path(LOG_SUFFIX)))
         self._truncated_bytes += cut_bytes + sum(one.size for one in later)
         where = ", ".join(filter(None, kept))
-        log.warning(
-            "%s: %s; %d bytes of that segment are truncated%s; %s", self.name, reason, cut_bytes,
+        log.log(
+            level, "%s: %s; %d bytes of that segment are truncated%s; %s", self.name, reason, cut_bytes,
             _later_text(later), f"they are kept in {where}" if where else "they held no records",
         )  # fmt: skip
         # As in LogTruncation: sync the deletions first, and the truncation before any append.
@@ -578,6 +620,10 @@ def repair_advice(root: str) -> str:
         f"stop the broker and run `barnabas doctor {root} --repair lossless`, naming any other log "
         "directory of the broker after that one; it lists what it cannot restore"
     )
+
+
+def _heads_from(segment: LogSegment, offset: int) -> Iterator[BatchHead]:
+    return (head for head in read_heads(segment.leased.file, 0, segment.size) if head.last_offset >= offset)
 
 
 def _ignore_progress(_: int) -> None:

@@ -272,14 +272,19 @@ def segment_end(request: ScanRequest, scan: SegmentScan, *, compacted: bool = Fa
     end = with_indexed_to(request.disk, end, request.base_offset)
     if scan.damage is None:
         return end
+    with closing(request.disk.open_readonly(request.path)) as file:
+        is_flipped = is_flipped_at(file, scan.valid_bytes, scan.next_offset)
+    return end._replace(flaw=Flaw(scan.damage, scan.next_offset, is_flipped))
+
+
+def is_flipped_at(file: DiskFile, position: int, offset: int) -> bool:
+    """Whether a flipped bit, and no lost write, explains a flaw in the batch that should have `offset`."""
     from barnabas.storage.batch_repair import has_flipped_bit  # noqa: PLC0415 - rarely needed
 
-    with closing(request.disk.open_readonly(request.path)) as file:
-        is_flipped = has_flipped_bit(file, scan.valid_bytes) or (
-            is_sound(file.read_at, scan.valid_bytes, request.size)
-            and is_flip(int.from_bytes(file.read_at(scan.valid_bytes, 8)), scan.next_offset)
-        )
-    return end._replace(flaw=Flaw(scan.damage, scan.next_offset, is_flipped))
+    return has_flipped_bit(file, position) or (
+        is_sound(file.read_at, position, file.size())
+        and is_flip(int.from_bytes(file.read_at(position, 8)), offset)
+    )
 
 
 def with_indexed_to(disk: Disk, end: SegmentEnd, base_offset: int) -> SegmentEnd:

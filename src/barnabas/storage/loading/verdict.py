@@ -22,7 +22,7 @@ class Evidence:
         scan_from: the recovery point. After a crash, derived files are rebuilt from there.
         known_end: the offsets below it were synced; None if unknown.
         log_start: as checkpointed.
-        noted_start: the log start offset in the last run's own note, which a power failure can outdate.
+        noted_start: the log start offset in the last run's own note, which is synced before its checkpoint.
         kept_start: the log start offset in any run's note. It has a checksum, but may be outdated.
         high_watermark: as checkpointed. Those offsets existed, but may not have been synced.
         compacted: it is or was compacted, so synced segments may have gaps between them.
@@ -36,6 +36,7 @@ class Evidence:
         was_tiered: its first segments may have been deleted before its log start offset moved.
         was_deleting: a crash has left signs that the broker deleted the segments before the first one.
         expires: retention applies to it, or may.
+        acks_after_sync: a record is acknowledged only once it is synced.
     """
 
     clean: bool = False
@@ -55,6 +56,7 @@ class Evidence:
     closed_at: int = 0
     was_deleting: bool = False
     expires: bool = True
+    acks_after_sync: bool = False
 
     @property
     def synced_to(self) -> int:
@@ -70,6 +72,10 @@ class Evidence:
 
     def was_synced(self, offset: int) -> bool:
         return offset < self.synced_to
+
+    def is_unacknowledged(self, offset: int) -> bool:
+        """Whether a crash explains a flaw at this offset, and no client was promised what follows it."""
+        return self.acks_after_sync and not self.clean and offset >= max(self.synced_to, self.high_watermark)
 
     def may_have_gap(self, path: str) -> bool:
         """Whether offsets may be missing in or after a segment without a loss. Where unknown, they may."""
@@ -277,18 +283,21 @@ def lost_start(files: LogFiles, evidence: Evidence) -> int | None:
 
 
 def _log_start(files: LogFiles, evidence: Evidence) -> tuple[int, str]:
-    """Return the log start offset and any warning. After a clean shutdown, two of its three copies decide."""
+    """Return the log start offset and any warning. After a clean shutdown, two of its three copies decide.
+
+    After a crash any of them may lag, with one exception: the note is synced before the checkpoint.
+    """
     start, first, copy = evidence.log_start, files.first_offset, files.epochs_start
     if first is None or evidence.tiered:
         return start, ""
     start, noted = max(start, first), evidence.noted_start
-    if not evidence.clean and noted is not None and noted < start:
+    if not evidence.clean and noted is not None and max(noted, first) < start:
         return (
             start,
             f"the log start offset is {start}, but was last noted as {noted}; check what was deleted",
         )
     if not evidence.clean and noted is not None:
-        return noted, ""
+        return max(start, noted), ""
     kept = max(evidence.kept_start or 0, first)
     if copy is None:
         return max(start, kept), ""
@@ -297,12 +306,12 @@ def _log_start(files: LogFiles, evidence: Evidence) -> tuple[int, str]:
     if start == max(copy, first) or (start > copy and not evidence.clean):
         return start, ""
     used = sorted([start, max(copy, first), kept])[1]
+    if not evidence.clean:
+        return used, ""
     warning = (
         f"log-start-offset-checkpoint gives the log start offset {start} and leader-epoch-checkpoint {copy}; "
         f"it starts at {used}"
     )
-    # After a crash both files may lag, but not behind a DeleteRecords, whose response awaits the checkpoint.
-    is_lagging = not evidence.clean and used < kept
-    if used != evidence.kept_start and not is_lagging:
+    if used != evidence.kept_start:
         warning += ", so repeat any DeleteRecords"
     return used, warning

@@ -7,7 +7,7 @@ open transaction.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import closing, suppress
 from enum import Enum
 from itertools import chain, groupby
@@ -110,11 +110,12 @@ class ProducerStates:
 
     Attributes:
         admit: called before a client's first batch in this log; raises ApiError to reject it.
+        unsynced_snapshots: the offsets of those that a crash may have torn, which is no reason for a warning.
     """
 
     __slots__ = (
         "_completed", "_directory", "_disk", "_last_snapshot_offset", "_open", "_producers",
-        "_snapshots", "_verifications", "admit", "expiration_ms", "map_end_offset",
+        "_snapshots", "_verifications", "admit", "expiration_ms", "map_end_offset", "unsynced_snapshots",
     )  # fmt: skip
 
     def __init__(self, disk: Disk, directory: str, expiration_ms: int) -> None:
@@ -127,6 +128,7 @@ class ProducerStates:
         self._completed: dict[int, OpenTransaction] = {}  # markers not yet below the high watermark
         self._verifications: dict[int, VerificationState] = {}
         self._snapshots: set[int] = set()
+        self.unsynced_snapshots: Collection[int] = ()
         self._last_snapshot_offset = 0
         self.map_end_offset = 0
         """The offset up to which batches were applied."""
@@ -496,7 +498,8 @@ class ProducerStates:
             try:
                 entries = self._read(self.path(offset))
             except snapshots.SnapshotError as error:
-                log.warning("deleting the producer snapshot %s: %s", self.path(offset), error)
+                level = logging.INFO if offset in self.unsynced_snapshots else logging.WARNING
+                log.log(level, "deleting the producer snapshot %s: %s", self.path(offset), error)
                 self.drop_snapshot(offset)
                 continue
             self.map_end_offset = self._last_snapshot_offset = offset
@@ -513,7 +516,8 @@ class ProducerStates:
         except FileNotFoundError:
             return ()
         except snapshots.SnapshotError as error:
-            log.warning("%s is ignored: %s", self.batches_path(offset), error)
+            level = logging.INFO if offset in self.unsynced_snapshots else logging.WARNING
+            log.log(level, "%s is ignored: %s", self.batches_path(offset), error)
             return ()
 
     def _load(

@@ -1,0 +1,61 @@
+"""Checks that a power loss that lost nothing acknowledged raises no alarm, at startup or in `doctor`."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from random import Random
+from unittest.mock import patch
+
+from barnabas.offline.doctor import examination
+from barnabas.offline.doctor.directory import RootReport
+from barnabas.offline.doctor.findings import Severity
+from barnabas.sim.disk import MemoryDisk
+from tests.power_loss.machine import ROOT
+from tests.power_loss.replay import listening
+from tests.power_loss.run import PowerLossRun
+
+WRITEBACK_EVERY = 25
+"""The kernel writes everything in one of this many steps, so unsynced files can be stale, not just empty."""
+
+
+class DurableRun(PowerLossRun):
+    """A run with log.flush.interval.messages=1, which `doctor` examines before and after each startup."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, durable=True)
+        self.findings: list[str] = []
+        self._writeback = Random(f"writeback {seed}")
+
+    def _step(self) -> None:
+        super()._step()
+        if not self._writeback.randrange(WRITEBACK_EVERY):
+            self.machine.disk.keep_all()
+
+    def _start(self) -> None:
+        if self.machine.disk.exists(f"{ROOT}/meta.properties"):
+            self.findings += [f"before startup: {one}" for one in doctor_findings(self.machine.disk)]
+        super()._start()
+        self.findings += [f"after startup: {one}" for one in doctor_findings(self.machine.disk, live=True)]
+
+
+def alarms_of(seed: int) -> list[str]:
+    """Run one seed; return the broker's warnings and errors, and the findings that make `doctor` fail."""
+    run = DurableRun(seed)
+    with listening(logging.WARNING) as logged:
+        run.run()
+    return logged + run.findings
+
+
+def doctor_findings(disk: MemoryDisk, *, live: bool = False) -> Iterator[str]:
+    found = examination.Examination(roots=[RootReport(path=ROOT)])
+    with patch.multiple(
+        examination,
+        OsDisk=lambda: disk,
+        _refuse_special_files=lambda _: None,
+        _require_regular_files=lambda _: None,
+    ):
+        examination.examine_locked(found, jobs=1, live=live)
+    for finding in found.all_findings():
+        if finding.severity is not Severity.NOTE:
+            yield f"{finding.severity.value} {finding.kind} {finding.file}: {finding.cause}"
