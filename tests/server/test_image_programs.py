@@ -135,6 +135,48 @@ def test_only_a_container_that_starts_a_broker_must_have_one(tmp_path, command, 
     assert (health.health_problem(tmp_path) is None) == is_healthy
 
 
+@pytest.mark.parametrize(
+    ("command", "script", "is_healthy"),
+    [
+        ("sh\0./start.sh", "sleep 60\nexec barnabas \\\n  serve", False),
+        ("sh\0-c\0sleep 60; {folder}/start.sh", "/etc/confluent/docker/run", False),
+        ("sh\0outer.sh", "barnabas cluster up", False),
+        ("sh\0./start.sh\0serve", 'sleep 60; exec barnabas "$@"', False),
+        ("sh\0./start.sh\0wait", 'sleep 60; exec barnabas "$@"', True),
+        (
+            "sh\0./start.sh",
+            "# after barnabas serve\nkafka-topics --list; ./outer.sh; tail -f /dev/null",
+            True,
+        ),
+    ],
+)
+def test_a_container_is_not_healthy_before_its_script_starts_the_broker(
+    tmp_path, command, script, is_healthy
+):
+    (tmp_path / "1/fd").mkdir(parents=True)
+    (tmp_path / "1/cwd").symlink_to(tmp_path)
+    (tmp_path / "1/cmdline").write_text(command.format(folder=tmp_path))
+    (tmp_path / "start.sh").write_text(script)
+    (tmp_path / "outer.sh").write_text("sleep 60 && ./start.sh")
+    assert (health.health_problem(tmp_path) is None) == is_healthy
+
+
+@pytest.mark.parametrize("is_image", [True, False])
+def test_the_error_for_a_mount_of_another_user_names_the_images_user(tmp_path, is_image):
+    # File modes do not stop root, who may be running this test.
+    program = (
+        "from barnabas.system.disk import OsDisk\n"
+        "def deny(_, path): raise PermissionError(13, 'Permission denied', path)\n"
+        "OsDisk.lock = deny\n"
+        "import runpy; runpy.run_module('barnabas', run_name='__main__')"
+    )
+    command = [sys.executable, "-c", program, "serve", f"--data-dir={tmp_path}", "--listen=127.0.0.1:0"]
+    environ = os.environ | {"BARNABAS_IMAGE": str(int(is_image))}
+    done = subprocess.run(command, env=environ, capture_output=True, text=True, check=False, timeout=60)
+    assert (done.returncode, "Permission denied" in done.stderr) == (1, True), done.stderr
+    assert [word in done.stderr for word in ("uid 10001", "`user:`", "chown")] == [is_image] * 3
+
+
 @pytest.mark.slow
 def test_a_start_script_applies_log_levels_and_a_frozen_broker_is_unhealthy(root, tmp_path, monkeypatch):
     variables = {

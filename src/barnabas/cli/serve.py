@@ -74,6 +74,18 @@ def serve(options: ServeOptions) -> int:
             remove_tree(scratch)
 
 
+def _print_start_error(error: Exception, *, is_image: bool) -> None:
+    """Print why startup failed. In the image, add advice if a file's permissions were the cause."""
+    from barnabas.config.image import OWNER_ADVICE
+
+    _print_error(str(error))
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, PermissionError):
+        cause = cause.__cause__
+    if is_image and cause is not None and cause.filename is not None:
+        _print_error(OWNER_ADVICE)
+
+
 def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall_s: float) -> int:
     gc.disable()  # imports create only long-lived objects; scanning them takes a tenth of startup
     from barnabas.server.broker import Broker, StartError
@@ -96,7 +108,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
         _print_error("stopped during log recovery; the next startup repeats it")
         return EXIT_OK
     except StartError as error:
-        _print_error(str(error))
+        _print_start_error(error, is_image=settings.is_image)
         return EXIT_OK if settings.is_clustered and is_stopping() else EXIT_FAILURE
     progress.finish()
     reuse_large_buffers()

@@ -25,6 +25,11 @@ _log = logging.getLogger("barnabas.server.settings")
 
 IMAGE: Final = SettingSource("default of the image")
 
+OWNER_ADVICE: Final = (
+    "the image runs as uid 10001, unless you set another. Give it a bind mount with `chown -R 10001 FOLDER` "
+    "on the host, or run as the folder's owner: `user:` in a compose file, `--user` with `docker run`"
+)
+
 _ALL_INTERFACES: Final = "0.0.0.0"
 _DEFAULT: Final = ListenerAddress(name="PLAINTEXT", host=_ALL_INTERFACES, port=9092)
 _FORWARDED: Final = "FORWARDED"

@@ -1,10 +1,12 @@
 """The image's HEALTHCHECK. It asks over the admin socket, so it needs no address and no credentials.
 
-An init container has the same image and so the same check. It passes, because none of its processes has a
-command line that starts a broker.
+An init container has the same image and so the same check. It passes, because no command line of its
+processes starts a broker, and neither does a script that they name.
 """
 
 import re
+import shutil
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -21,6 +23,8 @@ _STARTS_BROKER: Final = "|".join(
 )
 _STARTS_CLUSTER: Final = r"(barnabas|libexec/entrypoint)[\0\s]+cluster[\0\s]+up\b"
 _TIMEOUT_S: Final = 20.0
+_SCRIPT_BYTES_MAX: Final = 64 * 1024
+_SCRIPTS_MAX: Final = 50
 
 
 def health_problem(processes: Path = Path("/proc")) -> str | None:
@@ -31,7 +35,9 @@ def health_problem(processes: Path = Path("/proc")) -> str | None:
         with suppress(OSError):  # the process has ended
             if (socket_path := read_ready_marker(process)) is not None:
                 return _broker_problem(socket_path) if socket_path else None
-    return "the broker has not finished its startup" if starters else None
+    if starters:
+        return "the broker has not finished its startup"
+    return "a script has not started the broker yet" if _has_wrapper(processes) else None
 
 
 def _matching(processes: Path, pattern: str) -> list[Path]:
@@ -41,6 +47,54 @@ def _matching(processes: Path, pattern: str) -> list[Path]:
             if re.search(pattern.encode(), (process / "cmdline").read_bytes()):
                 found.append(process)
     return found
+
+
+def _has_wrapper(processes: Path) -> bool:
+    """Whether a process runs, or is going to run, a script that starts a broker."""
+    for process in processes.glob("[0-9]*"):
+        with suppress(OSError):  # the process has ended
+            if any(re.search(f"{_STARTS_BROKER}|{_STARTS_CLUSTER}", text) for text in _scripts_of(process)):
+                return True
+    return False
+
+
+def _scripts_of(process: Path) -> Iterator[str]:
+    """Yield the commands of the scripts that a process's command line names, and of those that they name."""
+    arguments = (process / "cmdline").read_text("utf-8", "replace").split("\0")
+    # Each text, with the arguments that "$@" stands for in a script that it names.
+    pending = [(word, " ".join(arguments[number + 1 :])) for number, word in enumerate(arguments)]
+    seen: set[Path] = set()
+    while pending and len(seen) < _SCRIPTS_MAX:
+        text, passed = pending.pop()
+        for word in set(re.findall(r"[\w./+-]+", text)):
+            path = _script_path(process, word)
+            if path is None or path in seen or not (script := _read_script(path)):
+                continue
+            seen.add(path)
+            script = re.sub(r"(?m)^\s*#.*|\\\n", "", script)  # comments and line continuations
+            script = passed.join(re.split(r'"?\$\{?[@*]\}?"?', script))
+            yield script
+            pending.append((script, passed))
+
+
+def _script_path(process: Path, word: str) -> Path | None:
+    """Return the file that a word may name. Without a folder, only `NAME.sh` counts."""
+    if "/" in word:
+        return process / "cwd" / word  # an absolute path replaces the rest
+    if not word.endswith(".sh"):
+        return None
+    return Path(shutil.which(word) or process / "cwd" / word)
+
+
+def _read_script(path: Path) -> str:
+    """Return the beginning of a shell script, or "" for any other file."""
+    with suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                text = file.read(_SCRIPT_BYTES_MAX).decode("utf-8", "replace")
+            if path.suffix == ".sh" or re.match(r"#!.*sh\b", text):
+                return text
+    return ""
 
 
 def _broker_problem(socket_path: str) -> str | None:
