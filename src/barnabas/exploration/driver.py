@@ -99,6 +99,7 @@ def explore(
         options.accepted,
         options.is_strict,
         lines,
+        options.mode,
     )
 
 

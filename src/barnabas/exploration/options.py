@@ -49,6 +49,7 @@ class Options:
         accepted: known findings, differences and gaps, which do not fail a test.
         is_strict: any other difference or gap fails it.
         is_verbose: each run is shown.
+        file: the configuration file that was read.
     """
 
     spelling: Spelling
@@ -60,6 +61,16 @@ class Options:
     report_path: Path | None = None
     is_strict: bool = False
     is_verbose: bool = False
+    file: Path | None = None
+
+    @property
+    def mode(self) -> str:
+        """The line of a summary that says what its result means, and where options came from."""
+        strict = self.spelling.option.format("strict")
+        mode = (
+            "strict mode" if self.is_strict else f"not strict: differences and gaps fail only with {strict}"
+        )
+        return f"{mode}; options from {self.file}" if self.file else mode
 
 
 def _texts(name: str, value: object) -> list[str]:
@@ -79,7 +90,7 @@ def _table_of(path: Path) -> dict[str, Any] | None:
     _checked(COMMAND, {**_DEFAULTS, **options})
     if "report" in options:
         options["report"] = str(path.parent / options["report"])
-    return options
+    return {**options, "file": path}
 
 
 def _project_options(start: Path) -> dict[str, Any]:
@@ -101,7 +112,10 @@ def _checked(spelling: Spelling, given: Mapping[str, Any]) -> Options:
     if not 0 < timeout_s <= 86_400:
         raise ValueError("timeout must be positive and within a day")
     topics, clients, roles, accepted = (_texts(name, given.get(name, ())) for name in _LISTS)
-    kinds = parse_kinds(arguments.text("kinds", given["kinds"]))
+    named = given["kinds"]
+    kinds = parse_kinds(named if isinstance(named, str) else ",".join(_texts("kinds", named)))
+    if report is not None and "\0" in arguments.text("report", report):
+        raise ValueError("report must be a path without a NUL character")
     return Options(
         spelling=spelling,
         scope=Scope(kinds=kinds, topics=topics, clients=clients, roles=parse_roles(roles)),
@@ -109,9 +123,10 @@ def _checked(spelling: Spelling, given: Mapping[str, Any]) -> Options:
         timeout_s=timeout_s,
         accepted=[check_acceptance(text) for text in accepted],
         jobs=arguments.integer("jobs", given["jobs"], 1, 64),
-        report_path=None if report is None else Path(arguments.text("report", report)).absolute(),
+        report_path=None if report is None else Path(report).absolute(),
         is_strict=arguments.flag("strict", given["strict"]),
         is_verbose=arguments.flag("verbose", given["verbose"]),
+        file=given.get("file"),
     )
 
 

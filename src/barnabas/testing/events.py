@@ -65,7 +65,7 @@ class Event:
         count: of records, or of rows in their place.
         transaction: the transactional id.
         detail: a remark for reports.
-        records: each key and a hash of its value. A key is empty if it is null, and a hash unless it is
+        records: each key and its `value_hash`. A key is empty if it is null, and a hash unless it is
             short text.
         producer: what a batch's producer guarantees.
         target: the name of a proxy, a data source or an observer.

@@ -6,7 +6,6 @@ written before its response is sent, so it precedes whatever the client does nex
 
 from __future__ import annotations
 
-import hashlib
 import json
 import os
 import time
@@ -25,6 +24,7 @@ from barnabas.system.file_calls import open_for_append
 from barnabas.testing.events import OLD_TIMESTAMPS, POLLING, STREAMS_ASSIGNOR, Event, Kind
 from barnabas.testing.node_settings import SERVICE_LISTENER
 from barnabas.testing.traffic import RecentTraffic, groups_in, keep, structs, topic_of, topics_in
+from barnabas.testing.value_hashes import short_hash, value_hash
 
 if TYPE_CHECKING:
     from barnabas.client.consumer import ConsumedRecord
@@ -40,7 +40,7 @@ _BYTES_MAX: Final = 32 * 1024 * 1024
 """Clients choose the length of the names in an event."""
 
 _RECORDS_MAX: Final = 50_000
-"""Later batches are only counted, so that keys and hashes take at most a few MB."""
+"""Later batches are only counted, so that keys and hashes fit into a history."""
 
 _KEY_BYTES_MAX: Final = 36
 _POSITIONS_MAX: Final = 10_000
@@ -69,12 +69,10 @@ def keys_in(request: messages.ProduceRequest) -> set[bytes]:
 
 
 def fingerprint(record: Record | ConsumedRecord) -> tuple[str, str]:
-    def digest(data: Any) -> str:
-        return "" if data is None else hashlib.blake2b(data, digest_size=6).hexdigest()
-
     key = bytes(record.key or b"")
     is_text = len(key) <= _KEY_BYTES_MAX and key.isascii() and key.decode().isprintable()
-    return key.decode() if is_text else f"#{digest(key)}", digest(record.value)
+    value = None if record.value is None else bytes(record.value)
+    return key.decode() if is_text else f"#{short_hash(key)}", value_hash(value)
 
 
 def _joined(request: Any) -> Event:

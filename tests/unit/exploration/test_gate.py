@@ -1,6 +1,7 @@
 """Differences, gaps, their acceptances and the options, through the driver and on constructed histories."""
 
 import io
+import itertools
 import json
 import random
 import re
@@ -18,6 +19,7 @@ from barnabas.exploration.reporting.acceptances import Name, parse_acceptance
 from barnabas.exploration.reporting.findings import Outcome, check_acceptance
 from barnabas.exploration.running.search import search
 from barnabas.testing.events import Event
+from barnabas.testing.value_hashes import field_hashes, value_hash
 from tests.support.histories import history
 
 START = "observe, declared, started, seed a1 b2, request api=JoinGroup, joined assignor=consumer, read 0 2"
@@ -42,7 +44,8 @@ def explored(run_of=correct_run, kinds=("calls",), terminal=None, **options):
     """Explore a test whose runs are steps or histories. Return the summary, and its lines as one text."""
 
     def rerun(_expectation, fault, _is_certain):
-        run = run_of(fault)
+        if isinstance(run := run_of(fault), Outcome):
+            return run
         return Outcome(bool(fault), histories=[history(run) if isinstance(run, str) else run])
 
     first = rerun(None, None, None).histories
@@ -123,7 +126,7 @@ def test_a_difference_fails_strict_mode_unless_its_own_acceptance_is_given(accep
 
 def test_a_difference_is_shown_and_passes_without_strict_mode_and_the_table_adds_up():
     summary, text = explored(CHANGED, budget=2)
-    assert summary.failure(str) is None
+    assert (summary.failure(str), text.startswith("not strict")) == (None, True)
     assert "differs, by calls: rows: the row for b has amount 10 instead of 20" in text
     *counts, total = map(int, re.search(r"(?m)^total (.*)", text)[1].split())
     assert (counts[:4], sum(counts), total) == ([0, 2, 0, 0], total, len(summary.plan.faults))
@@ -174,15 +177,58 @@ def test_a_filter_that_matches_nothing_is_a_gap(pattern, gaps):
         [replace(one, topic="orders") if one.kind == "request" else one for one in history(BASE).recorded]
     )
     plan = choose({}, [base], Scope(topics=[pattern]))
-    assert list(plan.uncompared) == [("target", name) for name in gaps]
+    assert list(plan.gaps) == [(("target", name),) for name in gaps]
 
 
 def test_a_topic_whose_values_are_new_in_each_run_is_a_gap():
     values = iter("123456789")
-    summary, _ = explored(
-        lambda fault: f"{correct_run(fault)}, store a{next(values)}", budget=1, is_strict=True
+    summary, text = explored(
+        lambda fault: correct_run(fault).replace(A, f"{A}, store a{next(values)}"), budget=1, is_strict=True
     )
     assert "unjudged,topic=invoices" in [str(gap.name) for gap in summary.gate.gaps]
+    assert summary.run_lines[0].endswith(": partly safe: it could not compare the topic invoices")
+    assert re.search(r"(?s)kind +safe +partly safe.*total +0 +1 .*0 safe, 1 partly safe", text)
+    assert "held in" not in text
+
+
+@pytest.mark.parametrize(
+    ("balances", "differences"),
+    [([10, 30], []), ([10, 20], ["changed,topic=invoices"]), ([10, 10, 30], ["repeated,topic=invoices"])],
+)
+def test_json_values_are_compared_without_the_fields_that_are_new_in_each_run(balances, differences):
+    ids = itertools.count()
+
+    def run_of(fault):
+        values = [
+            {"account": {"balance": one, "version": next(ids)}} for one in (balances if fault else [10, 30])
+        ]
+        records = tuple(("m", value_hash(json.dumps(value).encode())) for value in values)
+        run = history(correct_run(fault).replace(A, f"{A}, store {'m1 ' * len(records)}"))
+        return History(
+            [replace(one, records=records) if one.kind == "stored" else one for one in run.recorded]
+        )
+
+    summary, text = explored(run_of, budget=1, is_strict=True)
+    assert [str(item.name) for item in summary.gate.differences] == differences
+    assert ("unjudged,topic" in text, len(summary.findings.safe)) == (False, not differences)
+
+
+@pytest.mark.parametrize(
+    ("value", "names"),
+    [
+        (b' {"a b=": [1], "c": {"d": null}, "e": {}, "\\ud800": 1}', ["a%20b%3D.0", "c.d", "e", "%3F"]),
+        (json.dumps(dict.fromkeys(range(200))).encode(), []),
+        (b'{"a":' * 10_000, []),
+        (b"{\xff", []),
+        (b"{}", []),
+        (b"[1]", []),
+        (b"", []),
+    ],
+    ids=range(7),
+)
+def test_any_value_has_a_hash_and_a_json_object_one_for_each_field(value, names):
+    assert list(field_hashes(value_hash(value))) == names
+    assert value_hash(value) not in (value_hash(None), value_hash(value + b" "))
 
 
 def test_an_exploration_that_judged_nothing_fails():
@@ -271,14 +317,16 @@ def test_any_name_survives_its_acceptance_and_any_text_is_read_or_refused():
 )
 def test_options_stand_in_the_nearest_configuration_file(tmp_path, monkeypatch, file, table):
     (tmp_path / file).write_text(
-        f'[{table}]\nstrict = true\nbudget = 7\naccept = ["lost"]\nreport = "r.html"'
+        f'[{table}]\nstrict = true\nbudget = 7\naccept = ["lost"]\nreport = "r.html"\n'
+        'kinds = ["crash", "gaps"]'
     )
     (tmp_path / "module").mkdir()
     (tmp_path / "module/pyproject.toml").write_text("[tool.other]")
     monkeypatch.chdir(tmp_path / "module")
     options = parse_options(COMMAND, budget=9, accept=[COLUMN], strict=None)
     assert (options.is_strict, options.budget, options.accepted) == (True, 9, ["lost", COLUMN])
-    assert options.report_path == tmp_path / "r.html"
+    assert (options.report_path, options.scope.kinds) == (tmp_path / "r.html", ("crash", "gaps"))
+    assert options.mode == f"strict mode; options from {tmp_path / file}"
 
 
 @pytest.mark.parametrize(
@@ -288,6 +336,12 @@ def test_options_stand_in_the_nearest_configuration_file(tmp_path, monkeypatch, 
         ('accept = "lost"', "must be a list"),
         ("strict = 'no'", "boolean"),
         ("[", "line 2|end of"),
+        ('accept = ["unjudged,kind=trafic"]', "'trafic' is not a kind"),
+        ('accept = ["changed,table=a,kind=x*"]', "is not a kind"),
+        ("kinds = [1]", "each of kinds"),
+        ("kinds = 1", "kinds must be"),
+        ("kinds = []", "is not a kind"),
+        (r'report = "a\u0000"', "report must be a path"),
     ],
 )
 def test_a_wrong_configuration_file_is_named(tmp_path, monkeypatch, text, message):
@@ -305,7 +359,46 @@ def test_options_outside_their_table_are_refused(tmp_path, monkeypatch, text):
         parse_options(COMMAND)
 
 
-def test_a_store_without_a_proxy_is_named_as_not_held():
-    note = "not explored: a commit that precedes its rows"
-    assert note in explored(lambda fault: re.sub(r"call \w, ", "", correct_run(fault)))[1]
-    assert note not in explored()[1]
+def test_a_store_without_a_proxy_is_a_gap():
+    def gaps(run_of):
+        summary, _ = explored(run_of, ("calls", "take_partitions"), is_strict=True)
+        return [str(gap.name) for gap in summary.gate.gaps], bool(summary.why_it_fails)
+
+    for output in ("", r"store \g<1>1, "):
+        without_calls = gaps(lambda fault, output=output: re.sub(r"call (\w), ", output, correct_run(fault)))
+        assert without_calls == (["unjudged,kind=calls,target=db"], True)
+    assert gaps(correct_run) == ([], False)
+
+
+def test_a_fault_that_is_not_judged_is_a_gap_although_others_of_its_kind_are():
+    def run_of(fault):
+        return f"{START}, fault @, {A}" if fault and fault.method == "fail_call" else correct_run(fault)
+
+    gap = "unjudged,kind=calls,target=db,fault=fail_call"
+    summary, _ = explored(run_of, is_strict=True)
+    assert ([str(item.name) for item in summary.gate.gaps], bool(summary.why_it_fails)) == ([gap], True)
+    assert not explored(run_of, is_strict=True, accepted=[check_acceptance(gap)])[0].why_it_fails
+    assert explored(with_work(A), is_strict=True, accepted=[gap])[0].why_it_fails
+
+
+@pytest.mark.parametrize(
+    ("method", "failure", "gaps"),
+    [("fail_call", None, 0), ("fail_call", "assert 2 == 3", 1), ("hold_calls", None, 1)],
+    ids=["others test the same", "the test fails", "no other tests the order of commits"],
+)
+def test_a_fault_that_meets_no_request_is_a_gap_only_if_it_leaves_a_doubt(method, failure, gaps):
+    def run_of(fault):
+        is_missed = fault and fault.method == method
+        return Outcome(False, failure, histories=[history(BASE)]) if is_missed else correct_run(fault)
+
+    assert len(explored(run_of, is_strict=True)[0].gate.gaps) == gaps
+
+
+def test_what_the_copies_use_up_is_accepted_for_their_kind_alone():
+    def run_of(fault):
+        return correct_run(fault).replace("insert i1 j1", "insert i1 j0")
+
+    summary, text = explored(run_of, ["backlog"], is_strict=True)
+    assert [str(item.name) for item in summary.gate.differences] == [f"{COLUMN},kind=backlog"]
+    assert "or accept changed,kind=backlog" in text
+    assert explored(CHANGED, is_strict=True, accepted=[f"{COLUMN},kind=backlog"])[0].why_it_fails

@@ -350,6 +350,7 @@ class Explorer(Rerunner):
         report_path: Path | None = None,
         is_strict: bool = False,
         is_verbose: bool = False,
+        file: Path | None = None,
     ) -> None:
         super().__init__(fixtures_of, timeout_s)
         self._options = Options(
@@ -360,6 +361,7 @@ class Explorer(Rerunner):
             report_path=report_path,
             is_strict=is_strict,
             is_verbose=is_verbose,
+            file=file,
         )
         self._tests: set[str] = set()
         self._results: dict[str, dict[str, Any]] = {}
@@ -438,6 +440,7 @@ class Explorer(Rerunner):
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         terminalreporter.section("kafka-explore")
+        terminalreporter.line(self._options.mode)
         results = self._results.values()
         for name, result in sorted(self._results.items()):
             if result["lines"]:
@@ -494,4 +497,5 @@ def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any)
         report_path=path,
         is_strict=options.is_strict,
         is_verbose=options.is_verbose,
+        file=options.file,
     )

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
+from typing import Final
 
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.norms import TableDifference
@@ -12,6 +13,11 @@ from barnabas.exploration.judging.properties import copies
 from barnabas.exploration.judging.properties.result import Difference, How
 from barnabas.exploration.judging.properties.tables import change_text, row_text
 from barnabas.exploration.observing.history import Record
+from barnabas.exploration.observing.tables import UNREADABLE
+from barnabas.testing.value_hashes import field_hashes
+
+_Identity = Callable[[Record], object]
+_KEY: Final = attrgetter("key")
 
 
 def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
@@ -33,6 +39,23 @@ def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
         ]
     is_lacking = any(difference.is_lacking for difference in found)
     return _first_of_each(found) if _has_settled(run, is_lacking=is_lacking) else []
+
+
+def uncompared(run: Ledger) -> dict[tuple[str, str], str]:
+    """Return each `table` and `topic` whose content cannot be compared, with its name and the reason."""
+    reasons = {}
+    for norm in run.base.history.norms:
+        if not norm.is_steady:
+            reasons["table", norm.name] = "its rows differ between two runs without a fault"
+        elif UNREADABLE in norm.columns:
+            reasons["table", norm.name] = "the database's user may write it, but cannot read all its rows"
+    for topic in run.roles.outputs:
+        if run.base.topic(topic).count and _identity(run, topic) in (None, _KEY):
+            reasons["topic", topic] = (
+                "its values differ between two runs without a fault, and no JSON field of them can be "
+                "compared. Return the decoded records from observe, and then accept this gap"
+            )
+    return reasons
 
 
 def _first_of_each(differences: Iterable[Difference]) -> list[Difference]:
@@ -72,13 +95,31 @@ def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
         yield Difference(How.CHANGED, text, *norm.table, found.renumbered)
 
 
-def _identity(run: Ledger, topic: str) -> Callable[[Record], object] | None:
+def _by_steady_fields(usual: Sequence[Record], repeats: Sequence[Sequence[Record]]) -> list[_Identity]:
+    """Return identities without the JSON fields that differ between runs, if each value has another field."""
+    first, *others = ([field_hashes(record.value) for record in records] for records in (usual, *repeats))
+    varying = {
+        name
+        for name in set().union(*first)
+        for other in others
+        if Counter(fields.get(name) for fields in first) != Counter(fields.get(name) for fields in other)
+    }
+
+    def steady(record: Record) -> object:
+        fields = frozenset(item for item in field_hashes(record.value).items() if item[0] not in varying)
+        return fields or record.value
+
+    return [lambda record: (record.key, steady(record)), steady] if varying else []
+
+
+def _identity(run: Ledger, topic: str) -> _Identity | None:
     """Return the part of a topic's records that is the same in each run, if any is."""
     now, usual = run.topic(topic), run.base.topic(topic)
     if (len(now.records), len(usual.records)) != (now.count, usual.count):
         return None  # some were only counted
     repeats = [history.records.get(topic, []) for history in run.base.history.repeats]
-    for identity in (attrgetter("key", "value"), attrgetter("value"), attrgetter("key")):
+    whole: list[_Identity] = [attrgetter("key", "value"), attrgetter("value")]
+    for identity in (*whole, *_by_steady_fields(usual.records, repeats), _KEY):
         expected = Counter(map(identity, usual.records))
         if repeats:
             is_steady = all(Counter(map(identity, records)) == expected for records in repeats)

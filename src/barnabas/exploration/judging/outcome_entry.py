@@ -72,10 +72,7 @@ class OutcomeEntry:
             return self.unreadable
         # Each of the test's own functions may read any one server.
         own = [name for name in sources if sources[name] == "function" and name not in self._roles.targets]
-        unread = [
-            name for name in self._roles.targets if not (name in sources or self._roles.only_reads(name))
-        ]
-        if len(unread) > len(own):
+        if len(self._unread_targets) > len(own):
             return NO_OUTCOME
         for name, error in readings.unknown_before.items():
             return f"{name} could not be read before the service got its input ({error})"
@@ -87,6 +84,20 @@ class OutcomeEntry:
             if norm.table not in differing and not norm.changes_by(readings):
                 return f"{norm.name} had its rows before the run; if the service writes it, empty it first"
         return ""
+
+    @property
+    def _unread_targets(self) -> list[str]:
+        sources, roles = self._base.readings.sources, self._roles
+        return [name for name in roles.targets if not (name in sources or roles.only_reads(name))]
+
+    @property
+    def without_calls(self) -> list[str]:
+        """The observers whose rows the service writes by no call that a fault could hit, as with SQLite."""
+        sources = self._base.readings.sources
+        written = dict.fromkeys(norm.observer for norm in self.written)
+        others = [name for name in written if name not in self._roles.targets]
+        functions = [name for name in others if sources[name] == "function"]
+        return [name for name in others if name not in functions[: len(self._unread_targets)]]
 
     @cached_property
     def unchanged(self) -> list[str]:

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from barnabas.exploration.judging.differences import differences_of
+from barnabas.exploration.judging.differences import differences_of, uncompared
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
 from barnabas.exploration.judging.properties.copies import ONLY_PROGRESS
@@ -60,6 +60,8 @@ class Clearance(NamedTuple):
         is_chance: the application chose at random, so another run may give a finding.
         differences: those of a service that has settled.
         is_partial: it has differences, but others could not have shown.
+        is_harmless: it is not judged only because its fault could not have shown a bug.
+        uncompared: what a safe run could not compare.
     """
 
     is_safe: bool
@@ -68,6 +70,8 @@ class Clearance(NamedTuple):
     is_chance: bool = False
     differences: tuple[Difference, ...] = ()
     is_partial: bool = False
+    is_harmless: bool = False
+    uncompared: tuple[str, ...] = ()
 
     @property
     def is_judged(self) -> bool:
@@ -76,6 +80,8 @@ class Clearance(NamedTuple):
     def __str__(self) -> str:
         if self.differences:
             return f"differs: {'; '.join(difference.text for difference in self.differences)}"
+        if self.uncompared:
+            return f"partly safe: it could not compare {', '.join(self.uncompared)}"
         return f"{'safe' if self.is_safe else 'not judged'}: {self.reason}"
 
 
@@ -198,7 +204,7 @@ def _why_not_safe(run: Ledger) -> str:
         return "effects are missing with this input, and no commit shows that the service was done"
     if run.has_failed and not _is_spread(run):
         return _excuse(run) or "the test failed, but its outcome shows nothing wrong"
-    return _why_replay_shows_nothing(run) if PLACEMENTS[run.fault.method].redelivers else ""
+    return ""
 
 
 def _why_incomplete(run: Ledger) -> str:
@@ -248,6 +254,24 @@ def _has_stopped(run: Ledger) -> bool:
     return all(map(run.departure, workers)) and not (run.roles.has_listener or run.history.of("declared"))
 
 
+def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
+    """Return why a run without a violation or a difference is not judged, if it is not."""
+    placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
+    is_equal = isinstance(results[NO_LOSS], Holds) and not reason
+    for name in (ORDER,) if _is_spread(run) else placement.tests:
+        if isinstance(doubt := results[name], Unknown) and doubt.applies:
+            is_open = doubt.reason == NOT_COMMITTED
+            # While all its output is refused, a correct service can only leave its input uncommitted.
+            is_harmless = (is_open and run.fault.is_lasting) or (is_equal and name != PROGRESS)
+            has_stopped = is_open and _has_stopped(run)
+            return Clearance(False, doubt.reason, has_stopped, doubt.is_chance, is_harmless=is_harmless)
+    if results[PROGRESS] == Unknown(LIFTED):
+        reason = LIFTED
+    elif not reason and placement.redelivers:
+        reason = _why_replay_shows_nothing(run)
+    return Clearance(False, reason, is_harmless=is_equal) if reason else None
+
+
 def _clearance(
     run: Ledger, results: Mapping[str, Result], established: Causes, uncertain: Sequence[Difference]
 ) -> Clearance:
@@ -277,20 +301,14 @@ def _clearance(
                 )
             settled[name] = Unknown(verdict.harm, applies=False)
             remark = f"; but it shows the known {verdict.cause} too"
-    for name in (ORDER,) if _is_spread(run) else PLACEMENTS[run.fault.method].tests:
-        if isinstance(doubt := settled[name], Unknown) and doubt.applies:
-            has_stopped = doubt.reason == NOT_COMMITTED and _has_stopped(run)
-            return Clearance(False, doubt.reason, has_stopped, doubt.is_chance)
-    if settled[PROGRESS] == Unknown(LIFTED):
-        return Clearance(False, LIFTED)
-    if reason := _why_not_safe(run):
-        return Clearance(False, reason)
+    if doubt := _doubt(run, settled):
+        return doubt
     if isinstance(loss, Unknown) and loss.reason == ONLY_PROGRESS:
         remark = f"; {ONLY_PROGRESS}"
     held = [name for name, result in settled.items() if isinstance(result, Holds)]
-    return Clearance(
-        True, ", ".join(f"{one} ({note})" if one == NO_LOSS and note else one for one in held) + remark
-    )
+    text = ", ".join(f"{name} ({note})" if name == NO_LOSS and note else name for name in held)
+    left_out = tuple(f"the {what} {run.name(name)}" for what, name in uncompared(run))
+    return Clearance(True, text + remark, uncompared=left_out)
 
 
 def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
@@ -376,7 +394,11 @@ def assess(
     elif has_failed and not (verdicts or is_excused):
         verdicts = [Verdict(cause="failure", subject=fault.option, basis=Basis.FAILED_TEST)]
     clearances = [broker.clearance for broker in brokers]
-    clearance = min(clearances, key=lambda one: (one.is_judged, one.is_safe, one.has_stopped))
+    clearance = min(
+        clearances, key=lambda one: (one.is_judged, one.is_safe, one.has_stopped, not one.uncompared)
+    )
+    if not all(one.is_judged or one.is_harmless for one in clearances):
+        clearance = clearance._replace(is_harmless=False)
     if differences := tuple(difference for one in clearances for difference in one.differences):
         clearance = clearance._replace(differences=differences, is_partial=not clearance.is_judged)
     return Assessment(verdicts, clearance, all(broker.is_undisturbed for broker in brokers))

@@ -9,11 +9,11 @@ from fnmatch import fnmatchcase
 from itertools import zip_longest
 from typing import Final
 
+from barnabas.exploration.judging.differences import uncompared
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.roles import TEST, GivenRoles, Roles, roles_of
 from barnabas.exploration.judging.verdicts import base_ledger
 from barnabas.exploration.observing.history import NO_GROUP, History
-from barnabas.exploration.observing.tables import UNREADABLE
 from barnabas.exploration.planning import request_plan
 from barnabas.exploration.planning.fault import (
     APPLICATION_KINDS,
@@ -30,10 +30,8 @@ from barnabas.testing.name_patterns import DECLARED_SERVICE
 DEFAULT_KINDS: Final = (*APPLICATION_KINDS, *SERVICE_KINDS, *PROGRESS_KINDS, REQUESTS)
 KINDS: Final = (*DEFAULT_KINDS, *INPUT_KINDS)
 
-_VALUES_DIFFER: Final = (
-    "its values differ between two runs without a fault, so only its keys and counts are compared. To "
-    "compare their other fields, return the decoded records from observe"
-)
+Place = tuple[tuple[str, str], ...]
+"""The qualifiers of a gap's acceptance."""
 
 
 def parse_kinds(text: str) -> tuple[str, ...]:
@@ -128,7 +126,7 @@ class Plan:
         roles: what it took for input, output and the test's own reading.
         written: the topics that clients wrote, other than input, with their real names.
         source: of the roles; empty if some are only inferred.
-        uncompared: each `table`, `topic` or filter's `target` with its name, if no run can judge it, and why.
+        gaps: what no run can judge, and why.
     """
 
     faults: list[Fault]
@@ -136,7 +134,7 @@ class Plan:
     roles: list[str] = field(default_factory=list)
     written: dict[str, str] = field(default_factory=dict)
     source: str = ""
-    uncompared: dict[tuple[str, str], str] = field(default_factory=dict)
+    gaps: dict[Place, str] = field(default_factory=dict)
 
 
 def _in_turns(queues: Iterable[Iterable[Fault]]) -> list[Fault]:
@@ -283,8 +281,6 @@ def _notes(base: Ledger, scope: Scope, faults: Sequence[Fault]) -> Iterator[str]
     for account in base.accounts:
         if "hold_output" in scope.kinds and account.groups and not account.has_commits:
             yield f"holding {base.name(account.sink)}, because its consumer commits no offsets"
-    if "calls" in scope.kinds and history.norms and history.committers and not base.accounts:
-        yield "a commit that precedes its rows, because no call to their store can be held"
     yield from _lagging(base)
     if history.of("called") and not roles.targets:
         yield "calls, because none of them followed the delivery of a record"
@@ -298,27 +294,26 @@ def _lagging(base: Ledger) -> Iterator[str]:
             yield f"whether group {base.name(group)} goes on, because it keeps some lag without a fault too"
 
 
-def _uncompared(base: Ledger) -> Iterator[tuple[tuple[str, str], str]]:
-    for norm in base.history.norms:
-        if not norm.is_steady:
-            yield ("table", norm.name), "its rows differ between two runs without a fault"
-        elif UNREADABLE in norm.columns:
-            yield ("table", norm.name), "the database's user may write it, but cannot read all its rows"
-    for topic in base.roles.outputs:
-        runs = (base.history, *base.history.repeats)
-        first, *others = (sorted(record.value for record in run.records.get(topic, ())) for run in runs)
-        if any(values != first for values in others):
-            yield ("topic", topic), _VALUES_DIFFER
+def _gaps(base: Ledger, scope: Scope) -> Iterator[tuple[Place, str]]:
+    for place, reason in uncompared(base).items():
+        yield (place,), reason
+    if "calls" in scope.kinds and base.committers:
+        for store in base.outcome.without_calls:
+            yield (
+                (("kind", "calls"), ("target", store)),
+                "no call to this store can be held, so a commit that precedes its rows would not show. "
+                "Reach it through a proxy, or check that order in the code and accept this gap",
+            )
 
 
-def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[tuple[str, str], str]]:
+def _idle_filters(bases: Sequence[History], scope: Scope) -> Iterator[tuple[Place, str]]:
     """A misspelt filter leaves nothing to explore, which must not look like a pass."""
     requests = [event for base in bases for event in base.of("request")]
     topics = {topic for event in requests for topic in event.topic.split()}
     for patterns, names in ((scope.topics, topics), (scope.clients, {event.client for event in requests})):
         wanted = [pattern for pattern in patterns if not pattern.startswith("!")]
         if requests and wanted and not any(fnmatchcase(name, one) for name in names for one in wanted):
-            yield ("target", wanted[0]), "this filter matches no request of the test"
+            yield (("target", wanted[0]),), "this filter matches no request of the test"
 
 
 def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
@@ -358,6 +353,5 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
         list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
         {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
         min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
-        {place: reason for ledger in ledgers for place, reason in _uncompared(ledger)}
-        | dict(_idle_filters(complete, scope)),
+        dict([*(gap for ledger in ledgers for gap in _gaps(ledger, scope)), *_idle_filters(complete, scope)]),
     )

@@ -13,14 +13,15 @@ from urllib.parse import quote, unquote
 
 from barnabas.exploration.judging.properties.result import Difference, How
 from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.plan import KINDS
 from barnabas.exploration.reporting.advice import CAUSES
-from barnabas.testing.kinds import REQUESTS
+from barnabas.testing.kinds import REQUESTS, Backlog
 
 UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _QUALIFIERS: Final = {
     **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind")),
-    UNJUDGED: ("kind", "target", "table", "topic"),
+    UNJUDGED: ("kind", "target", "fault", "table", "topic"),
 }
 
 
@@ -50,7 +51,11 @@ def parse_acceptance(text: str) -> Name | None:
         raise ValueError(
             f"{text!r}: {label} needs one or more of {' '.join(f',{key}=NAME' for key in allowed)}"
         )
-    return Name(label, tuple((pair[1], unquote(pair[2])) for pair in pairs if pair))
+    name = Name(label, tuple((pair[1], unquote(pair[2])) for pair in pairs if pair))
+    for key, value in name.qualifiers:
+        if key == "kind" and not any(fnmatchcase(kind, value) for kind in KINDS):
+            raise ValueError(f"{text!r}: {value!r} is not a kind of fault; use {', '.join(KINDS)}")
+    return name
 
 
 def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
@@ -60,14 +65,19 @@ def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
     )
 
 
+def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
+    """Whether marked copies may have used something up, such as a stock."""
+    return issubclass(fault.spec, Backlog) and difference.how is not How.REPEATED
+
+
 def difference_name(fault: Fault, difference: Difference) -> Name:
-    """Name a difference. What unusual input leads to is a decision of its own, so that name has the kind."""
+    """Name a difference. What other input than the test's leads to is a decision of its own, by its kind."""
     return Name.of(
         difference.how,
         topic="" if difference.table else difference.subject,
         table=difference.table,
         column=difference.column,
-        kind=fault.kind if fault.spec.changes_input else "",
+        kind=fault.kind if fault.spec.changes_input or may_be_a_limit(fault, difference) else "",
     )
 
 
@@ -85,6 +95,12 @@ def gap_name(fault: Fault) -> Name:
     """Name a fault's kind and target. The faults in requests have no target of their own."""
     target = "" if fault.kind == REQUESTS else fault.target or fault.group or fault.topic
     return Name.of(UNJUDGED, kind=fault.kind, target=target)
+
+
+def run_name(fault: Fault) -> Name:
+    """Name the gap of one fault of a kind, without its position, which varies from run to run."""
+    api = fault.arguments[:1] if fault.kind == REQUESTS else ()
+    return Name(UNJUDGED, (*gap_name(fault).qualifiers, ("fault", ":".join([fault.method, *api]))))
 
 
 def covers_gap(text: str, gap: Name) -> bool:

@@ -109,6 +109,8 @@ class Findings:
         differing: the faults whose run differs and has no finding.
         differences: of those runs, and what an accepted finding does not explain in its run.
         partial: the faults in `differing` whose run could not show everything, each with the reason.
+        harmless: the faults in `unjudged` that missed the service, or are known to have done no harm.
+        partly_safe: the faults in `safe` whose run could not compare everything, each with what it left out.
         exits: how the service ended by itself, in each run in which it did.
         stop_reason: why it is not repeatable.
     """
@@ -133,6 +135,8 @@ class Findings:
     partial: dict[Fault, str] = field(default_factory=dict)
     exits: dict[Fault, list[str]] = field(default_factory=dict)
     stop_reason: str = ""
+    harmless: list[Fault] = field(default_factory=list)
+    partly_safe: dict[Fault, Sequence[str]] = field(default_factory=dict)
 
     @property
     def judged(self) -> list[Fault]:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from barnabas.exploration.planning.fault import Fault
+from barnabas.exploration.planning.placement import PLACEMENTS
 from barnabas.exploration.planning.plan import Plan
 from barnabas.exploration.reporting.acceptances import (
     UNJUDGED,
@@ -14,6 +15,8 @@ from barnabas.exploration.reporting.acceptances import (
     covers_gap,
     difference_name,
     gap_name,
+    may_be_a_limit,
+    run_name,
 )
 from barnabas.exploration.reporting.findings import Findings
 
@@ -25,6 +28,7 @@ class Item:
     Attributes:
         faults: those whose runs have a difference.
         roles: the options that would settle it.
+        may_be_a_limit: marked copies may have used something up.
     """
 
     name: Name
@@ -32,13 +36,15 @@ class Item:
     is_accepted: bool
     faults: list[Fault] = field(default_factory=list)
     roles: Sequence[str] = ()
+    may_be_a_limit: bool = False
 
 
 class Gate:
     """The differences and gaps of one exploration.
 
     Attributes:
-        gaps: each kind of fault and target without a judged run, and each table that was not compared.
+        gaps: each kind of fault and target without a judged run, each other fault that was not judged, and
+            what no run can judge. A harmless fault is none if others of its kind tested its properties.
         used: the acceptances that cover one of those.
     """
 
@@ -55,21 +61,33 @@ class Gate:
             self.used.update(covering)
             name = difference_name(fault, difference)
             new = Item(name, difference.text, bool(covering), roles=difference.roles)
+            new.may_be_a_limit = fault in self._findings.differing and may_be_a_limit(fault, difference)
             items.setdefault((name, new.is_accepted), new).faults.append(fault)
         return list(items.values())
 
     def _gaps(self, plan: Plan) -> list[Item]:
         findings = self._findings
-        judged = {(fault.fixture, gap_name(fault)) for fault in findings.judged if fault.is_injected}
-        why = {
-            gap_name(fault): text for fault, text in reversed((findings.unjudged | findings.partial).items())
-        }
+        judged: dict[tuple[str, Name], set[str]] = {}
+        for fault in findings.judged:
+            if fault.is_injected:
+                judged.setdefault((fault.fixture, gap_name(fault)), set()).update(
+                    PLACEMENTS[fault.method].tests
+                )
+        unjudged = findings.unjudged | findings.partial
+        why = {gap_name(fault): text for fault, text in reversed(unjudged.items())}
         reasons = {
             name: why.get(name, "its faults exceed the budget")
             for fault in plan.faults
             if fault.is_injected and (fault.fixture, name := gap_name(fault)) not in judged
         }
-        reasons |= {Name(UNJUDGED, (place,)): reason for place, reason in plan.uncompared.items()}
+        for fault, reason in unjudged.items():
+            tested = judged.get((fault.fixture, gap_name(fault)))
+            is_made_up_for = fault in findings.harmless and set(PLACEMENTS[fault.method].tests) <= (
+                tested or set()
+            )
+            if fault.is_injected and tested and not is_made_up_for:
+                reasons.setdefault(run_name(fault), reason)
+        reasons |= {Name(UNJUDGED, place): reason for place, reason in plan.gaps.items()}
         gaps = []
         for name, reason in reasons.items():
             covering = [text for text in self._accepted if covers_gap(text, name)]

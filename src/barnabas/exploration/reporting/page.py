@@ -79,6 +79,7 @@ def found(findings: Findings, replay: Callable[[Fault], str]) -> list[Finding]:
 def section_of(name: str, summary: Summary, replay: Callable[[Fault], str]) -> Section:
     lines = [totals(summary.findings), *summary.notes(summary.accepted), *summary.gaps()]
     lines += [*summary.results(replay), *filter(None, [summary.findings.stop_reason])]
+    lines += filter(None, [summary.mode])
     if summary.why_it_fails:
         lines.insert(0, f"The exploration fails because {summary.why_it_fails}.")
     return Section(

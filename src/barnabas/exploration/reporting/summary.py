@@ -12,6 +12,7 @@ from barnabas.exploration.judging.properties.result import NO_EFFECT
 from barnabas.exploration.planning import request_plan
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import Plan, Scope
+from barnabas.exploration.reporting.acceptances import Name
 from barnabas.exploration.reporting.advice import fix
 from barnabas.exploration.reporting.findings import Findings, explain, headline, options, printable
 from barnabas.exploration.reporting.gate import Gate, Item
@@ -25,8 +26,10 @@ _HOW_TO_OBSERVE: Final = "read what it stores with the broker's observe method o
 def totals(findings: Findings, subject: str = "it") -> str:
     broke = len(findings.broken) + len(findings.known)
     tried = len(findings.safe) + len(findings.differing) + broke + len(findings.unjudged)
+    partly = len(findings.partly_safe)
+    safe = f"{len(findings.safe) - partly} safe" + (f", {partly} partly safe" if partly else "")
     return (
-        f"{tried} fault(s) tried in {findings.runs} rerun(s): {len(findings.safe)} safe, "
+        f"{tried} fault(s) tried in {findings.runs} rerun(s): {safe}, "
         f"{len(findings.differing)} differ, {broke} broke {subject}, {len(findings.unjudged)} not judged"
     )
 
@@ -64,6 +67,7 @@ class Summary:
         option: how the user writes an option, with `{}` for its name.
         role_option: what the user writes before a role, and `accept_option`, before an acceptance.
         run_lines: the result of each fault.
+        mode: says whether it is strict, and names its configuration file.
     """
 
     findings: Findings
@@ -76,6 +80,7 @@ class Summary:
     accepted: Sequence[str] = ()
     is_strict: bool = False
     run_lines: Sequence[str] = ()
+    mode: str = ""
 
     @property
     def gate(self) -> Gate:
@@ -130,7 +135,7 @@ class Summary:
 
     def lines(self, replay: Callable[[Fault], str]) -> list[str]:
         """Return the whole summary of a test that is reported by itself."""
-        lines = [*self.notes(self.accepted), *self.gaps(), *self.results(replay)]
+        lines = [*filter(None, [self.mode]), *self.notes(self.accepted), *self.gaps(), *self.results(replay)]
         lines += [*table_lines([self.tally]), totals(self.findings)]
         if self.why_it_fails:
             lines.append(f"the exploration fails because {self.why_it_fails}")
@@ -163,6 +168,11 @@ class Summary:
                 if item.roles:
                     choices = " or ".join(self.role_option + shlex.quote(role) for role in item.roles)
                     lines.append(f"  Settle it: {choices}")
+                if item.may_be_a_limit:
+                    whole = Name.of(item.name.label, kind=fault.kind)
+                    lines.append(
+                        f"  If the copies used up a stock or a quota, raise it in the test, or accept {whole}"
+                    )
                 lines += [
                     self._acceptance(item),
                     f"  Replay: {replay(replace(fault, is_compared=fault.spec.is_retried))}",
@@ -187,7 +197,10 @@ class Summary:
             )
         if findings.held:
             held = ", ".join(f"{name} ({count})" for name, count in findings.held.most_common())
-            lines.append(f"held in the {len(findings.safe)} safe run(s): {held}")
+            lines.append(f"held in the {len(findings.safe) - len(findings.partly_safe)} safe run(s): {held}")
+        if findings.partly_safe:
+            names = ", ".join(dict.fromkeys(name for each in findings.partly_safe.values() for name in each))
+            lines.append(f"partly safe: {len(findings.partly_safe)} run(s), which could not compare {names}")
         lines += self._unjudged()
         if findings.exits:
             endings = " or ".join(sorted({ending for exits in findings.exits.values() for ending in exits}))

@@ -9,14 +9,16 @@ from typing import Final
 from barnabas.exploration.planning.plan import KINDS, Plan
 from barnabas.exploration.reporting.findings import Findings
 
-RESULTS: Final = ("safe", "differs", "broke", "not judged", "not run")
+RESULTS: Final = ("safe", "partly safe", "differs", "broke", "not judged", "not run")
 
 Tally = dict[str, list[int]]
 """For each kind, how many faults have each of the RESULTS. It is JSON, since it travels between processes."""
 
 
 def tally_of(findings: Findings, plan: Plan) -> Tally:
-    groups = (findings.safe, findings.differing, [*findings.broken, *findings.known], findings.unjudged)
+    safe = [fault for fault in findings.safe if fault not in findings.partly_safe]
+    broke = [*findings.broken, *findings.known]
+    groups = (safe, findings.partly_safe, findings.differing, broke, findings.unjudged)
     columns = [Counter(fault.kind for fault in faults) for faults in groups]
     tally = {}
     for kind, planned in Counter(fault.kind for fault in plan.faults).items():
@@ -37,10 +39,12 @@ def table_rows(tallies: Iterable[Tally]) -> list[list[str]]:
     if not rows:
         return []
     rows["total"] = _sums(list(rows.values()))
-    return [
+    table = [
         ["kind", *RESULTS, "faults"],
         *([kind, *map(str, [*counts, sum(counts)])] for kind, counts in rows.items()),
     ]
+    partly = table[0].index("partly safe")
+    return [[*row[:partly], *row[partly + 1 :]] for row in table] if table[-1][partly] == "0" else table
 
 
 def table_lines(tallies: Iterable[Tally]) -> list[str]:

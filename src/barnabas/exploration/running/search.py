@@ -65,7 +65,9 @@ def assess_outcome(
         fault, outcome.histories, baselines, has_failed=has_failed, roles=roles, established=established
     )
     if fault.is_injected and not outcome.is_hit:
-        return replace(found, clearance=Clearance(False, "the fault met no request"))
+        return replace(
+            found, clearance=Clearance(False, "the fault met no request", is_harmless=not has_failed)
+        )
     return found
 
 
@@ -271,7 +273,8 @@ class _Search:
         if not first.is_hit and (fallback := PLACEMENTS[fault.method].fallback):
             return self._attempt(replace(fault, method=fallback))
         if self._hit_seeding(fault, first):
-            return _Result(fault, Outcome(False), Clearance(False, "it hit the test's own seeding"))
+            seeding = Clearance(False, "it hit the test's own seeding", is_harmless=True)
+            return _Result(fault, Outcome(False), seeding)
         if not verdicts:
             if not (self.has_passed_again or fault.may_stop_application or clearance.has_stopped):
                 self._control()
@@ -377,13 +380,17 @@ class _Search:
             return "left out: its cause is established"
         if result.clearance.is_safe:
             findings.safe.append(fault)
-            findings.held.update(name for name in PROPERTIES if name in result.clearance.reason)
+            if result.clearance.uncompared:
+                findings.partly_safe[fault] = result.clearance.uncompared
+            else:
+                findings.held.update(name for name in PROPERTIES if name in result.clearance.reason)
         elif differences:
             findings.differing.append(fault)
             if result.clearance.is_partial:
                 findings.partial[fault] = result.clearance.reason
         else:
             findings.unjudged[fault] = result.clearance.reason
+            findings.harmless += [fault] if result.clearance.is_harmless else []
             findings.unconfirmed += [fault] if result.is_unconfirmed else []
             findings.unreached += [] if outcome.is_hit or result.is_unconfirmed else [fault]
         return f"{result.clearance}{outcome.ending}"
