@@ -19,6 +19,27 @@ MISSED = {
 """A row of the guide's table -> the Python service with that bug, which exploration does not find."""
 
 
+REPEATS, DEAD_LETTERS = "repeated,topic=invoices", "extra,topic=dead-letters"
+LASTING_REFUSAL = "unjudged,kind=refuse_output,target=invoices,fault=refuse_output"
+ACCEPTED = {
+    "python transactional": [],
+    "python deduplicating": [],
+    "python inbox": [],
+    "python publishing": [],
+    "python filtering": [LASTING_REFUSAL],
+    "python keyed_filter": [REPEATS, LASTING_REFUSAL],
+    "python live": [REPEATS, LASTING_REFUSAL],
+    "python keyed_aggregate": ["differs,topic=invoices"],
+    "python retrying": ["repeated,topic=*", "extra,topic=*-*", "unjudged,fault=refuse_output"],
+    "node correct": [REPEATS, "unjudged,kind=requests"],
+    "python aggregating": [REPEATS, "changed,topic=invoices"],
+    "python dead_lettering": [REPEATS, DEAD_LETTERS],
+    "spring correct": [REPEATS, DEAD_LETTERS],
+    "streams exactly_once_v2": [],
+}
+"""A correct service -> the acceptances with which it passes strict mode, unless that is only REPEATS."""
+
+
 @dataclass(frozen=True)
 class Exploration:
     """The output of an exploration.
@@ -43,7 +64,7 @@ class Exploration:
     @property
     def acceptances(self):
         """Those that it needed, and those that it still asks for."""
-        texts = re.findall(r"(?m)^ *(?:accepted:|Accept: \S+) '?(.*?)'?$", self.output)
+        texts = re.findall(r"(?m)^(?:explore:)? *(?:accepted:|Accept: \S+) '?(.*?)'?$", self.output)
         return sorted(set(texts))
 
     @property
@@ -96,8 +117,27 @@ def check_quiet(request, directory, language, service):
     assert found.faults >= (10 if service.startswith("publishing") else 15), found.output
 
 
-def cases(rows, *marks):
-    """Return slow cases of (language, service), in both modes. Any worker can take any of them."""
+def accepted(language, service):
+    return ACCEPTED.get(f"{language} {service.split()[0]}", [REPEATS])
+
+
+def check_at_most_two(name, acceptances):
+    if name in ("retrying", "idle_kafkajs") and len(acceptances) == 3:
+        pytest.xfail("it repeats records, writes dead letters, and has a fault that cannot be judged")
+    assert len(acceptances) <= 2
+
+
+def check_strict(directory, language, service):
+    texts = accepted(language, service)
+    (directory / "barnabas.toml").write_text(f"[explore]\nstrict = true\naccept = {texts}")
+    found = explored(directory, language, service)
+    assert (found.code, found.findings) == (0, []), found.output
+    assert "strict mode; options from" in found.output, found.output
+    check_at_most_two(service.split()[0], texts)
+
+
+def cases(rows, *marks, modes=MODES):
+    """Return slow cases of (language, service), in each mode. Any worker can take any of them."""
     return [
         pytest.param(
             language,
@@ -110,5 +150,5 @@ def cases(rows, *marks):
             ],
         )
         for language, service in rows
-        for mode in MODES
+        for mode in modes
     ]

@@ -11,8 +11,9 @@ import subprocess
 import threading
 import time
 import uuid
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from urllib.request import urlopen
 
 import psycopg2
@@ -261,3 +262,107 @@ def test_publishes(kafka_broker):
                 not (record := consumer.poll(0.1)) or record.error() or json.loads(record.value()) != payment
             ):
                 assert time.monotonic() < deadline_s
+
+
+def test_transfers_and_asserts_nothing(sql, api, kafka_broker):
+    url = kafka_broker.proxy(f"http://127.0.0.1:{api.server_port}/charges")
+    kafka_broker.service(COMMAND, env={"API_URL": url, "DATABASE_URL": kafka_broker.proxy(DATABASE_URL)})
+    pay(kafka_broker)
+    kafka_broker.wait_until_consumed("accounts", "payments", timeout=TIMEOUT_S)
+
+
+def test_books_payments_without_keys(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    for payment in (PAYMENTS[0], PAYMENTS[1] | {"amount": 0}, PAYMENTS[2]):
+        kafka_broker.produce("payments", json.dumps(payment))
+    kafka_broker.wait_until_consumed("accounts", "payments", timeout=TIMEOUT_S)
+    assert set(sql("SELECT amount FROM entries")) == {(10,), (30,)}
+
+
+def test_stores_while_a_table_is_locked_once(sql, kafka_broker, tmp_path):
+    start_with_database(kafka_broker, tmp_path)
+    pay(kafka_broker)
+    assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES
+    if not (marker := Path("locked")).exists():
+        marker.touch()
+        sql("BEGIN; LOCK errors")  # until this connection closes, after the outcome is read
+
+
+@pytest.fixture
+def shop(kafka_broker, tmp_path):
+    with closing(
+        sqlite3.connect(tmp_path / "shop.db", timeout=TIMEOUT_S, isolation_level=None)
+    ) as connection:
+        connection.executescript("""
+            PRAGMA journal_mode = WAL;
+            CREATE TABLE orders (id text PRIMARY KEY);
+            CREATE TABLE outbox (amount int);
+            CREATE TABLE stock AS SELECT 20 AS books;
+            CREATE TABLE till AS SELECT 0 AS balance;
+        """)
+        kafka_broker.observe("shop", tmp_path / "shop.db")
+        kafka_broker.service(COMMAND, cwd=tmp_path)
+        yield connection
+
+
+def test_sells(shop, kafka_broker):
+    pay(kafka_broker)
+    assert len(when_complete(lambda: shop.execute("SELECT * FROM orders").fetchall())) == len(PAYMENTS)
+
+
+def test_relays(shop, kafka_broker):
+    shop.execute("INSERT INTO outbox VALUES (10), (20), (30)")
+    assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
+@contextmanager
+def consuming(kafka, group, topic, handle):
+    """Run a consumer on a thread of the test, which ends at the first exception."""
+    settings = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    stopping = threading.Event()
+
+    def consume():
+        with closing(Consumer({"bootstrap.servers": kafka.bootstrap_servers} | settings)) as consumer:
+            consumer.subscribe([topic])
+            while not stopping.is_set():
+                if (record := consumer.poll(0.1)) and not record.error():
+                    handle(json.loads(record.value()))
+                    consumer.commit(record, asynchronous=False)
+
+    thread = threading.Thread(target=consume)
+    thread.start()
+    try:
+        yield
+    finally:
+        stopping.set()
+        thread.join()
+
+
+def store(url, payment):
+    with closing(psycopg2.connect(url)) as connection, connection, connection.cursor() as cursor:
+        cursor.execute(
+            "INSERT INTO payments VALUES (%(id)s, %(account)s, %(amount)s) ON CONFLICT DO NOTHING", payment
+        )
+
+
+def test_stores_on_a_thread(sql, kafka_broker):
+    url = kafka_broker.proxy(DATABASE_URL)
+    pay(kafka_broker)
+    with consuming(kafka_broker, "accounts", "payments", lambda payment: store(url, payment)):
+        assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES
+
+
+def test_forwards_and_stores_on_two_threads(sql, kafka_broker):
+    url = kafka_broker.proxy(DATABASE_URL)
+    producer = Producer({"bootstrap.servers": kafka_broker.bootstrap_servers})
+
+    def forward(payment):
+        producer.produce("receipts", json.dumps(payment), payment["id"])
+        producer.flush()
+
+    pay(kafka_broker)
+    with (
+        consuming(kafka_broker, "first", "payments", forward),
+        consuming(kafka_broker, "second", "receipts", lambda payment: store(url, payment)),
+    ):
+        assert when_complete(lambda: dict(sql("SELECT account, amount FROM payments"))) == BALANCES

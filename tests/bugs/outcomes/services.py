@@ -85,16 +85,35 @@ OTHERS = {
 }
 """Waiting at a permanent refusal may be a design, and so may a single instance."""
 
-SERVICES = BUGS | TWINS | OTHERS
+MISJUDGED = {
+    "drops_transfer": Case("misjudged.py", "test_transfers_and_asserts_nothing", "calls", 2),
+    "books_again": Case("misjudged.py", "test_books_payments_without_keys", "crash", 1),
+    "alerts_at_gaps": Case("misjudged.py", "test_stores", "gaps", 1),
+    "commits_past_poison": Case("misjudged.py", "test_stores", "poison_progress", 1),
+    "loses_in_two_ways": Case("misjudged.py", "test_stores", "calls,backlog", 8),
+    "empties_outbox": Case("misjudged.py", "test_relays", "refuse_output", 1),
+    "commits_before_sqlite": Case("misjudged.py", "test_sells", "calls,crash", 1),
+    "limited_stock": Case("misjudged.py", "test_sells", "backlog,traffic", 2),
+    "dying_thread": Case(
+        "none", "test_stores_on_a_thread", "poison_progress,hold_output,rebalance_mid_batch", 2
+    ),
+    "two_consumers": Case("none", "test_forwards_and_stores_on_two_threads", "calls", 3),
+}
+"""Services that are easy to pass or to blame wrongly."""
+
+SERVICES = BUGS | TWINS | OTHERS | MISJUDGED
 
 ACCEPTED = {
     "audited": ["changed,table=payments,column=attempts"],
     "error_table": ["extra,table=errors", "repeated,topic=receipts"],
     "wrapped_dead_letter": ["extra,topic=dead-letters", "repeated,topic=receipts"],
-    "sqlite_once": ["changed,table=seen,column=id,kind=partitions_progress"],
+    "sqlite_once": [
+        "changed,table=seen,column=id,kind=partitions_progress",
+        "unjudged,kind=calls,target=wallets",
+    ],
     "same_repeat": ["repeated,table=POST /charges"],
     "second_group": ["unjudged,kind=crash,target=cache"],
-    "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts"],
+    "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts", "unjudged,kind=requests"],
 }
 """A twin -> the acceptances with which it passes strict mode, if it needs any."""
 

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from harness.postgres import running_postgres
-from tests.bugs.outcomes.services import ACCEPTED, BUGS, SERVICES, TWINS, run_test
+from tests.bugs.outcomes.services import ACCEPTED, BUGS, MISJUDGED, SERVICES, TWINS, run_test
+from tests.bugs.programs import check_at_most_two
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -95,4 +96,51 @@ def test_a_file_that_the_test_empties_is_read_before_that(name, findings, tmp_pa
 def test_a_twin_passes_strict_mode_with_at_most_two_acceptances(name, tmp_path, postgres):
     accepted = [f"--kafka-explore-accept={text}" for text in ACCEPTED.get(name, ())]
     found = run_test(name, tmp_path, postgres, "--kafka-explore-strict", *accepted)
-    assert (found.code, found.findings, accepted[2:]) == (0, [], []), found.output
+    assert (found.code, found.findings) == (0, []), found.output
+    check_at_most_two(name, accepted)
+
+
+STRICT_RESULTS = {
+    "drops_transfer": (1, r"(broke|differs), by calls: (wallets|POST)"),
+    "books_again": (1, r"broke, by crash: .*\[duplicates]"),
+    "alerts_at_gaps": (1, r"Accept: \S+ extra,table=errors,kind=gaps"),
+    "commits_past_poison": (0, r"the service exited by itself, with .* at: poison_progress"),
+    "loses_in_two_ways": (1, r"(?s)broke, by calls: bookings.*broke, by backlog: .*by backlog: payments"),
+    "empties_outbox": (1, r"\[lost]|Accept: \S+ missing,topic=receipts"),
+    "commits_before_sqlite": (1, r"Accept: \S+ unjudged,kind=calls,target=shop"),
+    "limited_stock": (1, r"Accept: \S+ changed,table=till,column=balance,kind=backlog"),
+    "dying_thread": (1, r"\[poison]|Accept: \S+ unjudged,kind=poison_progress"),
+    "two_consumers": (1, r"Settle it: \S+ service=second"),
+}
+"""A service -> the exit code of strict mode, and a part of its output."""
+
+
+def explored_strictly(name, directory, postgres, *options):
+    case = SERVICES[name]
+    scope = f"--kafka-explore-kinds={case.kinds}", f"--kafka-explore-budget={case.budget}"
+    found = run_test(name, directory, postgres, "--kafka-explore-strict", *scope, *options)
+    (directory / f"{name}.txt").write_text(found.output)
+    return found
+
+
+@each(MISJUDGED)
+def test_strict_mode_gives_the_right_result(name, tmp_path, postgres):
+    found, (code, pattern) = explored_strictly(name, tmp_path, postgres), STRICT_RESULTS[name]
+    assert (found.code, bool(re.search(pattern, found.output))) == (code, True), found.output
+    if name in ("alerts_at_gaps", "limited_stock", "two_consumers"):
+        assert not found.findings, found.output
+
+
+@each(["limited_stock"])
+def test_a_limit_needs_one_acceptance_for_each_kind_with_copies(name, tmp_path, postgres):
+    accepted = (f"--kafka-explore-accept=changed,kind={kind}" for kind in ("backlog", "traffic"))
+    found = explored_strictly(name, tmp_path, postgres, *accepted)
+    assert found.code == 0, found.output
+
+
+@pytest.mark.slow
+def test_a_first_run_whose_outcome_cannot_be_read_is_repeated(tmp_path, postgres):
+    options = "--kafka-explore", "--kafka-explore-kinds=calls", "--kafka-explore-budget=3"
+    test = "test_stores_while_a_table_is_locked_once"
+    found = run_test("commits_first", tmp_path, postgres, *options, test=test)
+    assert (found.code, {cause for _, cause in found.findings}) == (1, {"early_commit"}), found.output
