@@ -52,9 +52,11 @@ def write_synced(disk: Disk, directory: str, run: int, offsets: Synced) -> None:
         file.write_at(0, [encode_synced(run, *offsets)])
 
 
-def sync_start(disk: Disk, directory: str) -> bool:
-    """Sync SYNCED_FILE. Return False if it is missing or the disk is full. Raises any other OSError."""
+def sync_start(disk: Disk, directory: str, *, only_with_run: bool = False) -> bool:
+    """Sync SYNCED_FILE, and return whether it was. Raises OSError, unless it is missing or the disk full."""
     try:
+        if only_with_run and read_synced(disk, directory, last_run=0) is None:
+            return False
         with closing(disk.open(f"{directory}/{SYNCED_FILE}")) as note:
             note.sync()
     except OSError as error:

@@ -110,10 +110,10 @@ class _File:
         self.waiting: list[tuple[int, Callable[[], None]]] = []
 
     def write(self, directory: LogDirectory) -> int:
-        directory.require_in_place()
         number, offsets = self.content
         if self.path.endswith(checkpoint_file.LOG_START_OFFSET_FILE):
             self._sync_notes(directory, offsets)
+        directory.require_in_place()
         self.turns.write(number, lambda: checkpoint_file.write_offsets(directory.disk, self.path, offsets))
         return number
 
@@ -123,10 +123,9 @@ class _File:
         with suppress(checkpoint_file.CheckpointError):
             stored = checkpoint_file.read_offsets(directory.disk, self.path)
         for key, start in starts.items():
-            path = f"{directory.path}/{key}"
-            # The note of a replica in a cluster has no run, and startup does not compare it.
-            if stored.get(key) != start and log_notes.read_synced(directory.disk, path, last_run=0):
-                log_notes.sync_start(directory.disk, path)
+            if stored.get(key) != start:
+                # The note of a replica in a cluster has no run, and startup does not compare it.
+                log_notes.sync_start(directory.disk, f"{directory.path}/{key}", only_with_run=True)
 
     def notify_waiters(self, written: int | None) -> None:
         """Run the callbacks that wait for sequence numbers up to `written`, or all if it is None."""
