@@ -141,7 +141,7 @@ def examine_locked(
     found.cluster, found.partitions = read_cluster(disk, roots), []
     targets: list[PartitionToExamine] = []
     for root in found.roots:
-        compare_marker(disk, root, found.cluster)
+        compare_marker(root, found.cluster, disk)
         targets += partitions_to_examine(disk, root, found.cluster, live=live)
     found.findings = list(
         find_duplicate_partitions(
