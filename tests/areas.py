@@ -44,6 +44,7 @@ AREAS = {
     "release": "release",
     "imitations": "platforms",
     "windows": "release/test_wine.py",
+    "machine": "machine",
 }
 """Area -> its folders and files in tests/. A listed file is not in the area of its folder."""
 

@@ -1,17 +1,11 @@
-"""The image that the Containerfile builds, and the guide to one durable node on a fresh Debian.
-
-It needs neither a container engine nor a registry: buildah runs in a chroot, and Debian with its own Python,
-from debootstrap, stands in for the two python base images.
-"""
+"""The image that the Containerfile builds, run by buildah in a chroot. tests/machine runs it under Docker."""
 
 import json
 import os
-import re
 import shlex
 import shutil
 import signal
 import socket
-import ssl
 import subprocess
 
 import pytest
@@ -20,9 +14,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import pkcs12
 
-from harness import toolchain
+from harness import container_image
 from harness.certificates import Certificates
-from harness.console import reserved_port
 from harness.namespaces import Namespaces
 from tests.support import release
 
@@ -31,9 +24,6 @@ pytestmark = [
     pytest.mark.timeout(3600),
     pytest.mark.skipif(os.geteuid() != 0, reason="debootstrap needs root"),
 ]
-
-SLIM = "python3,python-is-python3,ca-certificates"
-BASES = {"slim": SLIM, "full": f"{SLIM},python3-venv,python3-pip,python3-dev,gcc,libc6-dev,curl"}
 
 FORWARDING_SIGTERM = """
 exec 3<&0
@@ -49,77 +39,29 @@ OWN_PROCESSES = ["unshare", "--pid", "--fork", "--mount-proc"]
 SERVICES = yaml.safe_load((release.ROOT / "tests/release/compose.yml").read_text())["services"]
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
-SYSTEMCTL = """
-unit() { sed -n "s/^$1=//p" /etc/systemd/system/$name.service; }
-run_unit() {
-  cd /; umask "$(unit UMask)"
-  exec env -i PATH=/usr/local/bin:/usr/bin setpriv --reuid "$(unit User)" --regid "$(unit User)" \\
-    --init-groups --no-new-privs $(unit ExecStart)
-}
-systemctl() {
-  name=${!#}
-  case $1/$name in
-    enable/barnabas|start/barnabas) run_unit & echo $! > /run/broker ;;
-    start/barnabas-backup) (run_unit) ;;
-    stop/barnabas)
-      kill "$(cat /run/broker)"
-      while [ -n "$(tr -d '\\0' < "/proc/$(cat /run/broker)/cmdline")" ]; do sleep 0.1; done
-      test -e /var/lib/barnabas/.kafka_cleanshutdown ;;
-    restart/barnabas) systemctl stop barnabas; systemctl start barnabas ;;
-  esac
-}
-export -f unit run_unit systemctl
-trap 'systemctl stop barnabas' EXIT
-"""
-"""Runs a unit's command as the unit's user, from any shell."""
-
-
-def debian(variant):
-    """Return the folder of a minimal Debian, made once."""
-    folder = toolchain.cache_dir() / f"debian-bookworm-{BASES[variant].replace(',', '_')}"
-    if not folder.exists():
-        partial = f"{folder}.{os.getpid()}"
-        options = ["--variant=minbase", f"--include={BASES[variant]}"]
-        subprocess.run(["debootstrap", *options, "bookworm", partial], stdout=subprocess.DEVNULL, check=True)
-        os.rename(partial, folder)
-    return folder
-
 
 @pytest.fixture(scope="module")
-def buildah(tmp_path_factory):
-    """The command, with storage of its own."""
+def builder(tmp_path_factory):
     release.need_debian_packages({"/usr/bin/buildah": "buildah", "/usr/sbin/debootstrap": "debootstrap"})
     storage = tmp_path_factory.mktemp("storage")
-    options = ["--storage-driver=vfs", f"--root={storage}/root", f"--runroot={storage}/run"]
-    yield ["env", "BUILDAH_ISOLATION=chroot", "buildah", *options]
+    yield container_image.Buildah(storage)
     shutil.rmtree(storage, ignore_errors=True)
 
 
 @pytest.fixture(scope="module")
-def call(buildah):
-    """Runs buildah, which has the two base images, and returns its output."""
-
-    def call(*arguments):
-        return subprocess.check_output([*buildah, *arguments], cwd=release.ROOT, text=True).strip()
-
-    for variant, tag in (("full", "stand-in"), ("slim", "stand-in-slim")):
-        base = call("from", "scratch")
-        call("copy", "--quiet", base, debian(variant), "/")
-        if variant == "full":  # pip trusts what this machine trusts
-            call("copy", "--quiet", base, ssl.get_default_verify_paths().cafile, "/trusted.pem")
-            call("config", "--env=PIP_CERT=/trusted.pem", base)
-        call("config", "--env=PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
-        call("commit", "--quiet", "--rm", base, f"docker.io/library/python:{tag}")
-    return call
+def buildah(builder):
+    return builder.command
 
 
 @pytest.fixture(scope="module")
-def image(call):
-    arguments = ["--build-arg=PYTHON=stand-in", "--build-arg=EXTRAS=web,registry,pkcs12,testing"]
-    call(
-        "build", "--pull-never", "--file=Containerfile", "--format=docker", "--tag=barnabas", *arguments, "."
-    )
-    return "barnabas"
+def call(builder):
+    return builder.call
+
+
+@pytest.fixture(scope="module")
+def image(builder):
+    builder.build("EXTRAS=web,registry,pkcs12,testing")
+    return container_image.NAME
 
 
 @pytest.fixture
@@ -245,25 +187,3 @@ def test_a_compose_service_for_another_image_works_unchanged(buildah, container,
     assert broker.returncode == 0
     if any(volume.startswith("./data") for volume in volumes):
         assert len(list(tmp_path.glob("data/**/t-0/*.log"))) == 1
-
-
-def test_the_commands_of_the_single_node_guide_work_on_a_fresh_machine(call):
-    machine = call("from", "--pull-never", "docker.io/library/python:stand-in")
-    for name in ("pyproject.toml", "setup.py", "constraints.txt", "README.md", "LICENSE", "src", "deploy"):
-        call("copy", "--quiet", machine, name, f"/root/clone/{name}")
-    page = (release.ROOT / "docs/guides/single-node.md").read_text()
-    *blocks, rollback, restore = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
-    blocks += [
-        ". /etc/barnabas/admin.env; echo 'after the backup' | barnabas produce orders",
-        rollback + "barnabas consume orders --from-beginning --exit-at-end | grep -c 'after the backup'",
-        "backup=$(echo /var/backups/barnabas/*Z)\n" + restore,
-    ]
-    script = "\n".join(["cd /root/clone", SYSTEMCTL, *(shlex.join(["bash", "-exc", one]) for one in blocks)])
-    script = script.replace("kafka.example.com", "localhost").replace("0.0.0.0", "127.0.0.1")
-    with reserved_port() as port, reserved_port() as metrics:
-        script = script.replace(":9093", f":{port}").replace(":9308", f":{metrics}")
-        output = call("run", machine, "--", "bash", "-exc", script)
-    assert '"status":"ready"' in output
-    assert output.count("listening on") == 5
-    assert output.endswith("\nfirst order")
-    assert "after the backup" not in output

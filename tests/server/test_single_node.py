@@ -9,6 +9,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from harness.console import Visitor, reserved_port
 from harness.toolchain import ToolchainMissingError, promtool
 from harness.waiting import wait_until
+from tests.machine.operating import SET_UP
+from tests.machine.system import BUILDING_LINES, guide_blocks
 
 pytestmark = pytest.mark.extended
 
@@ -140,6 +143,18 @@ def test_the_unit_is_valid_and_restarts_after_a_clean_exit(tmp_path):
         unit.write_text(re.sub(r"(?<=ExecStart=)\S+", f'"{COMMAND}"', text))
     done = subprocess.run(["systemd-analyze", "verify", *units], capture_output=True, text=True, check=True)
     assert not any(unit.name in done.stdout + done.stderr for unit in units)
+    for unit in units[:2]:  # the threshold is in tenths
+        subprocess.run(["systemd-analyze", "security", "--offline=true", "--threshold=29", unit], check=True)
+
+
+def test_the_guides_blocks_are_valid_and_are_those_that_the_guest_runs():
+    blocks = guide_blocks((ROOT / "docs/guides/single-node.md").read_text())
+    assert list(blocks) == [*SET_UP, "Upgrade", "Restore"]
+    assert [len(blocks[heading]) for heading in ("Upgrade", "Restore")] == [2, 1]
+    assert BUILDING_LINES.search(blocks["Install"][0])[0] in blocks["Upgrade"][0]
+    for block in chain(*blocks.values()):
+        subprocess.run(["bash", "-n", "-c", block], check=True)
+        assert all((ROOT / name).is_file() for name in re.findall(r"deploy/\S+", block))
 
 
 def run_shell(script, root):
