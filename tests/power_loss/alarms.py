@@ -18,6 +18,11 @@ from tests.power_loss.run import PowerLossRun
 WRITEBACK_EVERY = 25
 """The kernel writes everything in one of this many steps, so unsynced files can be stale, not just empty."""
 
+REORDERED = "although intact batches follow"
+"""The simulated disk can keep a later unsynced write and lose an earlier one. A failing disk leaves the same
+bytes with acknowledged records in them, so tests/damage/test_true_alarms.py requires this warning.
+"""
+
 
 class DurableRun(PowerLossRun):
     """A run with log.flush.interval.messages=1, which `doctor` examines before and after each startup."""
@@ -44,11 +49,11 @@ def alarms_of(seed: int) -> list[str]:
     run = DurableRun(seed)
     with listening(logging.WARNING) as logged:
         run.run()
-    return logged + run.findings
+    return [one for one in logged if REORDERED not in one] + run.findings
 
 
-def doctor_findings(disk: MemoryDisk, *, live: bool = False) -> Iterator[str]:
-    found = examination.Examination(roots=[RootReport(path=ROOT)])
+def doctor_findings(disk: MemoryDisk, *, live: bool = False, root: str = ROOT) -> Iterator[str]:
+    found = examination.Examination(roots=[RootReport(path=root)])
     with patch.multiple(
         examination,
         OsDisk=lambda: disk,

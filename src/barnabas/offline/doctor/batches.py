@@ -7,7 +7,7 @@ from barnabas.offline.doctor.findings import Finding, Fix, Loss, Patch, Severity
 from barnabas.protocol.record_batch import BatchHeader
 from barnabas.storage.leader_epochs import EpochEntry
 from barnabas.storage.loading.segment_check import is_flipped_at
-from barnabas.storage.repair.survey import Damage, Survey
+from barnabas.storage.repair.survey import Damage, Survey, next_sound_batch
 from barnabas.storage.segment import RELATIVE_OFFSET_MAX
 from barnabas.storage.verifier import Verifier
 from barnabas.system.disk import DiskFile
@@ -42,6 +42,7 @@ class SegmentPlace:
         recovery_point: as checkpointed. It can confirm the end of a last batch with a corrupt base offset.
         epochs: the leader epoch cache, as far as it is complete.
         live: a broker may be writing.
+        high_watermark: as checkpointed. Consumers may have read the offsets below it.
     """
 
     path: str
@@ -52,6 +53,7 @@ class SegmentPlace:
     recovery_point: int | None = None
     epochs: Sequence[EpochEntry] = ()
     live: bool = False
+    high_watermark: int = 0
 
 
 class SegmentScan:
@@ -103,10 +105,13 @@ class SegmentScan:
         return bool(damage)
 
     def _is_torn(self, damage: Damage) -> bool:
-        """Whether a batch that could be restored only lacks a few bytes that were never synced."""
-        file = self._file
+        """Whether a batch that could be restored ends a stopped log, and only lacks a few unsynced bytes."""
+        file, place = self._file, self._place
         return (
-            damage.first_offset >= self._place.synced_to
+            not place.live
+            and place.limit is None
+            and damage.first_offset >= max(place.synced_to, place.high_watermark)
+            and next_sound_batch(file.read_at, damage.position, file.size()) == file.size()
             and not is_flipped_at(file, damage.position, damage.first_offset)
             and all(_only_fills_zeros(file, patch) for patch in damage.patches)
         )

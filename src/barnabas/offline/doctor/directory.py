@@ -221,8 +221,10 @@ def _check_known(disk: Disk, report: RootReport, cluster: Cluster, key: TopicPar
     if image is None or key.topic == METADATA_TOPIC:
         return
     if image.partition(key.topic, key.partition) is None:
-        if _was_deleted(disk, cluster, path) or (not report.clean and _was_never_used(disk, path)):
-            cause = "belongs to a deleted topic; Barnabas removes it at startup"
+        is_deleted = _was_deleted(disk, cluster, path)
+        if is_deleted or (not report.clean and _was_never_used(disk, path)):
+            what = "belongs to a deleted topic" if is_deleted else "has no records and is not in the metadata"
+            cause = f"{what}; Barnabas removes it at startup"
             report.findings.append(Finding(severity=Severity.NOTE, kind="leftover", file=path, cause=cause))
             return
         cause = "is not a partition in the metadata: startup marks it as stray"

@@ -315,6 +315,7 @@ class _Examination:
         place = SegmentPlace(
             path=path, base_offset=base, limit=limit, gaps=target.compacted, synced_to=self._synced_to(),
             recovery_point=self._evidence.known_end, epochs=self._epochs, live=target.live,
+            high_watermark=self._evidence.high_watermark,
         )  # fmt: skip
         with closing(self._disk.open_readonly(path)) as file:
             scan, size = SegmentScan(file, place, max(base, self._next_offset)), file.size()

@@ -353,7 +353,7 @@ class DirectoryLoading:
             cut_logs += truncated_bytes > 0
             cut_bytes += truncated_bytes
         if cut_logs:
-            log.info("%s: removed %d bytes of unfinished writes from %d logs", root, cut_bytes, cut_logs)
+            log.info("%s: truncated %d bytes from %d logs", root, cut_bytes, cut_logs)
 
     def close(self) -> None:
         if self._scans is not None:

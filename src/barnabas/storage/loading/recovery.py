@@ -470,7 +470,9 @@ class OpeningLog:
         if verdict.last is not None:
             last = next(one for one in self._unflushed if one.path(LOG_SUFFIX) == verdict.last.path)
             reason, level = f"{verdict.reason}: the log ends at offset {end}", logging.WARNING
-            if self.evidence.is_unacknowledged(end) and not self._is_rebuilt and not self._lost_segments:
+            if self._is_followed(last, verdict.last.valid_bytes):
+                reason += ", although intact batches follow"
+            elif self.evidence.is_unacknowledged(end) and not self._is_rebuilt and not self._lost_segments:
                 reason, level = f"an unfinished write left {reason}", logging.INFO
             self._cut(last, verdict.last.valid_bytes, reason, level)
         if end < start:
@@ -488,6 +490,16 @@ class OpeningLog:
         if not self.evidence.clean and start >= self._segments.first.base_offset:
             self._restore_first_epochs(start)
         return start, end
+
+    def _is_followed(self, segment: LogSegment, position: int) -> bool:
+        """Whether intact batches follow a flaw. Reordered writes leave that, and so does a failing disk."""
+        from barnabas.storage.repair.survey import next_sound_batch  # noqa: PLC0415 - rarely needed
+
+        for one in self._segments.from_floor(segment.base_offset):
+            after = position if one is segment else -1
+            if next_sound_batch(one.leased.file.read_at, after, one.size) < one.size:
+                return True
+        return False
 
     def _was_being_deleted(self, stem: str) -> bool:
         """Whether a crash interrupted the deletion of the segment whose indexes have this name."""

@@ -291,7 +291,8 @@ def _log_start(files: LogFiles, evidence: Evidence) -> tuple[int, str]:
     if first is None or evidence.tiered:
         return start, ""
     start, noted = max(start, first), evidence.noted_start
-    if not evidence.clean and noted is not None and max(noted, first) < start:
+    explained = first if evidence.was_deleting else 0  # the note may lag behind a deletion of segments
+    if not evidence.clean and noted is not None and max(noted, explained) < start:
         return (
             start,
             f"the log start offset is {start}, but was last noted as {noted}; check what was deleted",

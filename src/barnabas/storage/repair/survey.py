@@ -18,7 +18,7 @@ from barnabas.storage.batch_repair import (
     restore_batch,
 )
 from barnabas.storage.batch_scan import BatchHead, parse_head
-from barnabas.storage.verifier import Fault, Verifier, epoch_at, is_sound, reader_of
+from barnabas.storage.verifier import Fault, Read, Verifier, epoch_at, is_sound, reader_of
 
 WINDOW_BYTES = 1024 * 1024
 WHOLE_BATCH_BYTES_MAX = 128 * 1024 * 1024
@@ -91,6 +91,18 @@ def missing(position: int, first_offset: int, next_offset: int | None, kind: str
     )  # fmt: skip
 
 
+def next_sound_batch(read: Read, position: int, size: int) -> int:
+    """Search byte by byte for a batch with a valid checksum after `position`. Return its start, or `size`."""
+    for start in range(position + 1, size - HEADER_BYTES + 1, WINDOW_BYTES):
+        piece = bytes(read(start, min(WINDOW_BYTES + HEADER_BYTES, size - start)))
+        at = piece.find(MAGIC, MAGIC_POSITION) - MAGIC_POSITION
+        while 0 <= at <= len(piece) - HEADER_BYTES:
+            if _is_plausible(parse_head(piece, at, 0)) and is_sound(read, start + at, size):
+                return start + at
+            at = piece.find(MAGIC, at + MAGIC_POSITION + 1) - MAGIC_POSITION
+    return size
+
+
 class Survey:
     """Yields (position, header, bytes) of a segment's sound and restored batches. Raises OSError.
 
@@ -148,14 +160,7 @@ class Survey:
         head = self.verifier.head_at(position)
         if head is not None and ((end := position + head.size) == size or is_sound(read, end, size)):
             return end
-        for start in range(position + 1, size - HEADER_BYTES + 1, WINDOW_BYTES):
-            piece = bytes(read(start, min(WINDOW_BYTES + HEADER_BYTES, size - start)))
-            at = piece.find(MAGIC, MAGIC_POSITION) - MAGIC_POSITION
-            while 0 <= at <= len(piece) - HEADER_BYTES:
-                if _is_plausible(parse_head(piece, at, 0)) and is_sound(read, start + at, size):
-                    return start + at
-                at = piece.find(MAGIC, at + MAGIC_POSITION + 1) - MAGIC_POSITION
-        return size
+        return next_sound_batch(read, position, size)
 
     def _pass(self, fault: Fault | None, what: str) -> Found | None:
         """Move the verifier past a flaw; return the batch there if it can be restored."""
