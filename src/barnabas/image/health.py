@@ -22,6 +22,12 @@ _STARTS_BROKER: Final = "|".join(
     ]
 )
 _STARTS_CLUSTER: Final = r"(barnabas|libexec/entrypoint)[\0\s]+cluster[\0\s]+up\b"
+_STARTS_NOTHING: Final = (
+    r"(?m)(^|[ \t])#.*"
+    r"""|\b(echo|printf)\b("[^"\n]*"|'[^'\n]*'|[^;&|\n"'])*"""
+    r"|\bserve\b[^;&|\n]*--(print-config|help)"
+)
+"""In a script: comments, messages, and a `serve` that only prints."""
 _TIMEOUT_S: Final = 20.0
 _SCRIPT_BYTES_MAX: Final = 64 * 1024
 _SCRIPTS_MAX: Final = 50
@@ -71,7 +77,7 @@ def _scripts_of(process: Path) -> Iterator[str]:
             if path is None or path in seen or not (script := _read_script(path)):
                 continue
             seen.add(path)
-            script = re.sub(r"(?m)^\s*#.*|\\\n", "", script)  # comments and line continuations
+            script = re.sub(_STARTS_NOTHING, "", script.replace("\\\n", ""))
             script = passed.join(re.split(r'"?\$\{?[@*]\}?"?', script))
             yield script
             pending.append((script, passed))
