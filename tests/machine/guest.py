@@ -80,10 +80,9 @@ class Guest:
         ]  # fmt: skip
         for disk in (overlay(system / "root.img", folder / "root.qcow2"), *disks):
             form = "qcow2" if disk.suffix == ".qcow2" else "raw"
-            self._command += [
-                "-drive",
-                f"file={disk},format={form},if=virtio,file.locking=off,detect-zeroes=on",
-            ]
+            # A flush reaches the host's page cache, which outlives QEMU and so stands for the medium.
+            options = "if=virtio,cache=unsafe,file.locking=off,detect-zeroes=on"
+            self._command += ["-drive", f"file={disk},format={form},{options}"]
 
     def boot(self) -> None:
         """Switch the machine on, and wait until systemd has started all units."""

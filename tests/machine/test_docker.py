@@ -15,7 +15,7 @@ from tests.machine.operating import warnings_in
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
 SERVICES = yaml.safe_load((system.ROOT / "tests/release/compose.yml").read_text())["services"]
-PUBLISHED = "--publish 127.0.0.1:9092:9092"
+PUBLISHED = "--publish 127.0.0.1:9092:9092 --env KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092"
 LOG = "docker logs broker 2>&1"
 
 

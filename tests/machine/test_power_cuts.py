@@ -9,10 +9,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from barnabas.storage.backup_marks import INCOMPLETE
 from harness.broker import BarnabasBroker
 from harness.console import reserved_port
 from tests.machine.cuts import Cutter
-from tests.machine.guest import Guest, overlay
+from tests.machine.guest import TIMEOUT_S, Guest, overlay
 from tests.machine.operating import (
     BACKUPS,
     DATA,
@@ -40,8 +41,11 @@ SETTINGS = {
     "log.flush.offset.checkpoint.interval.ms": "2000",
 }
 DURABLE = SETTINGS | {"log.flush.interval.messages": "1"}
-EARLY_WRITEBACK = "sysctl --quiet vm.dirty_expire_centisecs=100 vm.dirty_writeback_centisecs=50"
-"""So that a copy also has data that nobody synced."""
+EARLY_WRITEBACK = """
+modprobe xfs
+sysctl --quiet vm.dirty_expire_centisecs=100 vm.dirty_writeback_centisecs=50 fs.xfs.xfssyncd_centisecs=100
+"""
+"""So that a copy also has data that nobody synced, and XFS need not replay the whole load to mount it."""
 
 WAIT = """
 until [ "$(ss -Htln sport 9092)" ] && kcat -b 10.0.2.15:9092 -L > /dev/null; do
@@ -61,6 +65,7 @@ class Node:
         self.guest = self.cutter.guest
 
     def set_up(self, file_system, settings):
+        self.guest.run(EARLY_WRITEBACK)
         mount_new_disk(self.guest, "/dev/vdc", file_system, DATA)
         mount_new_disk(self.guest, "/dev/vdd", file_system, BACKUPS)
         follow(self.guest, "new", "Install")
@@ -74,7 +79,6 @@ class Node:
         self.guest.run("cat > /etc/barnabas/server.properties", lines.encode())
         self.guest.run(
             f"{KILL_FOR_A_REFUSED_CALL}\nchown barnabas {BACKUPS}\n"
-            f"{EARLY_WRITEBACK}\n"
             "cp /opt/clones/new/deploy/barnabas.service /etc/systemd/system/; systemctl daemon-reload\n"
             f"systemctl enable barnabas; sync; systemctl start barnabas{WAIT}"
         )
@@ -101,7 +105,8 @@ def started(folder, debian_system, releases, file_system, settings):
 
 def barnabas(*arguments):
     command = [sys.executable, "-m", "barnabas", *arguments]
-    return subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    return subprocess.run(command, **output, timeout=TIMEOUT_S, check=False)
 
 
 def recover(data, settings=DURABLE):
@@ -128,40 +133,44 @@ def data_problems(data, progress):
 
 
 def backup_problems(folder, began, progress):
-    """A backup is whole if it has its final name. Any other copy is refused, or is whole too."""
+    """A backup with its final name is whole. Any other copy is empty, refused or whole."""
     problems = []
     for copy in [path for path in folder.iterdir() if path.name != "lost+found"]:
-        if copy.name == "backup" or barnabas("doctor", copy).returncode == 0:
+        if copy.name != "backup" and (copy / INCOMPLETE).exists():
+            assert_is_refused(copy, "did not finish")
+        elif copy.name == "backup" or any(copy.iterdir()):
             found, complaints = recover(copy)
             problems += [*complaints, *wrong_streams(found, began, progress)]
     return problems
 
 
+def assert_is_refused(data, reason):
+    refusal = barnabas("serve", "--data-dir", data, "--listen", "127.0.0.1:0")
+    assert refusal.returncode == 1
+    assert reason in refusal.stdout.replace(str(data), ""), refusal.stdout
+
+
 def restore_outcome(data, backup, states):
     """Return which of the states a cut restore left, and its problems."""
-    outcome = None
-    if (data / "INCOMPLETE_BACKUP").exists():
-        outcome = "refused"
-        assert "restore" in barnabas("serve", "--data-dir", data, "--listen", "127.0.0.1:0").stdout
+    is_refused = (data / INCOMPLETE).exists()
+    if is_refused:
+        assert_is_refused(data, "did not finish")
         assert barnabas("restore", backup, data).returncode == 0
     found, complaints = recover(data)
-    matching = [name for name, state in states.items() if state == found]
-    if matching != ["old"]:
+    outcome = next((name for name, state in states.items() if state == found), "wrong")
+    if outcome == "restored":
         (replaced,) = data.glob("__barnabas_replaced-*")
-        if (
-            matching != ["restored"]
-            or recover(replaced.rename(data.with_name("replaced")))[0] != states["old"]
-        ):
-            complaints.append("neither the old state, nor the backup's with the old one beside it")
-    return outcome or next(iter(matching), "wrong"), complaints
+        if recover(replaced.rename(data.with_name("replaced")))[0] != states["old"]:
+            complaints.append("the replaced data is not the old state")
+    elif outcome == "wrong" or is_refused:
+        complaints.append(f"the state is {outcome}")
+    return "refused" if is_refused else outcome, complaints
 
 
 @pytest.mark.parametrize(
     "file_system", [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in ("ext4", "xfs")]
 )
-def test_a_cut_loses_nothing_acknowledged_and_raises_no_alarm(
-    file_system, tmp_path, debian_system, releases, record_property
-):
+def test_a_cut_loses_nothing_acknowledged_and_raises_no_alarm(file_system, tmp_path, debian_system, releases):
     with started(tmp_path, debian_system, releases, file_system, DURABLE) as node:
         guest, cutter, cuts = node.guest, node.cutter, {}
         with Workload(node.address) as workload:
@@ -202,8 +211,8 @@ def test_a_cut_loses_nothing_acknowledged_and_raises_no_alarm(
             outcomes.append(outcome)
 
         counts = {phase: len(found) for phase, found in cuts.items()}
-        print("steps:", last, "cuts:", counts, "restores:", Counter(outcomes))
-        record_property("cuts", counts)
+        torn = sum("an unfinished write" in log.read_text() for log in tmp_path.glob("*/data-log/broker.log"))
+        print("steps:", last, "cuts:", counts, "with a torn log:", torn, "restores:", Counter(outcomes))
         assert {name: found for name, found in problems.items() if found} == {}
         assert (outcomes[0], outcomes[-1]) == ("old", "restored")
         assert sum(counts.values()) >= 50

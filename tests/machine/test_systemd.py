@@ -136,6 +136,7 @@ def test_the_broker_does_not_start_without_its_disk(node):
         node.run(f"cp /root/fstab /etc/fstab; systemctl daemon-reload; systemctl start barnabas; {WAIT}")
 
 
+@pytest.mark.xdist_group("upgrade")
 def test_an_upgrade_from_0_9_0_and_its_rollback_keep_the_records(tmp_path, debian_system, releases):
     def version():
         pid = unit_property(guest, "MainPID")
