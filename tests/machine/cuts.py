@@ -14,6 +14,8 @@ from tests.machine.guest import Guest, new_disk
 from tests.machine.workload import Progress
 
 DISK_BYTES = 512 << 20
+COPIES_MAX = 60
+"""Bounds the space that one phase takes. Each copy has up to 20 MB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,7 @@ class Cutter:
     ) -> Iterator[list[Cut]]:
         """Cut shortly after bursts of writes to a disk, and once when the block has ended.
 
-        The list then has the last cut, after at most `count` - 1 others that are spread over the bursts.
+        The list then has at most `count`. Half are the last ones, when a backup or restore takes effect.
         """
         cuts: list[Cut] = []
         is_over = threading.Event()
@@ -91,8 +93,8 @@ class Cutter:
                 if bursts % stride == 0:
                     cuts.append(self.cut(phase, progress))
                 bursts += 1
-                if len(cuts) == 2 * count:
-                    thin_out(cuts, count)
+                if len(cuts) == COPIES_MAX:
+                    thin_out(cuts, COPIES_MAX // 2)
                     stride *= 2
 
         with ThreadPoolExecutor(1) as pool:
@@ -102,8 +104,11 @@ class Cutter:
             finally:
                 is_over.set()
         watching.result()
-        thin_out(cuts, count - 1)
         cuts.append(self.cut(phase, progress))
+        last = cuts[-(count // 2) :]
+        del cuts[-(count // 2) :]
+        thin_out(cuts, count - len(last))
+        cuts += last
 
     def files(self, cut: Cut, disk: str) -> Path:
         """Return a folder with a copy's files, after the guest's kernel has replayed the journal."""
