@@ -23,7 +23,7 @@ import pytest
 
 from harness import console, toolchain
 from harness.rules import load_rules
-from tests.areas import AREAS, area_of
+from tests.areas import AREA_OF_PATH, AREAS, area_of
 from tests.changes import Checkout, NoCheckoutError
 
 WORKERS = 4
@@ -198,7 +198,7 @@ def main(arguments: list[str]) -> int:
         arguments.insert(0, "--tier=quick")
         left_out.insert(0, LEFT_OUT_EXTENDED + (" --changed" if "--changed" in flags else ""))
     else:
-        prepare(toolchains_for(chosen))
+        prepare(toolchains_for(chosen or paths_of_areas(arguments)))
     if "--extended" in flags:
         arguments.insert(0, "--tier=extended")
     status = run_pytest(arguments, workers, is_portable="--portable" in flags)
@@ -246,6 +246,12 @@ def chosen_paths(arguments: list[str]) -> list[Path]:
     """Return the files and folders that the user chose. Their tests run in this order, in one process."""
     paths = (Path(argument.partition("::")[0]) for argument in without_values(arguments) if argument)
     return [path.resolve() for path in paths if os.path.exists(path)]
+
+
+def paths_of_areas(arguments: list[str]) -> list[Path]:
+    names = [name for option, name in pairwise(arguments) if option == "--area"]
+    names += [one.removeprefix("--area=") for one in arguments if one.startswith("--area=")]
+    return [path.resolve() for path, area in AREA_OF_PATH.items() if area in names]
 
 
 def toolchains_for(chosen: list[Path]) -> list[Toolchain]:

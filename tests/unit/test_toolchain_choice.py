@@ -23,6 +23,16 @@ def test_a_test_path_prepares_only_the_toolchains_that_it_needs(path, names):
     assert prepared_for(f"{TESTS}/{path}", "-k", "x" * 5000) == names
 
 
+@pytest.mark.parametrize(
+    ("arguments", "names"),
+    [(["--area", "machine"], []), (["--area=machine", "--area=stuck"], ["Kafka Streams", "kafkajs"])],
+)
+def test_an_area_prepares_only_the_toolchains_of_its_tests(arguments, names):
+    paths = run.paths_of_areas(arguments)
+    assert paths
+    assert [one.name for one in run.toolchains_for(paths)] == names
+
+
 def test_the_whole_suite_gets_every_toolchain():
     assert prepared_for("-x") == prepared_for(str(TESTS)) == [one.name for one in run.TOOLCHAINS]
 
