@@ -118,8 +118,9 @@ def _identity(run: Ledger, topic: str) -> _Identity | None:
     if (len(now.records), len(usual.records)) != (now.count, usual.count):
         return None  # some were only counted
     repeats = [history.records.get(topic, []) for history in run.base.history.repeats]
-    whole: list[_Identity] = [attrgetter("key", "value"), attrgetter("value")]
-    for identity in (*whole, *_by_steady_fields(usual.records, repeats), _KEY):
+    identities: list[_Identity] = [attrgetter("key", "value"), attrgetter("value")]
+    identities += [*_by_steady_fields(usual.records, repeats), _KEY]
+    for identity in identities:
         expected = Counter(map(identity, usual.records))
         if repeats:
             is_steady = all(Counter(map(identity, records)) == expected for records in repeats)
