@@ -43,7 +43,8 @@ ORACLE_FILES = ("_oracle", "_takeover")
 """Suffixes of files in tests/interop that mostly wait for Apache Kafka; they form their own group."""
 
 LONGEST_FIRST = (
-    "release", "release-wine", "release-one_dependency", "machine-docker", "machine-systemd",  # only with --slow
+    "release", "release-wine", "release-one_dependency",  # only with --slow
+    "machine-docker", "machine-systemd",  # the same
     "clients", "interop", "cluster-faults", "oracle", "transactions", "groups", "crash", "net", "golden",
     "compaction", "power_loss", "testing-exploration", "cluster-simulation", "unit-cli-doctor-doctor_command",
     "server-route_loads",
