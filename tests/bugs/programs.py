@@ -121,19 +121,13 @@ def accepted(language, service):
     return ACCEPTED.get(f"{language} {service.split()[0]}", [REPEATS])
 
 
-def check_at_most_two(name, acceptances):
-    if name in ("retrying", "idle_kafkajs") and len(acceptances) == 3:
-        pytest.xfail("it repeats records, writes dead letters, and has a fault that cannot be judged")
-    assert len(acceptances) <= 2
-
-
 def check_strict(directory, language, service):
     texts = accepted(language, service)
     (directory / "barnabas.toml").write_text(f"[explore]\nstrict = true\naccept = {texts}")
     found = explored(directory, language, service)
     assert (found.code, found.findings) == (0, []), found.output
     assert "strict mode; options from" in found.output, found.output
-    check_at_most_two(service.split()[0], texts)
+    assert len(texts) <= 2
 
 
 def cases(rows, *marks, modes=MODES):

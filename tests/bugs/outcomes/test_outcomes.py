@@ -8,7 +8,6 @@ import pytest
 
 from harness.postgres import running_postgres
 from tests.bugs.outcomes.services import ACCEPTED, BUGS, MISJUDGED, SERVICES, TWINS, run_test
-from tests.bugs.programs import check_at_most_two
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -97,7 +96,7 @@ def test_a_twin_passes_strict_mode_with_at_most_two_acceptances(name, tmp_path, 
     accepted = [f"--kafka-explore-accept={text}" for text in ACCEPTED.get(name, ())]
     found = run_test(name, tmp_path, postgres, "--kafka-explore-strict", *accepted)
     assert (found.code, found.findings) == (0, []), found.output
-    check_at_most_two(name, accepted)
+    assert len(accepted) <= 2
 
 
 STRICT_RESULTS = {
