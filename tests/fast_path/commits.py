@@ -7,6 +7,7 @@ from collections import Counter
 from contextlib import ExitStack
 from unittest import mock
 
+from barnabas.coordinator.runtime import log_loader
 from barnabas.protocol import messages as m
 from barnabas.replica.grants import Grants
 from harness.security import acl_request, quota_request
@@ -280,6 +281,8 @@ def play(seed, steps, directory, corruption_rate, *, is_fast):
                 SimulatedLoop, "defer", lambda *call: bool(script and script.is_together) and defer(*call)
             )
         )
+        # No seed controls the real page cache, and a shard that prefetches its log loads some steps later.
+        stack.enter_context(mock.patch.object(log_loader, "COLD_READ_TRIES_MAX", 0))
         for name in () if is_fast else ("append_records", "append_built"):
             stack.enter_context(mock.patch.object(Grants, name, return_value=False))
         broker = stack.enter_context(
