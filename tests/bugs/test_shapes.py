@@ -161,7 +161,8 @@ def test_the_output_of_another_test_on_the_same_broker_is_no_finding(tmp_path):
         *command,
         cwd=tmp_path,
     )
-    assert (done.returncode, "written without the input too" in done.stdout) == (0, True), done.stdout
+    assert "not judged: that topic is written without the input too" in done.stdout, done.stdout
+    assert (done.returncode, "fails because it judged no run" in done.stdout) == (1, True), done.stdout
 
 
 def test_barnabas_run_judges_and_replays_on_a_broker_that_the_command_starts(tmp_path):

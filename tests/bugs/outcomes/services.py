@@ -113,7 +113,7 @@ ACCEPTED = {
     ],
     "same_repeat": ["repeated,table=POST /charges"],
     "second_group": ["unjudged,kind=crash,target=cache"],
-    "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts", "unjudged,kind=requests"],
+    "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts"],
 }
 """A twin -> the acceptances with which it passes strict mode, if it needs any."""
 

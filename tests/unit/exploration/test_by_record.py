@@ -15,7 +15,7 @@ from barnabas.exploration.running import watching
 from barnabas.exploration.running.search import search
 from barnabas.system.interruption import interrupted_when
 from tests.bugs.record import ABORTED, ALONE, HOLD, LATE, NONE, POISON, REFUSE, TAKE
-from tests.support.histories import ending, history, judge, verdicts
+from tests.support.histories import assessment, ending, history, judge, verdicts
 
 REBALANCE = "rebalance_mid_batch:1,topic=orders,group=billing"
 
@@ -170,6 +170,48 @@ WAITS = f"seed a1 b2 a3, {JOIN}, {SYNC}, fault detail=SyncGroup, {JOIN}"
 )
 def test_a_consumer_is_not_blamed_while_the_broker_holds_its_join(run, expected):
     assert ending("drop_request:SyncGroup", run, SERIAL, has_failed=True).startswith(expected)
+
+
+LATE_WORK = f"{WAITS}, test_ended +30, {SYNC} +1, read 0 3, store a1 b2 a3 +1, commit 3, settled"
+LIFTED = f"{START}, fault, refuse a1, test_ended +15, lifted, store a1 b2 a3 +1, commit 3, settled"
+
+
+@pytest.mark.parametrize(
+    ("fault", "run", "is_harmless"),
+    [
+        ("drop_request:SyncGroup", LATE_WORK, True),
+        ("drop_request:SyncGroup", LATE_WORK.replace("b2 a3 +1", "b2 a4 +1"), False),
+        ("drop_request:SyncGroup", LATE_WORK.replace("commit 3, settled", "still_working"), False),
+        (f"{REFUSE},times=all", LIFTED, True),
+        (f"{REFUSE},times=all", LIFTED.replace("store a1 ", "store "), False),
+        (HOLD, f"{START}, fault, store a1 b2 a3, commit 3, test_ended +1, settled", False),
+    ],
+)
+def test_a_run_that_outlasts_its_test_is_harmless_if_it_settles_with_an_equal_outcome(
+    fault, run, is_harmless
+):
+    base = SERIAL.replace("left", "test_ended, settled")
+    found = assessment(fault, run, base, has_failed=True).clearance
+    assert (found.is_safe, found.is_harmless) == (False, is_harmless), found
+
+
+UNKNOWN_OWNER = "not judged: invoices has"
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ("commit 1, fault, refuse a1", NOT_COMMITTED),
+        ("commit 2, fault, refuse a1", UNKNOWN_OWNER),
+        ("commit 2, fault, refuse a1, read 2 4, refuse a1", NOT_COMMITTED),
+        ("commit 2, fault, refuse a1, read 2 4, refuse a2", UNKNOWN_OWNER),
+        ("commit 1, fault, refuse a1, read 1 4, refuse a1, commit 2", UNKNOWN_OWNER),
+    ],
+)
+def test_missing_output_is_shown_to_be_uncommitted_by_its_key_or_by_a_new_attempt(steps, expected):
+    start = "seed b1 a1 a2 a3, joined, read 0 4, store b1"
+    base = f"{start}, commit 1, store a1, commit 4, left"
+    assert ending(f"{REFUSE},times=all", f"{start}, {steps}, left", base).startswith(expected)
 
 
 def test_a_consumer_that_dies_of_its_input_is_blamed_although_its_restart_waits_to_join():

@@ -257,7 +257,8 @@ def _has_stopped(run: Ledger) -> bool:
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
     """Return why a run without a violation or a difference is not judged, if it is not."""
     placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
-    is_equal = isinstance(results[NO_LOSS], Holds) and not reason
+    has_finished_late = run.test_gave_up and run.service.is_settled and run.has_all_effects
+    is_equal = isinstance(results[NO_LOSS], Holds) and (not reason or has_finished_late)
     for name in (ORDER,) if _is_spread(run) else placement.tests:
         if isinstance(doubt := results[name], Unknown) and doubt.applies:
             is_open = doubt.reason == NOT_COMMITTED
@@ -276,7 +277,8 @@ def _clearance(
     run: Ledger, results: Mapping[str, Result], established: Causes, uncertain: Sequence[Difference]
 ) -> Clearance:
     """A run is safe if the service settled, its outcome is equal, and it could have shown otherwise."""
-    if run.has_failed and run.fault.spec.is_retried and run.waiting_group and (excuse := _excuse(run)):
+    is_waiting = run.fault.spec.is_retried and run.waiting_group and not run.service.is_settled
+    if run.has_failed and is_waiting and (excuse := _excuse(run)):
         return Clearance(False, excuse, has_stopped=True)
     loss, incomplete = results[NO_LOSS], _why_incomplete(run)
     if isinstance(loss, Violated):

@@ -21,6 +21,7 @@ class Expectation:
         has_input: False if the service reads no topic. Without a fault, it then has `sent` records.
         early_readings_s: the outcome is also read during the test's body, which may delay that this long.
         emptied: each observer and table that the test empties before its body ends.
+        written: the most records that the clients of one broker stored.
     """
 
     lagging: Sequence[str] = ()
@@ -29,6 +30,7 @@ class Expectation:
     sent: int = 0
     early_readings_s: float = 0
     emptied: Sequence[Sequence[str]] = ()
+    written: int = 0
 
     @classmethod
     def of(cls, baselines: Sequence[History]) -> Expectation:
@@ -37,7 +39,9 @@ class Expectation:
             for history in baselines
             for event in history.of("stalled", "still working")
         ]
-        return cls(lagging, [history.norms for history in baselines if history.repeats])
+        outcomes = [history.norms for history in baselines if history.repeats]
+        written = max((history.end.written.total() for history in baselines), default=0)
+        return cls(lagging, outcomes, written=written)
 
     @classmethod
     def parse(cls, text: str) -> Expectation:

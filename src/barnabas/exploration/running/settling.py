@@ -10,12 +10,14 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from barnabas.client.errors import ClientError
 from barnabas.exploration.judging.norms import compare
+from barnabas.exploration.observing.history import History
 from barnabas.exploration.observing.letters import Letter, Original
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.running.cleanup import EarlyReadings
@@ -111,8 +113,11 @@ class Settling:
         if is_declared:
             stage.note(Event(kind="test ended"))
         lasting = self._rule if is_declared and fault and fault.is_lasting else None
-        waiting = Waiting(stage, self._expected.lagging, lasting, follows_lag=is_declared)
-        with suppress(*_BROKER_IS_DOWN):
+        rules = ExitStack()
+        # With pytest, another trial injects a fault in requests.
+        on_lag = None if fault and not fault.spec.is_retried else partial(self._ask_for_commit, rules)
+        waiting = Waiting(stage, self._expected.lagging, lasting, follows_lag=is_declared, on_lag=on_lag)
+        with suppress(*_BROKER_IS_DOWN), rules:
             if self.early_readings:
                 self.early_readings.end(has_more_input=is_declared and self._script.after is not None)
             if is_declared and fault and self._script.after:
@@ -130,6 +135,20 @@ class Settling:
                 self._note_letters()
         if is_declared:
             stage.kafka._calls.is_recording = False
+
+    def _ask_for_commit(self, rules: ExitStack) -> None:
+        """Rebalance a group that has done all its work, and whose last commit failed.
+
+        KafkaJS repeats such a commit only with the next record, and so looks like a consumer that hangs.
+        Only a consumer that still runs joins again and commits.
+        """
+        stage = self._stage
+        steps = stage.of("delivered", "stored", "committed", "commit refused")
+        if not steps or steps[-1].kind != "commit refused":
+            return
+        stage.observers.read("after")
+        if History(stage.events).end.written.total() >= self._expected.written and not self._patience_ms():
+            rules.enter_context(stage.kafka.faults._add("rebalance", only=steps[-1].group, times=1))
 
     def _patience_ms(self) -> int:
         readings = self._stage.readings

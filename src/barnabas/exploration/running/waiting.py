@@ -49,16 +49,23 @@ class Waiting:
         lagging: the patterns of the groups whose commits are not waited for.
         lasting: a rule that would never end, and is lifted after a while.
         follows_lag: False if no service outlives the test's body, so only the outcome is waited for.
+        on_lag: called once, if there is still lag when a fault is over.
 
     Attributes:
         ending: the events that say how the latest wait ended.
     """
 
     def __init__(
-        self, stage: Stage, lagging: Collection[str], lasting: Rule | None, *, follows_lag: bool
+        self,
+        stage: Stage,
+        lagging: Collection[str],
+        lasting: Rule | None,
+        *,
+        follows_lag: bool,
+        on_lag: Callable[[], None] | None = None,
     ) -> None:
         self._stage, self._may_lag, self._lasting = stage, lagging, lasting
-        self._follows_lag = follows_lag
+        self._follows_lag, self._on_lag = follows_lag, on_lag
         self.ending: list[Event] = []
         self._followed = 0
         self._signs: set[tuple[object, ...]] = set()
@@ -177,6 +184,9 @@ class Waiting:
             is_quiet = now_ms > max(self._progress_ms, self._call_ms) + _QUIET_MS
             if checked[1] != int(waited_s) or (is_quiet and checked[0] != len(self._signs)):
                 lagging, checked = self._lagging(), (len(self._signs), int(waited_s))
+            if self._hit_ms and is_fault_over and lagging and self._on_lag:
+                self._on_lag()
+                self._on_lag = None
             is_idle = not (lagging or self._stage.kafka._calls.is_holding)
             is_idle = is_idle and (is_quiet or (is_fault_over and waited_s > 1))
             idle_ms = now_ms - max(self._progress_ms, self._hit_ms + _FAULT_MS)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from fractions import Fraction
@@ -313,10 +314,32 @@ def _changed_output(run: Ledger, base: Ledger, account: Account) -> Verdict | No
     )
 
 
+def _is_sent_again(run: Ledger, account: Account) -> bool:
+    """Whether input that came again after the last commit led to an attempt at each missing record."""
+    commit = run.last_commit(account.groups)
+    again = [sent for topic in run.roles.topics_of(account.groups) for sent in run.topic(topic).redeliveries]
+    later = [sent.number for sent in again if commit and sent.number > commit.number]
+    attempts = [batch for batch in account.failures if later and batch.number > min(later)]
+    usual, stored = (
+        Counter((record.key, record.value) for record in each.topic(account.sink).records)
+        for each in (run.base, run)
+    )
+    missing = usual - stored
+    return bool(missing) and missing <= Counter({record for batch in attempts for record in batch.records})
+
+
+def _lacks_only_uncommitted(run: Ledger, account: Account, expected: Account) -> bool:
+    """Whether all the missing output is shown to belong to input that is not committed."""
+    consumed = [row for row, _ in account.consumed]
+    if all(row.due is not None for row in consumed):
+        return not any(row.lacks_effect for row in consumed)
+    is_one_to_one = expected.count == run.base.input_count(account.groups)
+    return (is_one_to_one and account.consumed_count <= account.count) or _is_sent_again(run, account)
+
+
 def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Unknown:
     """Say whether the ledger accounts for all effects, in case it shows no loss."""
     name, lacking = run.name(account.sink), expected.count - account.count
-    uncovered = next((row for row, _ in account.consumed if row.lacks_effect), None)
     if lacking <= 0:
         return Holds()
     if sum(map(len, run.dead_letters.values())) >= lacking and not run.is_unread(account.groups):
@@ -324,12 +347,7 @@ def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Un
     short = f"{name} has {account.count} of {expected.count} records"
     if not account.has_commits or run.is_finished(account.groups):
         return Unknown(f"{short}, and no commit shows whether the rest would be sent again")
-    if account.is_linked:
-        is_covered = uncovered is None
-    else:
-        is_one_to_one = expected.count == run.base.input_count(account.groups)
-        is_covered = not account.consumed or (is_one_to_one and account.consumed_count <= account.count)
-    if not is_covered:
+    if not _lacks_only_uncommitted(run, account, expected):
         return Unknown(f"{short}, and the history does not show which committed input they are for")
     topics = run.roles.topics_of(account.groups)
     if not run.last_commit(account.groups) and any(run.base.topic(name).is_joined_first for name in topics):
