@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final
@@ -35,6 +36,9 @@ _WAIT_S_MAX: Final = 25
 _POLL_S: Final = 0.05
 _QUIET_MS: Final = 150
 """A service that commits first has no lag before its last effect."""
+
+_ASSIGNING_MS: Final = {"JoinGroup": math.inf, "SyncGroup": 2_000}
+"""How long after each of these requests a member may still be waiting for its partitions."""
 
 _READING_MS: Final = 500
 _REREADS_MIN: Final = 3
@@ -71,6 +75,7 @@ class Waiting:
         self._signs: set[tuple[object, ...]] = set()
         self._groups: set[str] = set()
         self._topics: dict[str, set[str]] = {}
+        self._joining_until_ms: dict[str, float] = {}
         self._written, self._delivered = Counter[tuple[str, int]](), Counter[tuple[str, int]]()
         self._hit_ms = self._progress_ms = self._call_ms = self._trouble_ms = 0
         self._has_backlog = self._is_restarting = False
@@ -96,6 +101,7 @@ class Waiting:
             self._epoch_ms += max(0, event.time_ms - self._now_ms)
             if event.kind == "declared" or event.is_service:
                 self._groups.add(event.group)
+            self._follow_joins(event)
             self._follow_fetches(event)
             # A health check or a failing retry repeats one request, but so does the work on a backlog.
             attempt = event.time_ms if self._has_backlog else 0
@@ -118,6 +124,12 @@ class Waiting:
             elif event.kind == "called" and event.sequence and self._is_new(event.digest, attempt):
                 self._call_ms = event.time_ms
 
+    def _follow_joins(self, event: Event) -> None:
+        if event.kind == "request" and event.api in _ASSIGNING_MS:
+            self._joining_until_ms[event.group] = event.time_ms + _ASSIGNING_MS[event.api]
+            if self._is_new(event.group, event.api):
+                self._progress_ms = event.time_ms
+
     def _follow_fetches(self, event: Event) -> None:
         if event.kind == "exited":
             self._is_restarting = True
@@ -131,12 +143,16 @@ class Waiting:
                 self._reread_ms = event.time_ms
 
     def _lagging(self) -> list[str]:
-        """Return the groups with lag. For one that does not commit, that is what it has yet to be sent."""
+        """Return the groups that have lag, or still wait for their first assignment.
+
+        The lag of one that does not commit is what it has yet to be sent.
+        """
         if not self._follows_lag:
             return []
         groups = sorted(self._groups & self._topics.keys())
         unread = {place[0] for place, end in self._delivered.items() if 0 < end < self._written[place]}
-        lagging = []
+        unassigned = sorted(self._groups - self._topics.keys())
+        lagging = [group for group in unassigned if self._now_ms < self._joining_until_ms.get(group, 0)]
         own_offsets = self._service_topics.difference(*self._topics.values())
         if own_offsets and NO_GROUP not in self._may_lag:
             is_rereading = self._now_ms < self._reread_ms + _REREADING_MS

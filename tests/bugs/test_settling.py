@@ -1,4 +1,4 @@
-"""A service whose last commit fails is judged by whether it goes on, although no further record comes."""
+"""When a declared service counts as settled: after a failed commit, and before its first assignment."""
 
 import pytest
 
@@ -47,3 +47,23 @@ def test_a_rebalance_tells_an_idle_consumer_from_one_that_hangs(tmp_path, work, 
     (tmp_path / "test_billing.py").write_text(TEST)
     done = run_pytest(tmp_path, "--kafka-fault=error:OffsetCommit:OFFSET_METADATA_TOO_LARGE,compare=yes")
     assert result in done.stdout, done.stdout
+
+
+ENDS_WHILE_JOINING = """
+import sys, time, pytest
+from confluent_kafka.admin import AdminClient
+@pytest.mark.barnabas(config={"group.initial.rebalance.delay.ms": 4000})
+def test_billing(kafka_broker):
+    kafka_broker.produce("orders", "a book", key="ann")
+    kafka_broker.service([sys.executable, "billing.py"])
+    admin = AdminClient(kafka_broker.confluent_config)
+    while not admin.list_consumer_groups().result().valid:
+        time.sleep(0.05)
+"""
+
+
+def test_a_service_that_waits_for_its_first_assignment_has_not_settled(tmp_path):
+    (tmp_path / "billing.py").write_text(SERVICE % ("write(order), commit(order)", "raise"))
+    (tmp_path / "test_billing.py").write_text(ENDS_WHILE_JOINING)
+    done = run_pytest(tmp_path, "--kafka-fault=hold_output:1,topic=invoices")
+    assert ": safe: nothing is lost" in done.stdout, done.stdout
