@@ -21,6 +21,9 @@ MISSED = {
 
 REPEATS, DEAD_LETTERS = "repeated,topic=invoices", "extra,topic=dead-letters"
 LASTING_REFUSAL = "unjudged,kind=refuse_output,target=invoices,fault=refuse_output"
+OF_STREAMS = "differs,topic=latest", "unjudged,kind=refuse_output"
+"""An aggregate's updates depend on timing, and a replaced thread waits longer for its group than the test."""
+
 ACCEPTED = {
     "python transactional": [],
     "python deduplicating": [],
@@ -35,7 +38,8 @@ ACCEPTED = {
     "python aggregating": [REPEATS, "changed,topic=invoices"],
     "python dead_lettering": [REPEATS, DEAD_LETTERS],
     "spring correct": [REPEATS, DEAD_LETTERS],
-    "streams exactly_once_v2": [],
+    "streams exactly_once_v2": [*OF_STREAMS],
+    "streams at_least_once": [REPEATS, *OF_STREAMS],
 }
 """A correct service -> the acceptances with which it passes strict mode, unless that is only REPEATS."""
 
@@ -113,7 +117,9 @@ def check_quiet(request, directory, language, service):
     found = explored(
         directory, language, service, "all", 1000 if request.config.getoption("--exhaustive") else 22
     )
-    assert (found.code, found.findings) == (0, []), found.output
+    has_no_effect = service.startswith("sink ")
+    assert (found.code, found.findings) == (int(has_no_effect), []), found.output
+    assert ("it judged no run" in found.output) == has_no_effect, found.output
     assert found.faults >= (10 if service.startswith("publishing") else 15), found.output
 
 

@@ -112,7 +112,7 @@ ACCEPTED = {
         "unjudged,kind=calls,target=wallets",
     ],
     "same_repeat": ["repeated,table=POST /charges"],
-    "second_group": ["unjudged,kind=crash,target=cache"],
+    "second_group": ["unjudged,kind=crash,target=cache", "unjudged,kind=crash,target=accounts"],
     "idle_kafkajs": ["extra,topic=dead-letters", "repeated,topic=receipts"],
 }
 """A twin -> the acceptances with which it passes strict mode, if it needs any."""

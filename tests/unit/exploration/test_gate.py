@@ -192,6 +192,28 @@ def test_a_topic_whose_values_are_new_in_each_run_is_a_gap():
 
 
 @pytest.mark.parametrize(
+    ("accepted", "gaps"),
+    [
+        ("differs,topic=invoices", ["unjudged,kind=backlog,target=orders"]),
+        (
+            "differs,topic=invoices,kind=calls",
+            ["unjudged,kind=backlog,target=orders", "unjudged,topic=invoices"],
+        ),
+        ("changed,topic=invoices", ["unjudged,kind=backlog,target=orders", "unjudged,topic=invoices"]),
+        ("differs,kind=backlog", ["unjudged,kind=backlog,target=orders", "unjudged,topic=invoices"]),
+    ],
+)
+def test_only_a_topic_that_may_differ_in_every_way_needs_no_comparison(accepted, gaps):
+    values = iter("123456789")
+
+    def run_of(fault):
+        return correct_run(fault).replace(A, f"{A}, store a{next(values)}")
+
+    summary, _ = explored(run_of, ("calls", "backlog"), budget=1, is_strict=True, accepted=[accepted])
+    assert [str(gap.name) for gap in summary.gate.gaps if not gap.is_accepted] == gaps
+
+
+@pytest.mark.parametrize(
     ("balances", "differences"),
     [([10, 30], []), ([10, 20], ["changed,topic=invoices"]), ([10, 10, 30], ["repeated,topic=invoices"])],
 )

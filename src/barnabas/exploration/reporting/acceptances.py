@@ -104,7 +104,7 @@ def run_name(fault: Fault) -> Name:
 
 
 def covers_gap(text: str, gap: Name) -> bool:
-    acceptance = parse_acceptance(text)
-    return (
-        acceptance is not None and acceptance.label == UNJUDGED and _agrees(acceptance, dict(gap.qualifiers))
-    )
+    """Whether an acceptance covers a gap. Where every difference is accepted, nothing needs comparing."""
+    acceptance, own = parse_acceptance(text), dict(gap.qualifiers)
+    labels = (UNJUDGED,) if "kind" in own else (UNJUDGED, _ANY_DIFFERENCE)
+    return acceptance is not None and acceptance.label in labels and _agrees(acceptance, own)

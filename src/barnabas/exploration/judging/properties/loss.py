@@ -349,7 +349,7 @@ def _whereabouts(run: Ledger, account: Account, expected: Account) -> Holds | Un
         return Unknown(f"{short}, and no commit shows whether the rest would be sent again")
     if not _lacks_only_uncommitted(run, account, expected):
         return Unknown(f"{short}, and the history does not show which committed input they are for")
-    topics = run.roles.topics_of(account.groups)
+    topics = [topic for topic in run.roles.topics_of(account.groups) if topic not in run.roles.internal]
     if not run.last_commit(account.groups) and any(run.base.topic(name).is_joined_first for name in topics):
         return Unknown(f"{short}, and without a commit, a restart may begin at the end")
     return Unknown(NOT_COMMITTED)
