@@ -127,8 +127,11 @@ class Waiting:
     def _follow_joins(self, event: Event) -> None:
         if event.kind == "request" and event.api in _ASSIGNING_MS:
             self._joining_until_ms[event.group] = event.time_ms + _ASSIGNING_MS[event.api]
-            if self._is_new(event.group, event.api):
-                self._progress_ms = event.time_ms
+
+    def _joining(self) -> list[str]:
+        """Return the service's groups that wait for their first assignment."""
+        unassigned = sorted(self._groups - self._topics.keys())
+        return [group for group in unassigned if self._now_ms < self._joining_until_ms.get(group, 0)]
 
     def _follow_fetches(self, event: Event) -> None:
         if event.kind == "exited":
@@ -151,8 +154,7 @@ class Waiting:
             return []
         groups = sorted(self._groups & self._topics.keys())
         unread = {place[0] for place, end in self._delivered.items() if 0 < end < self._written[place]}
-        unassigned = sorted(self._groups - self._topics.keys())
-        lagging = [group for group in unassigned if self._now_ms < self._joining_until_ms.get(group, 0)]
+        lagging = self._joining()
         own_offsets = self._service_topics.difference(*self._topics.values())
         if own_offsets and NO_GROUP not in self._may_lag:
             is_rereading = self._now_ms < self._reread_ms + _REREADING_MS
@@ -197,6 +199,8 @@ class Waiting:
                 self._lasting.remove()
                 self._stage.note(Event(kind="lifted"))
                 self._lasting, self._progress_ms = None, now_ms
+            if self._joining():  # it is the broker that takes this time
+                self._progress_ms = now_ms
             is_quiet = now_ms > max(self._progress_ms, self._call_ms) + _QUIET_MS
             if checked[1] != int(waited_s) or (is_quiet and checked[0] != len(self._signs)):
                 lagging, checked = self._lagging(), (len(self._signs), int(waited_s))
