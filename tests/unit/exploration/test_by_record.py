@@ -173,6 +173,7 @@ def test_a_consumer_is_not_blamed_while_the_broker_holds_its_join(run, expected)
 
 
 LATE_WORK = f"{WAITS}, test_ended +30, {SYNC} +1, read 0 3, store a1 b2 a3 +1, commit 3, settled"
+ENDS_MIDWAY = "read 0 3, store a1, test_ended, store b2 a3"
 LIFTED = f"{START}, fault, refuse a1, test_ended +15, lifted, store a1 b2 a3 +1, commit 3, settled"
 
 
@@ -180,6 +181,8 @@ LIFTED = f"{START}, fault, refuse a1, test_ended +15, lifted, store a1 b2 a3 +1,
     ("fault", "run", "is_harmless"),
     [
         ("drop_request:SyncGroup", LATE_WORK, True),
+        ("drop_request:SyncGroup", f"{WAITS}, {SYNC} +30, {ENDS_MIDWAY}, commit 3, settled", True),
+        ("drop_request:SyncGroup", f"{WAITS}, {SYNC}, {ENDS_MIDWAY}, commit 3, settled", False),
         ("drop_request:SyncGroup", LATE_WORK.replace("b2 a3 +1", "b2 a4 +1"), False),
         ("drop_request:SyncGroup", LATE_WORK.replace("commit 3, settled", "still_working"), False),
         (f"{REFUSE},times=all", LIFTED, True),

@@ -257,7 +257,8 @@ def _has_stopped(run: Ledger) -> bool:
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
     """Return why a run without a violation or a difference is not judged, if it is not."""
     placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
-    has_finished_late = run.test_gave_up and run.service.is_settled and run.has_all_effects
+    has_timed_out = run.test_gave_up or run.waiting_group is not None
+    has_finished_late = has_timed_out and run.service.is_settled and run.has_all_effects
     is_equal = isinstance(results[NO_LOSS], Holds) and (not reason or has_finished_late)
     for name in (ORDER,) if _is_spread(run) else placement.tests:
         if isinstance(doubt := results[name], Unknown) and doubt.applies:
