@@ -424,3 +424,15 @@ def test_what_the_copies_use_up_is_accepted_for_their_kind_alone():
     assert [str(item.name) for item in summary.gate.differences] == [f"{COLUMN},kind=backlog"]
     assert "or accept changed,kind=backlog" in text
     assert explored(CHANGED, is_strict=True, accepted=[f"{COLUMN},kind=backlog"])[0].why_it_fails
+
+
+def test_a_table_that_is_written_without_input_too_is_a_gap():
+    def run_of(fault):
+        if fault and fault.is_lasting:
+            return "observe, declared, started, seed a1 b2, fault @, insert n1 n2 >notes, test_ended, settled"
+        notes = "n1" if fault and fault.method == "fail_calls" else "n1 n2"
+        return correct_run(fault).replace(B, f"{B}, insert {notes} >notes")
+
+    summary, text = explored(run_of, budget=1, is_strict=True)
+    assert [str(gap.name) for gap in summary.gate.gaps] == ["unjudged,table=notes"], text
+    assert not summary.findings.broken

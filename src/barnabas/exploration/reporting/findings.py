@@ -113,6 +113,7 @@ class Findings:
         partly_safe: the faults in `safe` whose run could not compare everything, each with what it left out.
         exits: how the service ended by itself, in each run in which it did.
         stop_reason: why it is not repeatable.
+        unrelated: the tables that are not compared, once a run without input has shown who writes them.
     """
 
     tried: int = 0
@@ -137,6 +138,7 @@ class Findings:
     stop_reason: str = ""
     harmless: list[Fault] = field(default_factory=list)
     partly_safe: dict[Fault, Sequence[str]] = field(default_factory=dict)
+    unrelated: set[str] = field(default_factory=set)
 
     @property
     def judged(self) -> list[Fault]:

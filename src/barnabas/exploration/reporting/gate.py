@@ -87,6 +87,8 @@ class Gate:
             )
             if fault.is_injected and tested and not is_made_up_for:
                 reasons.setdefault(run_name(fault), reason)
+        for table in sorted(findings.unrelated):
+            reasons[Name.of(UNJUDGED, table=table)] = "it gets its rows without any input too"
         reasons |= {Name(UNJUDGED, place): reason for place, reason in plan.gaps.items()}
         gaps = []
         for name, reason in reasons.items():

@@ -357,6 +357,9 @@ class _Search:
             run = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
             self.baselines = [with_starved(base, run.histories) for base in self.baselines]
             self.starved[sources] = run
+            self.findings.unrelated.update(
+                norm.name for base in self.baselines for norm in base.norms if not norm.is_steady
+            )
         return self.starved[sources].histories
 
     def record(self, result: _Result) -> str:
