@@ -135,10 +135,7 @@ def test_a_database_outage_loses_a_record_unless_the_error_handler_is_patient(cl
     kept = tmp_path / "histories"
     options = "-Dtest=PatientTest -Dbarnabas.explore.roles=input=payments"
     output = clone.shell(f"BARNABAS_KEEP_HISTORIES='{kept}' {command} {options}", project)
-    # The test's polling writes NOTES too, so timing decides whether that table can be compared.
-    result = re.search(r"fail_calls\S*: (safe|partly safe: it could not compare the table NOTES\n)", output)
-    assert result, output
-    assert ("unjudged,table=NOTES" in output) == (result[1] != "safe"), output
+    assert re.search(r"fail_calls\S*: safe", output), output
     assert "new JVM" not in output
     without_fault = [json.loads(line) for line in min(kept.iterdir()).read_text().splitlines()]
     assert [event["target"] for event in without_fault if event["kind"] == "called"] == ["dataSource"]
