@@ -4,6 +4,6 @@ import sys
 
 from barnabas.compat.finder import AliasFinder
 
-__version__ = "0.10.0.dev0"
+__version__ = "0.11.0.dev0"
 
 sys.meta_path.insert(0, AliasFinder())

@@ -50,6 +50,7 @@ def check_calls(function, released):
         "4ddc44d9",
         "13dea403",
         "36c4382e",
+        "464e570d",
     ],
 )
 def test_released_names_resolve_and_take_their_arguments(release):
