@@ -93,7 +93,7 @@ def _broker(local: LocalServices) -> ExplainedBroker:
         authorizer=services.authorizer,
         quotas=services.quotas,
         listeners=_listeners(local),
-        holder_of=holder_among(transactions, services.clock.wall_ms()),
+        holder_of=holder_among(transactions, services.timeline.steady_ms(), services.timeline.steady_of),
         has_all_transactions=has_all,
     )
 

@@ -1,7 +1,8 @@
 """The commands `group_history` and `client_history`: what this broker saw of a group, and of its clients.
 
 They only report. `diagnosis` joins the results of all brokers, applies the user's ACLs and judges.
-All times are wall times, and hosts are in the format of DescribeGroups.
+All times are by the present wall clock, so their distance from `now_ms` is a monotonic duration. Hosts are in
+the format of DescribeGroups.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from barnabas.admin_socket.group_statistics import encode_json, json_rows
 from barnabas.admin_socket.local_fetches import pending_request
 from barnabas.admin_socket.progress import Trails
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX, kept_key
+from barnabas.base.timeline import Timeline, shifted
 from barnabas.config import group_delays
 from barnabas.coordinator.classic.group import ClassicGroup, ClassicGroupState
 from barnabas.coordinator.consumer.epoch_group import EpochGroup
@@ -55,8 +57,7 @@ def group_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
         for source, streak in services.refusals.lookups.items()
         if source.group == key
     ]
-    result: Row = {
-        "now_ms": services.clock.wall_ms(),
+    result = present(services) | {
         "advertised": [f"{at.host}:{at.port}" for at in services.advertised.values()],
         "lookups": lookups,
         "max_delays": max_delays(services),
@@ -69,8 +70,10 @@ def with_coordinator(
 ) -> Iterator[bytes]:
     if shard is not None:
         history = shard.context.history.of(group_id)
-        result |= {"changes": [change._asdict() for change in history.changes], "topics": history.topics}
-        result |= _awaited(shard.groups[group_id])
+        stepped_ms = local.services.timeline.stepped_ms()
+        changes = [change._asdict() | {"at_ms": change.at_ms + stepped_ms} for change in history.changes]
+        result |= {"changes": changes, "topics": history.topics}
+        result |= _awaited(shard.groups[group_id], local.services.timeline)
         result["silent"] = list(islice(_silent(local.services, shard, group_id), _SILENT_MAX))
     yield from json_document(result, commits=_commit_rows(local, shard, group_id) if shard else iter(()))
 
@@ -116,6 +119,11 @@ def sought_groups(local: LocalServices, _: Mapping[str, Any]) -> list[str]:
     return sorted({source.group for source in refusals.lookups if (source.client_id, source.host) in refused})
 
 
+def present(services: Services) -> Row:
+    """Return the wall time, and its distance from the monotonic time, which changes when the clock steps."""
+    return {"now_ms": services.clock.wall_ms(), "to_wall_ms": _to_wall_ms(services)}
+
+
 def max_delays(services: Services) -> str:
     return str(services.controller.broker_configs().value(group_delays.SETTING)[0] or "")
 
@@ -151,7 +159,7 @@ def _to_wall_ms(services: Services) -> int:
     return services.clock.wall_ms() - services.clock.monotonic_ms()
 
 
-def _awaited(group: object) -> Row:
+def _awaited(group: object, timeline: Timeline) -> Row:
     """Return the members for which a rebalance waits."""
     if isinstance(group, EpochGroup):
         revoking = MemberState.UNREVOKED_PARTITIONS
@@ -163,7 +171,10 @@ def _awaited(group: object) -> Row:
         awaited = [name for name, member in group.members.items() if member.join_reply is None]
     elif group.state is ClassicGroupState.COMPLETING_REBALANCE and group.leader_id:
         awaited = [group.leader_id]
-    return {"awaited": awaited, "state_since_ms": group.state_since_ms}
+    since_ms = group.state_since_ms
+    if since_ms >= 0:
+        since_ms = timeline.steady_of(since_ms) + timeline.stepped_ms()
+    return {"awaited": awaited, "state_since_ms": since_ms}
 
 
 def _silent(services: Services, shard: GroupShard, group_id: str) -> Iterator[tuple[str, int, int]]:
@@ -194,24 +205,32 @@ def _commit_rows(local: LocalServices, shard: GroupShard, group_id: str) -> Iter
     sampled = (
         (local.progress.commits, local.progress.long_commits) if local.progress else (Trails(), Trails())
     )
+    timeline = local.services.timeline
+    stepped_ms = timeline.stepped_ms()
     for topic, offsets in list(shard.offsets.committed.by_group.get(group_id, {}).items()):
         for number, offset in list(offsets.items()):
+            trails = [kind.of((group_id, topic, number)) for kind in sampled]
+            moved_ms = _commit_ms(timeline, offset.moved_ms, trails[0])
+            last_ms = _commit_ms(timeline, offset.commit_timestamp_ms, trails[0])
+            first_ms = min(moved_ms, timeline.steady_of(offset.first_ms, moved_ms))
             earlier, long_trail = (
-                [
-                    one
-                    for one in trails.of((group_id, topic, number))
-                    if offset.first_ms <= one[0] < offset.moved_ms
-                ]
-                for trails in sampled
+                [one for one in trail if first_ms <= one[0] < moved_ms] for trail in trails
             )
             yield {
                 "topic": topic,
                 "partition": number,
-                "first_ms": offset.first_ms,
-                "last_ms": offset.commit_timestamp_ms,
-                "trail": [*earlier, (offset.moved_ms, offset.committed_offset)],
-                "long_trail": long_trail,
+                "first_ms": first_ms + stepped_ms,
+                "last_ms": last_ms + stepped_ms,
+                "trail": shifted([*earlier, (moved_ms, offset.committed_offset)], stepped_ms),
+                "long_trail": shifted(long_trail, stepped_ms),
             }
+
+
+def _commit_ms(timeline: Timeline, timestamp_ms: int, trail: list[tuple[int, int]]) -> int:
+    """Return the steady time of a commit. If the clock showed its timestamp twice, its sample says when."""
+    if trail and timeline.steady_of(timestamp_ms, trail[-1][0]) == trail[-1][0]:
+        return trail[-1][0]
+    return timeline.steady_of(timestamp_ms)
 
 
 def note_parked(services: Services, clients: Clients) -> Iterator[None]:

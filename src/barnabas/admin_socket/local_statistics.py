@@ -15,6 +15,7 @@ from barnabas import __version__
 from barnabas.admin_socket.group_statistics import encode_json, group_statistics, json_rows, share_statistics
 from barnabas.admin_socket.lag_times import lag_time_rows
 from barnabas.admin_socket.transaction_statistics import transaction_statistics
+from barnabas.base.timeline import Timeline
 from barnabas.replica.partition_state import PartitionState
 from barnabas.storage.backup_marks import last_backup_s
 
@@ -66,8 +67,9 @@ def statistics(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[b
     yield b',"partition_columns":' + encode_json(PARTITION_COLUMNS) + b',"partitions":['
     if arguments.get("partitions", True):
         longest_ms = services.settings.transaction_max_timeout_ms + LATE_TRANSACTION_MS
-        late_before_ms = services.clock.wall_ms() - longest_ms
-        rows = (_row(partition, late_before_ms) for partition in list(services.replicas.partitions))
+        rows = (
+            _row(partition, services.timeline, longest_ms) for partition in list(services.replicas.partitions)
+        )
         yield from json_rows(filter(None, rows))
     yield b"]}"
 
@@ -139,7 +141,7 @@ def _count_image(image: MetadataImage) -> dict[str, int]:
     }
 
 
-def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
+def _row(partition: Partition, timeline: Timeline, transaction_ms_max: int) -> list[object] | None:
     if partition.state in (PartitionState.DELETED, PartitionState.REMOVED):
         return None
     log, traffic = partition.log, partition.traffic
@@ -164,7 +166,7 @@ def _row(partition: Partition, late_before_ms: int) -> list[object] | None:
         partition.fetches,
         traffic.produces,
         traffic.failed_produces,
-        wrote_ms is not None and wrote_ms < late_before_ms,
+        wrote_ms is not None and timeline.since_ms(wrote_ms) > transaction_ms_max,
     ]
 
 

@@ -49,7 +49,7 @@ def survey_names(local: LocalServices, _: Mapping[str, Any]) -> Iterator[bytes]:
         for name in history.sought_groups(local, {})
         if topic and topic.partitions[partition_for(name, len(topic.partitions))].leader == services.node_id
     ]
-    head = {"node_id": services.node_id, "now_ms": services.clock.wall_ms(), "sought": sought}
+    head = history.present(services) | {"node_id": services.node_id, "sought": sought}
     yield from history.json_document(
         head | {"max_delays": history.max_delays(services)},
         groups=(name for shard in history.group_shards(services) for name in list(shard.groups)),
@@ -69,7 +69,7 @@ def survey_groups(local: LocalServices, arguments: Mapping[str, Any]) -> Iterato
     yield b"["
     for shard, row in found:
         if "described" in row and row["group"] in shard.groups:
-            row["now_ms"] = services.clock.wall_ms()
+            row.update(history.present(services))
             chunks = history.with_coordinator(local, shard, row["group"], row)
             yield separator + next(chunks)  # no yield before this, in which the group could be deleted
             yield from chunks
@@ -103,7 +103,7 @@ def survey_partitions(local: LocalServices, arguments: Mapping[str, Any]) -> Ite
                 remote[state.leader].append(row)
             yield b""
     yield from _wait(services, [_ask_leader(services, *entry) for entry in remote.items()])
-    yield from history.json_document({"now_ms": services.clock.wall_ms()}, partitions=iter(rows))
+    yield from history.json_document(history.present(services), partitions=iter(rows))
 
 
 def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[bytes]:

@@ -12,6 +12,7 @@ from contextlib import suppress
 from itertools import chain, islice, product
 from typing import TYPE_CHECKING, Any, Final
 
+from barnabas.base.timeline import shifted
 from barnabas.storage.partition_metadata import FILE_NAME as TOPIC_ID_FILE
 from barnabas.timing.steps import Steps
 
@@ -35,7 +36,7 @@ _LONG_RECENT_POINTS: Final = 14
 
 
 class Trails:
-    """The last values of some offsets, each with the wall time at which it was first seen."""
+    """The last values of some offsets, each with the time at which it was first seen."""
 
     def __init__(self) -> None:
         self._points: dict[Hashable, array[int]] = {}
@@ -98,13 +99,13 @@ class LongTrails(Trails):
 
 
 class ProgressSampler:
-    """Runs the rounds of one broker.
+    """Runs the rounds of one broker. It keeps steady times (`base/timeline.py`).
 
     Attributes:
         ends: by topic id and partition, for the partitions that consumers have fetched.
         commits: by group, topic and partition, first for the groups that have members.
         long_ends, long_commits: the same every LONG_INTERVAL_MS, the ends for all partitions.
-        began_ms: the wall time at which sampling began.
+        began_ms: when sampling began.
     """
 
     def __init__(self, services: Services, call_later: Callable[[int, Callable[[], None]], object]) -> None:
@@ -115,7 +116,7 @@ class ProgressSampler:
         self.commits = Trails()
         self.long_ends = LongTrails(has_plateaus=True)
         self.long_commits = LongTrails()
-        self.began_ms = self._long_sampled_ms = services.clock.wall_ms()
+        self.began_ms = self._long_sampled_ms = services.timeline.steady_ms()
         self._long_due_ms = 0
 
     def start(self, pause_ms: int = _PAUSE_MS_MIN) -> None:
@@ -131,7 +132,7 @@ class ProgressSampler:
             work += len(self.ends) + len(self.commits)
         if services.clock.monotonic_ms() >= self._long_due_ms:
             self._long_due_ms = services.clock.monotonic_ms() + LONG_INTERVAL_MS
-            now_ms = services.clock.wall_ms()
+            now_ms = services.timeline.steady_ms()
             yield from self.long_ends.update(self._all_ends())
             self._long_sampled_ms = now_ms
             if services.made_groups is not None:
@@ -147,7 +148,7 @@ class ProgressSampler:
         services = self._services
         for key in self._fetched():
             if partition := services.replicas.partitions.by_name.get(key):
-                yield (partition.topic_id, key[1]), services.clock.wall_ms(), partition.high_watermark
+                yield (partition.topic_id, key[1]), services.timeline.steady_ms(), partition.high_watermark
 
     def _all_ends(self) -> Iterator[tuple[Hashable, int, int]]:
         hosted = self._services.replicas.partitions.by_name
@@ -156,7 +157,7 @@ class ProgressSampler:
                 key = partition.topic_id, name[1]
                 if key not in self.long_ends:
                     self.long_ends.begin(key, self._before_sampling(partition))
-                yield key, self._services.clock.wall_ms(), partition.high_watermark
+                yield key, self._services.timeline.steady_ms(), partition.high_watermark
 
     def _before_sampling(self, partition: Partition) -> list[tuple[int, int]]:
         """Return the end that a partition had when it was created, and at the last round."""
@@ -165,6 +166,7 @@ class ProgressSampler:
         last_round = self._long_sampled_ms, min(partition.leader_epoch_start_offset, partition.high_watermark)
         with suppress(OSError):
             created_ms = partition.log.directory.disk.mtime_ms(f"{partition.log.path}/{TOPIC_ID_FILE}")
+            created_ms = self._services.timeline.steady_of(created_ms)
             if last_round[1] and created_ms < last_round[0]:
                 return [(created_ms, 0), last_round]
         return [last_round]
@@ -175,7 +177,12 @@ class ProgressSampler:
         long_ends = self.long_ends.of(key)
         if not long_ends and len(self.long_ends) < TRAILS_MAX:  # it is newer than the last round
             long_ends = self._before_sampling(partition)
-        return {"ends": self.ends.of(key), "long_ends": long_ends, "sampled_since_ms": self.began_ms}
+        stepped_ms = self._services.timeline.stepped_ms()
+        return {
+            "ends": shifted(self.ends.of(key), stepped_ms),
+            "long_ends": shifted(long_ends, stepped_ms),
+            "sampled_since_ms": self.began_ms + stepped_ms,
+        }
 
     def _commits(self) -> Iterator[tuple[Hashable, int, int]]:
         # The group of a consumer that assigns partitions itself is empty.
@@ -183,4 +190,5 @@ class ProgressSampler:
             for group_id in [name for name, group in shard.groups.items() if group.is_empty == is_empty]:
                 for topic, offsets in list(shard.offsets.committed.by_group.get(group_id, {}).items()):
                     for number, offset in list(offsets.items()):
-                        yield (group_id, topic, number), offset.moved_ms, offset.committed_offset
+                        moved_ms = self._services.timeline.steady_of(offset.moved_ms)
+                        yield (group_id, topic, number), moved_ms, offset.committed_offset

@@ -23,16 +23,16 @@ def transaction_statistics(services: Services) -> Iterator[bytes]:
     from barnabas.coordinator.transactions.state import TransactionState, state_name  # noqa: PLC0415
 
     by_state: Counter[TransactionState] = Counter()
-    oldest_ms: int | None = None
+    open_ms = 0
     for one in list(transactions.transactions()):
         by_state[one.state] += 1
         if one.state is TransactionState.ONGOING:
-            oldest_ms = one.start_ms if oldest_ms is None else min(oldest_ms, one.start_ms)
+            open_ms = max(open_ms, services.timeline.since_ms(one.start_ms))
         yield b""
     runtime = transactions.statistics()
     metrics = {
         "by_state": {state_name(state): by_state[state] for state in TransactionState},
-        "oldest_open_ms": 0 if oldest_ms is None else max(0, services.clock.wall_ms() - oldest_ms),
+        "oldest_open_ms": open_ms,
         "shards": runtime.shards,
         "loads": runtime.loads,
         "load_us": runtime.load_us,

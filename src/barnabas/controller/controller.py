@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import timeline_of
 from barnabas.base.uuids import random_uuid
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.controller.config_changes import (
@@ -490,7 +491,7 @@ class Controller:
 
     def remove_expired_tokens(self) -> None:
         """Remove the delegation tokens that can no longer be used or renewed."""
-        now_ms = self._clock.wall_ms()
+        now_ms = timeline_of(self._clock).expiry_ms()
         removals = [
             VersionedRecord(messages.RemoveDelegationTokenRecord(token_id=token_id))
             for token_id, token in self.image.security.delegation_tokens.items()

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import timeline_of
 from barnabas.metadata.batches import BATCH_BYTES_MAX
 from barnabas.metadata.snapshots import SnapshotId
 from barnabas.protocol import messages
@@ -116,5 +117,9 @@ class MetadataFeed:
 
     def observers(self) -> list[messages.DescribeQuorumResponseReplicaState]:
         """Return the replica states of the brokers that have fetched in the last five minutes."""
-        since_ms = self._clock.wall_ms() - _OBSERVER_TIMEOUT_MS
-        return [state for state in self._observers.values() if state.last_fetch_timestamp > since_ms]
+        since_ms = timeline_of(self._clock).since_ms
+        return [
+            state
+            for state in self._observers.values()
+            if since_ms(state.last_fetch_timestamp) < _OBSERVER_TIMEOUT_MS
+        ]

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from barnabas.base.timeline import STEP_MS_MIN, shifted
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.groups import GroupInfo, TopicPartition
 from barnabas.config.group_delays import delay_of
@@ -57,9 +58,14 @@ class Collector:
         group = self._source.describe(group_id)
         offsets = self._source.offsets(group) if group else {}
         histories = self._source.group_history(group_id)
-        now_ms = max((history["now_ms"] for history in histories.values()), default=int(time.time() * 1000))
+        latest = max(histories.values(), key=lambda history: history["now_ms"], default=_own_present())
+        now_ms, to_wall_ms = latest["now_ms"], latest.get("to_wall_ms")
+        if earlier and earlier.to_wall_ms is not None and to_wall_ms is not None:
+            earlier = _after_step(earlier, to_wall_ms - earlier.to_wall_ms)
         since_ms = earlier.watched_since_ms if earlier else now_ms
-        evidence = Evidence(group_id=group_id, group=group, now_ms=now_ms, watched_since_ms=since_ms)
+        evidence = Evidence(
+            group_id=group_id, group=group, now_ms=now_ms, watched_since_ms=since_ms, to_wall_ms=to_wall_ms
+        )
         if group and offsets and not group.protocol_type:
             evidence.is_redrive = any(map(is_progress, self._source.commit_metadata(group_id)))
         coordinator = histories.get(group.coordinator, {}) if group else {}
@@ -181,6 +187,29 @@ class Collector:
         ]
         for partition in held[:_TRANSACTIONS_MAX]:
             partition.transaction = self._source.oldest_transaction(partition.key)
+
+
+def _own_present() -> dict[str, int]:
+    now_ms = int(time.time() * 1000)
+    return {"now_ms": now_ms, "to_wall_ms": now_ms - int(time.monotonic() * 1000)}
+
+
+def _after_step(earlier: Evidence, step_ms: int) -> Evidence:
+    """Return what a watch carries over, with its times by the present wall clock."""
+    if abs(step_ms) < STEP_MS_MIN:
+        return earlier
+    return replace(
+        earlier,
+        watched_since_ms=earlier.watched_since_ms + step_ms,
+        state_since_ms=None if earlier.state_since_ms is None else earlier.state_since_ms + step_ms,
+        changes=[replace(change, at_ms=change.at_ms + step_ms) for change in earlier.changes],
+        partitions={
+            key: replace(
+                partition, commits=shifted(partition.commits, step_ms), ends=shifted(partition.ends, step_ms)
+            )
+            for key, partition in earlier.partitions.items()
+        },
+    )
 
 
 def _is_application(row: Mapping[str, Any]) -> bool:

@@ -220,6 +220,7 @@ class Evidence:
         max_delay_ms: the allowed delay, if the operator has set one. It may be infinite.
         silent: by member id, the last heartbeat and the session timeout of those that have stopped sending.
         unseen: a sentence for each gap in all this.
+        to_wall_ms: `now_ms` minus the monotonic time. A change shows that the clock has stepped.
     """
 
     group_id: str
@@ -244,6 +245,7 @@ class Evidence:
     unseen: list[str] = field(default_factory=list)
     max_delay_ms: float | None = None
     silent: dict[str, tuple[int, int]] = field(default_factory=dict)
+    to_wall_ms: int | None = None
 
     @property
     def is_share(self) -> bool:

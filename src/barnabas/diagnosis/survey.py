@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from barnabas.admin_socket.progress import LONG_INTERVAL_MS, LongTrails, Trails
 from barnabas.base.limits import kept_key
+from barnabas.base.timeline import shifted
 from barnabas.client import groups
 from barnabas.client.cluster import PartitionInfo
 from barnabas.client.consumer import ConsumedRecord
@@ -70,6 +71,7 @@ class Survey:
         self._socket, self._ends = broker_socket, ends
         listed = self._command("names")
         self._node_id, self._now_ms = listed["node_id"], listed["now_ms"]
+        self._to_wall_ms: int = listed["to_wall_ms"]
         self._max_delays: str = listed["max_delays"]
         self._histories = {
             row["group"]: row
@@ -110,7 +112,7 @@ class Survey:
         self._partitions.update((topic, {}) for topic in topics)
         for page in _pages(sorted(topics)):
             result = self._command("partitions", topics=page, from_leaders=from_leaders)
-            self._now_ms = result["now_ms"]
+            self._now_ms, self._to_wall_ms = result["now_ms"], result["to_wall_ms"]
             for row in result["partitions"]:
                 self._partitions[row["topic"]][row["partition"]] = row
 
@@ -132,7 +134,7 @@ class Survey:
         ahead = {row["topic"] for row, offset in self._commits() if offset > row["end"] and "ends" not in row}
         self._read_partitions(ahead, from_leaders=True)
         remote = [row for row in self._rows(self._partitions) if "end" in row and "ends" not in row]
-        self._ends.add(self._now_ms, remote)
+        self._ends.add(self._now_ms - self._to_wall_ms, remote)
 
     def _read_clients(self) -> None:
         self._subscribers = Counter[tuple[str, str, str]]()
@@ -256,7 +258,10 @@ class Survey:
         rows = (self._partitions[info.topic][info.partition] for info in partitions)
         return {
             (row["topic"], row["partition"]): Bounds(
-                row["start"], row["stable"], row["end"], *self._ends.of(row)
+                row["start"],
+                row["stable"],
+                row["end"],
+                *(shifted(trail, self._to_wall_ms) for trail in self._ends.of(row)),
             )
             for row in rows
             if row.keys() >= {"start", "stable", "end"}

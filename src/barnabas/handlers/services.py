@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
+from barnabas.base.timeline import Timeline, timeline_of
 from barnabas.fetch.history import FetchHistory
 from barnabas.handlers.refusals import Refusals
 from barnabas.handlers.request_log import RequestLog
@@ -73,6 +74,7 @@ class Services:
         make_groups, make_transactions, make_shares: create `groups`, `transactions` and `shares` on first
             use.
         made_groups, made_transactions, made_shares: their results; None until then.
+        timeline: `clock`, with the steps of its wall time.
     """
 
     cluster_id: str
@@ -109,9 +111,11 @@ class Services:
     made_transactions: TransactionCoordinator | None = None
     make_shares: Callable[[], ShareGroups] | None = None
     made_shares: ShareGroups | None = None
+    timeline: Timeline = None  # type: ignore[assignment]
 
     def __post_init__(self) -> None:
         self.fetches = self.fetches or cast("FetchService", self.replicas)
+        self.timeline = self.timeline or timeline_of(self.clock)
 
     def release_for(self, connection: ClientConnection) -> KafkaRelease | None:
         """Return the Kafka release whose API versions a connection is limited to, or None."""

@@ -21,6 +21,7 @@ from typing import Final
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import timeline_of
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.metadata.batches import build_control_batch, build_data_batches
 from barnabas.metadata.image import MetadataDelta, MetadataImage
@@ -442,7 +443,7 @@ class MetadataLog:
         """Delete the oldest snapshots beyond the retention, and advance the log start to the oldest kept."""
         disk = self._directory.disk
         config = self._config
-        now_ms = self._clock.wall_ms()
+        now_ms = timeline_of(self._clock).expiry_ms()
 
         def total_bytes() -> int:
             sizes = map(self._snapshot_bytes, self._snapshots)

@@ -5,13 +5,16 @@ no deadline, because Apache Kafka syncs inside the append. With acks=all it then
 the ISR. The waits are separate so that a slow disk does not use up the time meant for replication.
 """
 
+import logging
 from collections.abc import Callable, Hashable, Sequence
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import IDEMPOTENT_REQUESTS_MAX
+from barnabas.base.timeline import utc_text
 from barnabas.base.uuids import NULL_UUID
-from barnabas.protocol.record_batch import HEADER, TimestampType
+from barnabas.net.log_throttle import LogThrottle
+from barnabas.protocol.record_batch import HEADER, TimestampType, parse_header
 from barnabas.replica.delayed_produce import DelayedProduce, DelayedSync, Undecided
 from barnabas.replica.grants import Grants
 from barnabas.replica.hosted_partitions import HostedPartitions
@@ -31,6 +34,8 @@ from barnabas.storage.log import Log
 from barnabas.storage.producer_state.states import AppendOrigin
 from barnabas.timing.purgatory import Purgatory
 
+_log = logging.getLogger(__name__)
+
 _NO_ERROR, _APPENDED, _LOG_APPEND_TIME = ErrorCode.NONE, AppendReason.APPENDED, TimestampType.LOG_APPEND_TIME
 
 
@@ -48,7 +53,7 @@ class Appends:
     """
 
     __slots__ = (
-        "_clock", "_grants", "_partitions", "_produces", "_wake", "may_be_fenced", "note_writer",
+        "_clock", "_grants", "_partitions", "_produces", "_throttle", "_wake", "may_be_fenced", "note_writer",
         "refused_batches",
     )  # fmt: skip
 
@@ -65,6 +70,7 @@ class Appends:
         self._produces = produces
         self._clock = clock
         self._wake = wake
+        self._throttle = LogThrottle(clock.monotonic_ms)
         self.refused_batches = RefusedBatches(partitions)
         self.may_be_fenced: Callable[[], bool] = lambda: False
         self.note_writer: Callable[[list[Log], Hashable, bool], None] = lambda *_: None
@@ -294,6 +300,16 @@ class Appends:
             and self.may_be_fenced()
         ):
             result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER  # librdkafka would stop for good (R25)
+        if error.code is ErrorCode.INVALID_TIMESTAMP and request.records is not None:
+            self._throttle.warning(
+                _log,
+                "%s-%d refused a batch with INVALID_TIMESTAMP: the producer dated it %s, and the broker's "
+                "clock shows %s. Check both clocks, and the topic's message.timestamp.* settings",
+                request.topic,
+                request.partition,
+                utc_text(parse_header(request.records, 0).max_timestamp),
+                utc_text(self._clock.wall_ms()),
+            )
         if isinstance(error, RecordsRejectedError):
             result.record_errors = error.record_errors
         if error.code is ErrorCode.NOT_LEADER_OR_FOLLOWER:

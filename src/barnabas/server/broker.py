@@ -20,6 +20,7 @@ from barnabas.admin_socket.progress import ProgressSampler
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import CHECK_INTERVAL_MS, Timeline
 from barnabas.base.uuids import NULL_UUID
 from barnabas.config.definitions import ConfigError
 from barnabas.config.listeners import ListenerAddress, advertised_address, reach_warning
@@ -107,7 +108,8 @@ class Broker:
         dispatcher_type: type[Dispatcher] = Dispatcher,
     ) -> None:
         self._settings = settings
-        self._clock = clock or SystemClock()
+        self._given_clock = clock or SystemClock()
+        self._clock = Timeline(self._given_clock)
         self._disk = disk or OsDisk()
         self._entropy = entropy or SystemEntropy()
         self._wheel = TimerWheel(self._clock.monotonic_ms())
@@ -482,7 +484,8 @@ class Broker:
             cluster_id=formatted.cluster_id,
             node_id=settings.node_id,
             rack=settings.text("broker.rack"),
-            clock=self._clock,
+            clock=self._given_clock,
+            timeline=self._clock,
             image=self._controller.image,
             controller=cast("Controller", self._controller),
             peers=cluster.peers if cluster else None,
@@ -671,6 +674,7 @@ class Broker:
     def _schedule_periodic_tasks(self) -> None:
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
         self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
+        self._every(CHECK_INTERVAL_MS, self._clock.check)
         self._space.start(self._replicas.partitions)
         self._logs.steps = self._steps
         self._run_log_tasks()

@@ -16,6 +16,7 @@ from typing import Any, Final
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import CHECK_INTERVAL_MS, timeline_of
 from barnabas.config.listeners import ListenerAddress, SecurityProtocol
 from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
@@ -53,7 +54,7 @@ class ControllerNode:
         self, settings: Settings, *, clock: Clock, disk: Disk, entropy: Entropy, wheel: TimerWheel
     ) -> None:
         self._settings = settings
-        self._clock = clock
+        self._clock = timeline_of(clock)
         self._disk = disk
         self._entropy = entropy
         self._wheel = wheel
@@ -138,6 +139,7 @@ class ControllerNode:
         self.dispatcher.services = self.services.forwarded.services = self.services
         restrict(self.services, settings)
         self._is_running = True
+        self._every(CHECK_INTERVAL_MS, self._clock.check)
         self._every(METADATA_TICK_MS, controller.tick)
         self._every(
             settings.integer("delegation.token.expiry.check.interval.ms"), controller.remove_expired_tokens

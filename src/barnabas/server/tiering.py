@@ -71,7 +71,7 @@ class Tiering:
         self._services = services
         self._current_settings = current_settings
         self._reactor = reactor
-        self._clock = services.clock
+        self._clock = services.timeline
         self._pools: list[WorkerPool] = []
         self._tasks: dict[Partition, tuple[PartitionTask, _Schedule]] = {}
         self._topics_schedule = _Schedule()

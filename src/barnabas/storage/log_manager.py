@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import timeline_of
 from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.scheduler import FlushScheduler
@@ -372,10 +373,10 @@ class LogManager:
         self.registry.checkpoints.write_recovery_points()
 
     def _expire_producers(self) -> Steps[None]:
-        wall_ms = self._clock.wall_ms()
+        now_ms = timeline_of(self._clock).expiry_ms()
         for known in list(self.registry.logs.values()):
             yield None
-            yield from known.producers.remove_expired_in_steps(wall_ms)
+            yield from known.producers.remove_expired_in_steps(now_ms)
 
     # Shutdown ------------------------------------------------------------------------------------
 

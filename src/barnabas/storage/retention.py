@@ -18,6 +18,7 @@ from itertools import islice
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline, timeline_of
 from barnabas.storage.log import Log
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segment_age import MaxTimestamp, read_max_timestamp
@@ -43,10 +44,20 @@ class RetentionRules:
     Attributes:
         now_ms: wall time.
         trusts_future: a future timestamp keeps its segment.
+        timeline: knows the steps of the wall clock that an age leaves out.
     """
 
     now_ms: int
     trusts_future: bool = True
+    timeline: Timeline | None = None
+
+    @classmethod
+    def at_present(cls, clock: Clock, *, trusts_future: bool) -> "RetentionRules":
+        return cls(now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=timeline_of(clock))
+
+    def age_ms(self, timestamp_ms: int) -> int:
+        now_ms = self.timeline.expiry_ms(timestamp_ms) if self.timeline else self.now_ms
+        return now_ms - timestamp_ms
 
 
 def delete_expired(
@@ -116,7 +127,7 @@ def _is_expired(retained: Log, segment: LogSegment, rules: RetentionRules) -> bo
             )  # fmt: skip
             return False
         largest = segment.mtime_ms
-    return rules.now_ms - largest > retained.config.retention_ms
+    return rules.age_ms(largest) > retained.config.retention_ms
 
 
 def expired_by_size(
@@ -224,7 +235,7 @@ class Retention:
             high_watermark = self._high_watermark(key)
             if high_watermark is None or known.cleaning is not None:
                 return  # the cleaner queues the log again when it is done
-            rules = RetentionRules(now_ms=self._clock.wall_ms(), trusts_future=self.trusts_future)
+            rules = RetentionRules.at_present(self._clock, trusts_future=self.trusts_future)
             try:
                 if segments := of_unknown_age(known, high_watermark, rules, ages_per_read):
                     if not (yield from self._read_ages(key, known, segments)):

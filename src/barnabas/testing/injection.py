@@ -113,8 +113,8 @@ class FaultBroker(Broker):
         """After `run`, return a broker with the same rules and clock if a rule asked for a restart."""
         if not self._is_restarting:
             return None
-        assert isinstance(self._clock, ShiftedClock)
-        broker = FaultBroker(self._settings, self._clock, may_restart=True)
+        assert isinstance(self._given_clock, ShiftedClock)
+        broker = FaultBroker(self._settings, self._given_clock, may_restart=True)
         broker._dispatcher.inherit(self._dispatcher)
         return broker
 

@@ -12,8 +12,10 @@ from barnabas.storage.retention import RetentionRules, expired_by_size, expired_
 
 def pending_cleanup(services: Services, *, compacts: bool = True) -> Iterator[str]:
     """Start due retention and roll compacted logs' old segments; yield a message per log with work left."""
-    logs, now_ms = services.logs, services.clock.wall_ms()
-    rules = RetentionRules(now_ms=now_ms, trusts_future=logs.registry.config.trusts_future_timestamps)
+    logs, now_ms = services.logs, services.timeline.expiry_ms()
+    rules = RetentionRules.at_present(
+        services.timeline, trusts_future=logs.registry.config.trusts_future_timestamps
+    )
     for key, log in list(logs.registry.logs.items()):
         high_watermark = logs.registry.retention_high_watermark(key)
         if high_watermark is None:

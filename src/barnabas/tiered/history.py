@@ -87,4 +87,4 @@ def is_old(segment: RemoteSegment, retention_ms: int, rules: RetentionRules) -> 
     timestamp = segment.max_timestamp
     if timestamp < 0 or (timestamp > rules.now_ms and not rules.trusts_future):
         timestamp = segment.modified_ms
-    return 0 <= retention_ms < rules.now_ms - timestamp
+    return 0 <= retention_ms < rules.age_ms(timestamp)

@@ -238,8 +238,8 @@ class PartitionTask:
         start or the list of segments has changed.
         """
         log, config, manifest = self.log, self.log.config, history.manifest
-        rules = RetentionRules(
-            now_ms=self.context.clock.wall_ms(), trusts_future=self.context.trusts_future_timestamps
+        rules = RetentionRules.at_present(
+            self.context.clock, trusts_future=self.context.trusts_future_timestamps
         )
         start = max(log.log_start_offset, history.log_start(log.local_log_start_offset))
         if self._expired[0] == self._round:
@@ -355,7 +355,7 @@ class PartitionTask:
         if not self._is_copying:
             return
         keep_ms, keep_bytes = self._local_retention()
-        rules = RetentionRules(now_ms=self.context.clock.wall_ms(), trusts_future=False)
+        rules = RetentionRules.at_present(self.context.clock, trusts_future=False)
         # A new follower replicates from the last snapshot on, so those offsets have to be local.
         restorable = last.end_offset if (last := history.last_with_snapshot()) else 0
         limit = min(self.copied_end, restorable, self.replica.high_watermark, log.recovery_point)
@@ -371,7 +371,7 @@ class PartitionTask:
             self._check()
         active = log.segments.active
         if len(log.segments) == 1 and active.size:
-            age_ms = rules.now_ms - min(active.largest_timestamp, active.mtime_ms)
+            age_ms = rules.age_ms(min(active.largest_timestamp, active.mtime_ms))
             if keep_bytes == 0 or 0 <= keep_ms < age_ms:
                 log.roll()  # as in Kafka, so that an idle partition is copied to its end
 

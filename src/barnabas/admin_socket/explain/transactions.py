@@ -31,7 +31,11 @@ HolderOf = Callable[[int], "TransactionHolder | None"]
 """Looks up a transaction by producer id."""
 
 
-def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> HolderOf:
+def holder_among(
+    transactions: Iterable[TransactionMetadata], now_ms: int, steady_of: Callable[[int], int] = int
+) -> HolderOf:
+    """`steady_of` converts a wall time to the clock of `now_ms`."""
+
     def holder_of(producer_id: int) -> TransactionHolder | None:
         from barnabas.coordinator.transactions.state import state_name  # noqa: PLC0415 - no start needs it
 
@@ -40,7 +44,7 @@ def holder_among(transactions: Iterable[TransactionMetadata], now_ms: int) -> Ho
                 return TransactionHolder(
                     transactional_id=one.transactional_id,
                     state=state_name(one.state),
-                    open_ms=now_ms - one.start_ms if one.partitions else -1,
+                    open_ms=now_ms - steady_of(one.start_ms) if one.partitions else -1,
                     timeout_ms=one.timeout_ms,
                 )
         return None

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import timeline_of
 from barnabas.controller.history import is_recent
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
@@ -111,7 +112,9 @@ class GroupContext:
     ) -> None:
         """Add a change to the group's history. `topics` are those that it subscribes to, if known."""
         identity = member.member_id, member.client_id, member.client_host, member.rebalance_timeout_ms
-        change = MemberChange(self.clock.wall_ms(), kind, *identity, reason, client_reason or "")
+        change = MemberChange(
+            timeline_of(self.clock).steady_ms(), kind, *identity, reason, client_reason or ""
+        )
         self.history.note(group_id, change, topics or ())
 
     def check_memory(self, *, is_new_group: bool) -> None:

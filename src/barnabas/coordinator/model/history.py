@@ -21,7 +21,7 @@ Kind = Literal["joined", "rejoined", "left", "removed"]
 
 
 class MemberChange(NamedTuple):
-    """`reason` is the broker's, and `client_reason` the client's own (KIP-800). `at_ms` is wall time."""
+    """`reason` is the broker's, and `client_reason` the client's own (KIP-800). `at_ms` is steady time."""
 
     at_ms: int
     kind: Kind

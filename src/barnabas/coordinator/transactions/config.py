@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from barnabas.base.timeline import Timeline
     from barnabas.coordinator.runtime.outcome import Outcome, Timers
     from barnabas.coordinator.transactions.lost import ProducerInLog
     from barnabas.coordinator.transactions.state import TopicPartition, TransactionMetadata
@@ -45,6 +46,7 @@ class TransactionContext:
         producers_in_logs: returns the producer state of the partition logs; None after a clean shutdown, when
             the logs agree with the coordinator (`transactions/lost.py`).
         abort_lost: aborts a partition's open transaction that no coordinator knows.
+        timeline: decides what has expired; without it, the wall clock does.
     """
 
     config: TransactionConfig
@@ -55,3 +57,4 @@ class TransactionContext:
     run: Callable[[str, Callable[[int], Outcome[None]], Callable[[], None]], None]
     producers_in_logs: Callable[[Collection[int]], Iterable[ProducerInLog]] | None = None
     abort_lost: Callable[[ProducerInLog], None] | None = None
+    timeline: Timeline | None = None

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import timeline_of
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.runtime.appender import TransactionEnd
@@ -121,6 +122,7 @@ class TransactionCoordinator:
             run=self._run,
             producers_in_logs=None if self._was_clean else partial(producers_in_logs, self._replicas),
             abort_lost=lambda found: self._abort_lost(partition, found),
+            timeline=timeline_of(self._clock),
         )
         return TransactionShard(context, partition)
 

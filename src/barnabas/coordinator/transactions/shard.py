@@ -308,7 +308,8 @@ class TransactionShard:
             timers.cancel(key)
         elif not timers.is_scheduled(key):
             # Never wait longer than the full timeout, even if the clock was set back.
-            left_ms = max(0, min(metadata.start_ms + metadata.timeout_ms - now_ms, metadata.timeout_ms))
+            open_ms = self._expiry_ms(now_ms) - metadata.start_ms if metadata.start_ms < now_ms else 0
+            left_ms = max(0, metadata.timeout_ms - max(0, open_ms))
             left_ms += -(now_ms + left_ms) % self._context.config.timeout_check_ms
             timers.schedule(key, left_ms, lambda now_ms: self._timed_out(metadata.transactional_id, now_ms))
 
@@ -324,13 +325,17 @@ class TransactionShard:
         )
         return self._fence(metadata, now_ms, None)
 
+    def _expiry_ms(self, now_ms: int) -> int:
+        timeline = self._context.timeline
+        return timeline.expiry_ms() if timeline else now_ms
+
     def _arm_expiry(self) -> None:
         config = self._context.config
         self._context.timers.schedule(_EXPIRY, config.remove_expired_interval_ms, self._expire)
 
     def _expire(self, now_ms: int) -> Outcome[None]:
         self._arm_expiry()
-        until_ms = now_ms - self._context.config.transactional_id_expiration_ms
+        until_ms = self._expiry_ms(now_ms) - self._context.config.transactional_id_expiration_ms
         expired = [
             metadata
             for metadata in self.transactions.values()

@@ -394,10 +394,13 @@ class _Stall:
                 "does the timeout. An abort discards its records."
             )
             if transaction.start_ms and transaction.timeout_ms:
-                if self._case.since(transaction.start_ms) < self._case.grace_ms:
+                # Its start is by a clock that may have stepped back since. Samples show its first record.
+                seen = (at_ms for at_ms, end in self._partition.all_ends if end > self._partition.stable)
+                began_ms = min([transaction.start_ms, *seen])
+                if self._case.since(began_ms) < self._case.grace_ms:
                     return None
                 evidence.append(
-                    f"The transaction began {self._case.ago(transaction.start_ms)}, with a timeout of "
+                    f"The transaction began {self._case.ago(began_ms)}, with a timeout of "
                     f"{duration(transaction.timeout_ms)}."
                 )
         finding = self._finding(

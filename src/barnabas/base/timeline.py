@@ -1,0 +1,168 @@
+"""Notices steps of the wall clock, so that they falsify no duration and delete nothing.
+
+A step is a change of the wall clock that the monotonic clock does not share: it was set, or the machine
+slept. There are two rules.
+
+- A duration within one run comes from the monotonic clock. Such times are kept as *steady* times, which are
+  wall times without this run's steps.
+- Whatever expires by age ignores a forward step until it has lasted for an hour: see `Timeline.expiry_ms`.
+
+Timestamps that are stored or sent, and the validity of credentials, follow the wall clock.
+"""
+
+import logging
+import math
+import threading
+import time
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from barnabas.base.clock import Clock
+
+_log = logging.getLogger(__name__)
+
+STEP_MS_MIN: Final = 2_000
+"""A smaller change between two checks is drift."""
+
+HOLD_MS: Final = 3_600_000
+CHECK_INTERVAL_MS: Final = 5_000
+
+_LOGGED_STEP_MS_MIN: Final = 60_000
+_PERIODS_MAX: Final = 100
+
+
+@dataclass(slots=True, kw_only=True)
+class _Period:
+    """The time between two steps. Neighbors overlap, because a step happens somewhere between two checks.
+
+    Attributes:
+        began_ms, ended_ms: steady times.
+        stepped_ms: wall time minus steady time.
+    """
+
+    began_ms: int
+    ended_ms: float = math.inf
+    stepped_ms: int
+
+    def showed(self, timestamp_ms: int, until_ms: float) -> bool:
+        return self.began_ms <= timestamp_ms - self.stepped_ms <= min(self.ended_ms, until_ms)
+
+
+class Timeline:
+    """A `Clock` that remembers the steps of one run. Call `check` every CHECK_INTERVAL_MS."""
+
+    def __init__(self, clock: Clock) -> None:
+        # Bound methods, so that reading the time costs no further call.
+        self.wall_ms, self.monotonic_ms = clock.wall_ms, clock.monotonic_ms
+        self.monotonic_us = clock.monotonic_us
+        self._checked_ms, self._to_wall_ms = self._read()
+        self._periods = [_Period(began_ms=self._checked_ms, stepped_ms=0)]
+        self._checking = threading.Lock()  # logs are recovered on worker threads
+
+    def _read(self) -> tuple[int, int]:
+        """Return the wall time and its distance from the monotonic time, without a pause in between."""
+        for _ in range(3):
+            before_ms, wall_ms = self.monotonic_ms(), self.wall_ms()
+            if self.monotonic_ms() - before_ms < STEP_MS_MIN // 4:
+                break
+        return wall_ms, wall_ms - before_ms
+
+    def check(self) -> None:
+        """Look for a step since the last check, and log a large one."""
+        with self._checking:
+            wall_ms, to_wall_ms = self._read()
+            step_ms, self._to_wall_ms = to_wall_ms - self._to_wall_ms, to_wall_ms
+            if abs(step_ms) >= STEP_MS_MIN:
+                self._begin_period(wall_ms, step_ms)
+            if abs(step_ms) >= _LOGGED_STEP_MS_MIN:
+                _log_step(wall_ms, step_ms)
+            self._checked_ms = wall_ms - self._periods[-1].stepped_ms
+
+    def _begin_period(self, wall_ms: int, step_ms: int) -> None:
+        periods = self._periods
+        stepped_ms = periods[-1].stepped_ms + step_ms
+        now_ms = periods[-1].ended_ms = wall_ms - stepped_ms
+        periods.append(_Period(began_ms=self._checked_ms, stepped_ms=stepped_ms))
+        if len(periods) > _PERIODS_MAX:
+            oldest = periods.pop(0)
+            if now_ms - oldest.ended_ms < HOLD_MS:  # it still holds expiry back
+                periods[0].stepped_ms = min(periods[0].stepped_ms, oldest.stepped_ms)
+
+    def steady_ms(self) -> int:
+        """Return the present as a steady time."""
+        self.check()
+        return self._checked_ms
+
+    def steady_of(self, timestamp_ms: int, until_ms: float = math.inf) -> int:
+        """Return the steady time at which the wall clock last showed a timestamp.
+
+        Args:
+            until_ms: a steady time by which it had done so. After a step back, it shows some times twice.
+        """
+        if len(self._periods) == 1 and timestamp_ms <= self._checked_ms:
+            return timestamp_ms
+        until_ms = min(until_ms, self.steady_ms())
+        for period in reversed(self._periods):
+            if period.showed(timestamp_ms, until_ms):
+                return timestamp_ms - period.stepped_ms
+        return timestamp_ms  # of an earlier run, or of another broker
+
+    def stepped_ms(self) -> int:
+        """Return the sum of all steps. Adding it to a steady time gives that moment by the present clock."""
+        self.check()
+        return self._periods[-1].stepped_ms
+
+    def since_ms(self, timestamp_ms: int) -> int:
+        """Return the monotonic time that has passed since a wall time."""
+        return self.steady_ms() - self.steady_of(timestamp_ms)
+
+    def expiry_ms(self, timestamp_ms: int | None = None) -> int:
+        """Return the wall time without the forward steps of the last hour, to decide what has expired.
+
+        Args:
+            timestamp_ms: ignore only the steps after it, so that newer records age as usual.
+        """
+        now_ms = self.steady_ms()
+        present_ms = lowest_ms = self._periods[-1].stepped_ms
+        for period in reversed(self._periods):
+            if now_ms - period.ended_ms >= HOLD_MS:
+                break
+            if timestamp_ms is not None and period.showed(timestamp_ms, now_ms):
+                return now_ms + min(present_ms, period.stepped_ms)
+            lowest_ms = min(lowest_ms, period.stepped_ms)
+        return now_ms + lowest_ms
+
+
+def timeline_of(clock: Clock) -> Timeline:
+    """Return the timeline that a broker gives its parts as their clock. For any other clock, begin one."""
+    return clock if isinstance(clock, Timeline) else Timeline(clock)
+
+
+def shifted(trail: Iterable[tuple[int, int]], by_ms: int) -> list[tuple[int, int]]:
+    """Return (time, offset) samples by a clock that is `by_ms` ahead of theirs."""
+    return [(at_ms + by_ms, offset) for at_ms, offset in trail]
+
+
+def utc_text(timestamp_ms: int) -> str:
+    """Return a wall time for a log message, or the number if it is no date."""
+    try:
+        return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(timestamp_ms // 1000))
+    except (OverflowError, OSError, ValueError):
+        return str(timestamp_ms)
+
+
+def _log_step(wall_ms: int, step_ms: int) -> None:
+    times = utc_text(wall_ms - step_ms), utc_text(wall_ms)
+    if step_ms > 0:
+        _log.warning(
+            "the wall clock stepped forward from %s to %s, or the machine slept. Retention and expiration "
+            "ignore the step for an hour. If the clock is wrong, correct it in that hour, before any restart",
+            *times,
+        )
+    else:
+        _log.warning(
+            "the wall clock stepped back from %s to %s. Producers whose clocks are ahead of it by more than "
+            "message.timestamp.after.max.ms get INVALID_TIMESTAMP",
+            *times,
+        )
