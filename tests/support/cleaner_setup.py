@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import count
 from typing import Any
 
 from barnabas.sim.clock import ManualClock
@@ -71,6 +72,7 @@ class CleanerHarness:
         self.failures: dict[str, CleaningFailure] = {}
         self.expired: list[TopicPartition] = []
         self._timers: list[tuple[int, int, Callable[[], None]]] = []
+        self._timer_numbers = count()
         self._soon: list[Callable[[], None]] = []
         self.config = CleanerConfig(threads=threads, backoff_ms=BACKOFF_MS)
         self.manager = self.make_manager(directories)
@@ -98,7 +100,7 @@ class CleanerHarness:
             run_cleaning=lambda work, done: self.works.append((work, done)),
             run_blocking=lambda work, done: self.syncs.append((work, done)),
             call_later=lambda delay_ms, call: self._timers.append(
-                (self.clock.monotonic_ms() + delay_ms, len(self._timers), call)
+                (self.clock.monotonic_ms() + delay_ms, next(self._timer_numbers), call)
             ),
             call_soon=self._soon.append,
             expire=self.expired.append,

@@ -17,6 +17,7 @@ from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta, MetadataImage
 from barnabas.net.contracts import Timer
 from barnabas.net.reactor import Reactor
+from barnabas.storage.log_cleaner.coordinator_logs import is_slow_to_load
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.disk import Disk, OsDisk
 from barnabas.system.worker import POOLS, RunBlocking, WorkerPool
@@ -113,7 +114,7 @@ class LogCleaning:
         if self._is_stopped or number != self._check_count:
             return
         logs = self._logs.registry.logs.values()
-        if any("compact" in log.config.cleanup_policy and len(log.segments) > 1 for log in logs):
+        if any(log.config.compact and (len(log.segments) > 1 or is_slow_to_load(log)) for log in logs):
             self._cleaner = self._logs.cleaner = self._make()
             self._cleaner.start()
         else:

@@ -188,6 +188,7 @@ class LogLoader:
             return
         if header.is_control:
             self._replay_marker(records, header)
+            yield  # compaction leaves long runs of markers
             return
         producer_id = header.producer_id if header.is_transactional else NO_PRODUCER_ID
         for record in records:

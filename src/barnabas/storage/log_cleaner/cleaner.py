@@ -26,6 +26,7 @@ from barnabas.storage.compaction.task import ActiveProducer, CleaningFactory, Cl
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner import selection
 from barnabas.storage.log_cleaner.config import CleanerConfig
+from barnabas.storage.log_cleaner.coordinator_logs import CoordinatorLogs
 from barnabas.storage.log_cleaner.replica_hold import IsrSource, ReplicaHold
 from barnabas.storage.log_cleaner.run import CleaningRun
 from barnabas.storage.log_cleaner.selection import LogToClean
@@ -80,6 +81,7 @@ class LogCleaner:
     ) -> None:
         self._isr_source = isr_source or IsrSource()
         self._hold = ReplicaHold(self._isr_source, clock.wall_ms)
+        self._coordinator_logs = CoordinatorLogs(clock.monotonic_ms)
         self._registry = manager
         self._expire = expire
         self._config = config
@@ -215,12 +217,13 @@ class LogCleaner:
             return
         if known.config.delete:
             self._expire(key)
-        if len(known.segments) == 1:
-            return  # the active segment is never cleaned
         if known.directory.is_full:
             return  # its copy would take the room that the metadata log needs
         checkpointed = self._registry.checkpoints.cleaner_offsets.get(key)
         try:
+            self._coordinator_logs.roll_if_due(key, known, self._config.backoff_ms)
+            if len(known.segments) == 1:
+                return  # the active segment is never cleaned
             found = selection.measure(known, checkpointed, high_watermark, self._clock.wall_ms())
         except OSError as error:
             known.directory.failed(error, f"measuring the dirty range of {known.name}")
@@ -236,7 +239,8 @@ class LogCleaner:
         self._max_dirty_ratio = max(self._max_dirty_ratio, found.cleanable_ratio)
         self._max_delay_ms = max(self._max_delay_ms, found.compaction_delay_ms)
         has_segments = found.first_uncleanable_offset > known.segments.first.base_offset
-        if found.is_due(known.config.min_cleanable_dirty_ratio) or (has_segments and self._hold.is_due(key)):
+        needs_extra_run = has_segments and (self._hold.is_due(key) or self._coordinator_logs.is_due(key))
+        if found.is_due(known.config.min_cleanable_dirty_ratio) or needs_extra_run:
             self._candidates.append((key, known, found))
 
     def _choose(self) -> None:
@@ -281,6 +285,7 @@ class LogCleaner:
                 known.cleaning = None
             del self.running[key]
             self._hold.run_ended(key)
+            self._coordinator_logs.run_ended(key)
             self._call_soon(self._clean_next)
 
         self._steps.run(steps())
@@ -290,7 +295,7 @@ class LogCleaner:
         known, began_ms = run.log, self._clock.wall_ms()
         run.is_on_all_replicas = yield from self._isr_source.confirm_full_isr(run.key)
         is_dirty = run.found.is_due(known.config.min_cleanable_dirty_ratio)
-        if run.is_ended or not (is_dirty or run.is_on_all_replicas):
+        if run.is_ended or not (is_dirty or run.is_on_all_replicas or self._coordinator_logs.is_due(run.key)):
             return
         try:
             work = run.flush = known.begin_flush()
