@@ -6,6 +6,7 @@ synced end counts only for the run that wrote it, and the log start is one of th
 
 import errno
 import re
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from struct import Struct
@@ -33,6 +34,9 @@ NO_RUN = -1
 
 _SYNCED = Struct(">qqq")
 _SEGMENT = Struct(">qqqI")
+_PRUNE_FROM_NOTES = 64
+_NOTES_PER_SEGMENT = 4
+"""Compaction reuses a base offset. Recovery recognizes a predecessor's `.deleted` file by its noted size."""
 
 
 class Synced(NamedTuple):
@@ -110,6 +114,28 @@ def add_segment(disk: Disk, segment: LogSegment, next_base: int) -> None:
     with closing(disk.open(f"{segment.directory}/{SEGMENTS_FILE}", create=True)) as file:
         size = file.size()
         file.write_at(size - size % _SEGMENT.size, [_SEGMENT.pack(*note)])
+    count = size // _SEGMENT.size + 1
+    if count >= _PRUNE_FROM_NOTES and count.bit_count() == 1:  # at each doubling, for a constant mean cost
+        with suppress(OSError):  # the next doubling tries again
+            _prune_segments(disk, segment.directory)
+
+
+def _prune_segments(disk: Disk, directory: str) -> None:
+    """Drop the notes that recovery has no use for, if they are at least half of all. Raises OSError.
+
+    It uses those of each segment that has any file left, even a `.deleted` one, and of the segment before it.
+    """
+    stems = {name.partition(".")[0] for name in disk.list_dir(directory)}
+    notes = read_segments(disk, directory)
+    later = Counter(note.base_offset for note in notes)
+    kept = []
+    for note in notes:
+        later[note.base_offset] -= 1
+        has_files = f"{note.base_offset:020d}" in stems or f"{note.next_base:020d}" in stems
+        if has_files and later[note.base_offset] < _NOTES_PER_SEGMENT:
+            kept.append(note)
+    if 2 * len(kept) <= len(notes):
+        write_segments(disk, directory, kept)
 
 
 def read_segments(disk: Disk, directory: str) -> list[SegmentNote]:

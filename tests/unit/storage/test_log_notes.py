@@ -1,0 +1,39 @@
+"""`.barnabas-segments` follows the segments that exist, not the number of rolls."""
+
+from itertools import pairwise
+
+import pytest
+
+from barnabas.storage import log_notes
+from tests.support.cleaner_setup import BACKOFF_MS, CleanerHarness
+
+
+@pytest.mark.parametrize("is_compacted", [False, True])
+def test_the_notes_level_off_and_cover_every_sealed_segment(is_compacted):
+    machine = CleanerHarness()
+    log = machine.log("t", file_delete_delay_ms=0, min_cleanable_dirty_ratio=0)
+    if is_compacted:
+        machine.start()
+    for _ in range(70):
+        machine.append(log, 1)
+        log.roll()
+        machine.sleep(BACKOFF_MS)
+        machine.work()
+        log.delete_oldest_segments(list(log.segments)[:-5])
+        machine.manager.registry.deletions.run(machine.clock.monotonic_ms())
+        notes = [note[:3] for note in log_notes.read_segments(machine.disk, log.path)]
+        assert len(notes) < 64
+        for segment, following in pairwise(log.segments):
+            assert (segment.base_offset, segment.size, following.base_offset) in notes
+
+
+def test_a_note_stays_while_recovery_could_find_the_deleted_file():
+    machine = CleanerHarness()
+    log = machine.log("t")
+    for offset in range(64):
+        machine.append(log, 1)
+        log.delete_oldest_segments(list(log.segments))
+        if offset == 49:
+            machine.manager.registry.deletions.run(machine.clock.monotonic_ms() + 60_000)
+    notes = log_notes.read_segments(machine.disk, log.path)
+    assert [note.base_offset for note in notes] == list(range(49, 64))
