@@ -23,7 +23,7 @@ from barnabas.replica.follower_state import FollowerState
 from barnabas.replica.offset_snapshot import OffsetSnapshot
 from barnabas.replica.partition_state import TRANSITIONS, PartitionState, state_error
 from barnabas.replica.partition_traffic import PartitionTraffic
-from barnabas.replica.produce import INTERNAL_TOPICS
+from barnabas.replica.produce import INTERNAL_TOPICS, SHARE_STATE_TOPIC
 from barnabas.replica.quiet_readers import QuietReaders
 from barnabas.replica.replica_set import ReplicaSet
 from barnabas.replica.validation_rules import validation_rules
@@ -515,7 +515,10 @@ class Partition:
         if moved:
             self._set_high_watermark(reached)
         if log_start_offset > log.log_start_offset:
-            log.advance_log_start(min(log_start_offset, self.high_watermark))
+            if self.topic == SHARE_STATE_TOPIC:
+                log.advance_log_start_after_sync(min(log_start_offset, self.high_watermark))
+            else:
+                log.advance_log_start(min(log_start_offset, self.high_watermark))
         return moved
 
     def divergence(self, epoch: int, leader_end_offset: int) -> int:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from barnabas.base.errors import ApiError
+from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.config.settings import Settings
 from barnabas.config.share_group import ShareGroupConfig
 from barnabas.controller.topic_changes import TopicCreation
@@ -117,8 +117,11 @@ def make_share_groups(
 def _prune(replicas: ReplicaManager, number: int, offset: int) -> None:
     try:
         partition = replicas.partitions.get(SHARE_STATE_TOPIC, number)
-        if offset > partition.log.log_start_offset:
-            partition.delete_records(offset)
+        if offset <= partition.log.log_start_offset:
+            return
+        if not partition.log.config.delete:
+            raise ApiError(ErrorCode.POLICY_VIOLATION, "cleanup.policy lacks delete")
+        partition.log.advance_log_start_after_sync(min(offset, partition.high_watermark))
     except ApiError as error:
         _log.warning("%s-%d cannot be pruned: %s", SHARE_STATE_TOPIC, number, error)
 

@@ -781,6 +781,17 @@ class Log:
             self.note_offsets()
         self.delete_segments_before_start()
 
+    def advance_log_start_after_sync(self, offset: int) -> None:
+        """Raise the log start offset once a background flush has synced everything appended so far.
+
+        This is for records that later ones supersede, so that a power failure cannot take both. A truncation
+        or a restart cancels it.
+        """
+        if self.recovery_point >= self.log_end_offset or self.is_idle:
+            self.advance_log_start(offset)
+        else:
+            self.durability.start_after_sync = offset
+
     def delete_segments_before_start(self, checkpointed_start: int | None = None) -> int:
         """Delete the segments that lie wholly before the log start offset, and return how many.
 

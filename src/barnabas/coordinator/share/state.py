@@ -2,6 +2,7 @@
 
 A share partition is stored as a snapshot followed by updates. The topic is not compacted: its log start is
 advanced to the oldest snapshot still needed, and old snapshots are rewritten periodically to allow that.
+Both also happen once the log has outgrown the state, so that a load does not replay minutes of traffic.
 While a snapshot would exceed the topic's `max.message.bytes`, only updates are written, split if necessary.
 
 Each operation takes the partition entry of its request (keys 83-87) and returns that of its response.
@@ -11,6 +12,7 @@ Each operation takes the partition entry of its request (keys 83-87) and returns
 
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
@@ -28,6 +30,11 @@ UNKNOWN_PARTITION: Final = "This server does not host this topic-partition."
 _RECORDS_PER_STEP: Final = 200
 _STEP_MS: Final = 10
 _REMIND_MS: Final = 3000
+_HISTORY_RECORDS_MIN: Final = 2000
+"""Replaying this many takes tens of milliseconds, which is not worth a sync."""
+_HISTORY_RECORDS_PER_STATE: Final = 4
+"""So early snapshots add at most a quarter to the records written."""
+_SHORTEN_DELAY_MS: Final = 1000
 _STATE_BATCH_BYTES: Final = 20
 _OVERHEAD_BYTES: Final = 200
 """More than a batch with one record takes, besides the group id and the state batches."""
@@ -69,7 +76,7 @@ class StateShard:
     """The share partition states of one `__share_group_state` partition.
 
     Args:
-        prune: trims the log's start.
+        prune: trims the log's start, once the later records are synced.
         remind: asks a share partition's leader to write its dead letters. Without members, a new leader
             would not know of them.
         bytes_max: returns the topic's `max.message.bytes`.
@@ -95,7 +102,7 @@ class StateShard:
         self._prune = prune
         self.states: dict[ShareKey, ShareState] = {}
         self._next_offset = 0
-        self._prunable = 0
+        self._history_records = 0  # replayed since the log was last shortened
 
     def initialize(self, key: ShareKey, request: Any, now_ms: int) -> Outcome[Any]:
         """Create or reset a share partition's state. Start offset -1 lets the partition leader choose."""
@@ -210,6 +217,9 @@ class StateShard:
         value: Any = record.value
         key = fields.group_id, bytes(fields.topic_id), fields.partition
         self._next_offset = offset + 1
+        self._history_records += 1
+        if self._is_loaded and self._history_records % _HISTORY_RECORDS_MIN == 0:
+            self._shorten_soon()
         if value is None:
             self.states.pop(key, None)
             return
@@ -239,6 +249,8 @@ class StateShard:
         """Drop the state of deleted topics, and schedule periodic snapshots and log pruning."""
         self.topics_deleted()
         self._is_loaded = True
+        if self._history_records >= _HISTORY_RECORDS_MIN:
+            self._shorten_soon()
         if self._archiving:
             self._timers.schedule("remind", _STEP_MS, self._remind_leaders)
         self._timers.schedule("snapshot", self._config.cold_snapshot_interval_ms, self._snapshot_cold)
@@ -294,10 +306,40 @@ class StateShard:
         return Outcome(records=records, is_atomic=False, is_required=True)
 
     def _prune_log(self, _now_ms: int) -> Outcome[None]:
-        # One interval late, so that the newer snapshots have reached the disk before the older ones go.
-        offset, self._prunable = self._prunable, self._oldest_needed()
         self._timers.schedule("prune", self._config.prune_interval_ms, self._prune_log)
+        return self._prune_when_committed()
+
+    def _prune_when_committed(self) -> Outcome[None]:
+        offset = self._oldest_needed()
         return Outcome(appended=lambda error: None if error else self._prune(offset))
+
+    def _shorten_soon(self) -> None:
+        if not self._timers.is_scheduled("measure"):
+            self._timers.schedule("measure", _SHORTEN_DELAY_MS, self._shorten_if_outgrown)
+
+    def _shorten_if_outgrown(self, _now_ms: int) -> Outcome[None]:
+        allowed = sum([_HISTORY_RECORDS_PER_STATE + len(state.batches) for state in self.states.values()])
+        if self._history_records >= max(allowed, _HISTORY_RECORDS_MIN):
+            self._history_records = -len(self.states)  # the new snapshots are not history
+            self._timers.schedule("shorten", _STEP_MS, partial(self._shorten, self._next_offset))
+        return Outcome()
+
+    def _shorten(self, start_offset: int, now_ms: int) -> Outcome[None]:
+        """Rewrite some snapshots from before `start_offset`, or prune the log if none is left."""
+        older = (
+            (key, state)
+            for key, state in self.states.items()
+            if state.log_offset < start_offset and len(state.batches) <= self._batches_max(key)
+        )
+        records = [_snapshot(key, state, now_ms) for key, state in islice(older, _RECORDS_PER_STEP)]
+        if not records:
+            return self._prune_when_committed()
+
+        def appended(error: ApiError | None) -> None:
+            if error is None:  # otherwise the runtime retries this step
+                self._timers.schedule("shorten", _STEP_MS, partial(self._shorten, start_offset))
+
+        return Outcome(records=records, appended=appended, is_atomic=False, is_required=True)
 
 
 def _check_not_negative(**values: int) -> None:

@@ -31,6 +31,7 @@ class Durability:
         checkpointed_point: the highest recovery point that the next startup might read from a checkpoint.
         held: records from here on are withheld until they are synced (flush.messages), or None.
         is_cut_unsynced: the log was truncated, and no later flush has finished.
+        start_after_sync: the last offset that `Log.advance_log_start_after_sync` deferred, or 0.
     """
 
     __slots__ = (
@@ -48,6 +49,7 @@ class Durability:
         "last_flushed_ms",
         "on_lowered",
         "recovery_point",
+        "start_after_sync",
     )
 
     def __init__(
@@ -69,6 +71,7 @@ class Durability:
         self.last_flushed_ms = factory.clock.monotonic_ms()
         self.held: LogOffsetMetadata | None = None
         self.is_cut_unsynced = False
+        self.start_after_sync = 0
         self._names_changed = int(names_unsynced)
         self._names_synced = 0
         self._root_unsynced = root_unsynced
@@ -121,6 +124,7 @@ class Durability:
     def lower(self, offset: int) -> None:
         """Before truncating to `offset`, lower and checkpoint the recovery point. May raise ApiError."""
         self._cuts += 1
+        self.start_after_sync = 0
         if self.held is not None and offset < self.held.message_offset:
             self.held = LogOffsetMetadata(offset)
         if offset < max(self.recovery_point, self.checkpointed_point):

@@ -1,11 +1,11 @@
-"""Background flushes: after a roll, and when flush.ms has elapsed.
+"""Background flushes: after a roll, when flush.ms has elapsed, and before superseded records are deleted.
 
 Syncs that appends wait for use other threads (`group_commit.py`), so that they do not queue behind a large
 sealed segment. Both may sync the same log concurrently.
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.errors import ApiError
@@ -39,31 +39,62 @@ class FlushScheduler:
             yield None
             if key in self._flushing or not known.directory.online:
                 continue
-            if known.durability.held is not None or logs.get(key) is not known:
-                continue  # group commit is syncing it, or it was deleted meanwhile
+            if logs.get(key) is not known:
+                continue  # it was deleted meanwhile
+            if known.durability.start_after_sync > known.log_start_offset:
+                self._flush_and_advance_start(logs, key)
+                continue
+            if known.durability.held is not None:
+                continue  # group commit is syncing it
             idle_ms = now_ms - known.durability.last_flushed_ms
             if known.recovery_point < known.log_end_offset and idle_ms >= known.config.flush_ms:
                 self._flush(key, known, None)
             elif known.recovery_point < known.segments.active.base_offset:
                 self._flush(key, known, known.segments.active.base_offset)
 
-    def _flush(self, key: TopicPartition, flushed: Log, up_to_offset: int | None) -> None:
+    def _flush_and_advance_start(self, logs: Mapping[TopicPartition, Log], key: TopicPartition) -> None:
+        flushed = logs[key]
+        start, cuts = flushed.durability.start_after_sync, flushed.durability.cuts
+
+        def advance() -> None:
+            if logs.get(key) is flushed and flushed.durability.cuts == cuts:
+                flushed.advance_log_start(start)
+
+        self._flush(key, flushed, None, advance)
+
+    def _flush(
+        self,
+        key: TopicPartition,
+        flushed: Log,
+        up_to_offset: int | None,
+        synced: Callable[[], None] = lambda: None,
+    ) -> None:
         try:
             work = flushed.begin_flush(up_to_offset)
+            if work is None:
+                synced()
         except ApiError as error:
             log.debug("flushing %s: %s", key, error)
             return
         if work is not None:
             self._flushing[key] = work
-            self._run_blocking(work.run, lambda error: self._flushed(key, flushed, work, error))
+            self._run_blocking(work.run, lambda error: self._flushed(key, flushed, work, error, synced))
 
-    def _flushed(self, key: TopicPartition, flushed: Log, work: FlushWork, error: OSError | None) -> None:
+    def _flushed(
+        self,
+        key: TopicPartition,
+        flushed: Log,
+        work: FlushWork,
+        error: OSError | None,
+        synced: Callable[[], None],
+    ) -> None:
         if self._flushing.pop(key, None) is None:
             return  # already abandoned
         if error is None:
             self._times.add(work.took_us)
         try:
             flushed.finish_flush(work, error)
+            synced()
         except ApiError as failure:
             log.debug("flushing %s: %s", key, failure)
 
