@@ -7,6 +7,7 @@ Behaviour
   If all are unknown, the request does not reach the coordinator.
 - A commit from a non-member (generation -1) creates a missing group.
 - Metadata longer than `offset.metadata.max.bytes`, in UTF-16 code units, gets OFFSET_METADATA_TOO_LARGE.
+- A position that a restore has discarded fails individually, with OFFSET_OUT_OF_RANGE.
 Versions
 - 2-4 client-specified retention; 6 leader epochs (KIP-320); 7 static members (KIP-345); 9 consumer groups
   (KIP-848), GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH; 10 topic ids (KIP-848)
@@ -16,7 +17,7 @@ from __future__ import annotations
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_offsets
-from barnabas.handlers.api.lost_positions import lower_lost_positions
+from barnabas.handlers.api.lost_positions import lost_positions
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 
@@ -29,11 +30,13 @@ TopicResponse = messages.OffsetCommitResponseOffsetCommitResponseTopic
 def handle(
     context: RequestContext, request: messages.OffsetCommitRequest
 ) -> messages.OffsetCommitResponse | None:
+    version = context.api_version
     failed = _remove_unknown(context, request)
+    if lost := lost_positions(context.services, request):
+        refused = messages.OffsetCommitResponse(topics=_remove_lost(request, lost))
+        failed = _merged(failed, refused, by_id=version >= _FIRST_WITH_TOPIC_IDS).topics
     if failed and not request.topics:
         return messages.OffsetCommitResponse(topics=failed)
-    lower_lost_positions(context.services, request)
-    version = context.api_version
 
     def with_failures(response: messages.OffsetCommitResponse) -> messages.OffsetCommitResponse:
         return _merged(failed, response, by_id=version >= _FIRST_WITH_TOPIC_IDS) if failed else response
@@ -84,6 +87,18 @@ def _remove_unknown(context: RequestContext, request: messages.OffsetCommitReque
             )
         )
     # Drop topics that have no partitions left, or came without any.
+    request.topics = [topic for topic in request.topics if topic.partitions]
+    return failed
+
+
+def _remove_lost(request: messages.OffsetCommitRequest, lost: set[tuple[str, int]]) -> list[TopicResponse]:
+    """Remove the partitions in `lost` from the request and return their errors."""
+    failed = []
+    for topic in request.topics:
+        if commits := [one for one in topic.partitions if (topic.name, one.partition_index) in lost]:
+            refused = Topic(name=topic.name, topic_id=topic.topic_id, partitions=commits)
+            failed.append(_failed(refused, ErrorCode.OFFSET_OUT_OF_RANGE))
+        topic.partitions = [one for one in topic.partitions if (topic.name, one.partition_index) not in lost]
     request.topics = [topic for topic in request.topics if topic.partitions]
     return failed
 

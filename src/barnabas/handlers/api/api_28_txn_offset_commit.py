@@ -9,6 +9,7 @@ Behaviour
   for older clients it verifies that AddOffsetsToTxn did.
 - The group validates the committer as in OffsetCommit, unless the producer sends no member id and generation.
 - Unknown topics and partitions fail individually; the rest are committed.
+- A position that a restore has discarded fails the request with OFFSET_OUT_OF_RANGE.
 Versions
 - 2 leader epochs (KIP-320), COORDINATOR_LOAD_IN_PROGRESS; 3 member id, generation and instance id (KIP-447);
   4 TRANSACTION_ABORTABLE; 5 adds to the transaction (KIP-890); 6 topic ids
@@ -21,7 +22,7 @@ from collections.abc import Callable
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.offsets.commits import commit_transactional_offsets
 from barnabas.coordinator.transactions.state import ProducerIdAndEpoch
-from barnabas.handlers.api.lost_positions import lower_lost_positions
+from barnabas.handlers.api.lost_positions import lost_positions
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.produce import OFFSETS_TOPIC
@@ -50,7 +51,6 @@ def handle(
     failed = _remove_unknown(context, request)
     if failed and not request.topics:
         return messages.TxnOffsetCommitResponse(topics=failed)
-    lower_lost_positions(context.services, request)
     version = context.api_version
 
     def respond(response: messages.TxnOffsetCommitResponse) -> None:
@@ -63,6 +63,9 @@ def handle(
     def commit() -> Steps[None]:
         if code := (yield from _admit(context, request)):
             fail(ApiError(_client_error(code, version)))
+            return
+        if lost_positions(context.services, request):
+            fail(ApiError(ErrorCode.OFFSET_OUT_OF_RANGE))
             return
         context.services.groups.write(
             request.group_id,

@@ -1,8 +1,10 @@
-"""Lowers a committed position that belongs to the history which a restore has discarded.
+"""Recognizes a committed position that belongs to the history which a restore has discarded.
 
 A consumer that assigns its own partitions is no member, so nothing fences it. It can commit before it has
 noticed the truncation. Java checks a committed offset against its leader epoch when it resumes, but
 librdkafka does not, and would skip the new records below that offset.
+
+The handlers refuse such a commit. Storing another offset would mislead a client whose position was right.
 """
 
 from barnabas.controller.history import history_of, is_recent
@@ -10,24 +12,30 @@ from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 
 
-def lower_lost_positions(
+def lost_positions(
     services: Services, request: messages.OffsetCommitRequest | messages.TxnOffsetCommitRequest
-) -> None:
-    """Lower each offset to the end of its leader epoch, if that is older than a recent restore.
+) -> set[tuple[str, int]]:
+    """Return the (topic, partition) of each offset past a recently restored backup, with an older epoch.
 
     The request's topics must have their names.
     """
     if request.generation_id_or_member_epoch >= 0 or not is_recent(services.image, services.clock.wall_ms()):
-        return
-    history = history_of(services.image)
+        return set()
+    history, lost = history_of(services.image), set()
+    is_transactional = isinstance(request, messages.TxnOffsetCommitRequest)
     for topic in request.topics:
         for commit in topic.partitions:
-            partition = services.replicas.partitions.by_name.get((topic.name, commit.partition_index))
+            key = topic.name, commit.partition_index
+            partition = services.replicas.partitions.by_name.get(key)
             if partition is None or not 0 <= commit.committed_leader_epoch < history:
                 continue
             log = partition.log
-            _, end_offset = log.leader_epochs.end_offset_for(
-                commit.committed_leader_epoch, log.log_end_offset
-            )
-            if end_offset >= 0:
-                commit.committed_offset = min(commit.committed_offset, end_offset)
+            if is_transactional and commit.committed_leader_epoch == 0:
+                # sarama always sends 0. The restore expired all transactional ids, so this application has
+                # started or aborted since, and either takes it back to its committed offsets.
+                end_offset = log.log_end_offset
+            else:
+                _, end_offset = log.leader_epochs.end_offset_for(history - 1, log.log_end_offset)
+            if 0 <= end_offset < commit.committed_offset:
+                lost.add(key)
+    return lost
