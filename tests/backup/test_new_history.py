@@ -29,7 +29,7 @@ from tests.support.transactional_producer import Producer, T
 
 BACKUP_S = ORIGIN_S + 40_000_000
 DAY_S = 86_400
-UNKNOWN_MEMBER_ID, INVALID_PRODUCER_ID_MAPPING = 25, 49
+OFFSET_OUT_OF_RANGE, UNKNOWN_MEMBER_ID, INVALID_PRODUCER_ID_MAPPING = 1, 25, 49
 SETTINGS = load_settings(
     overrides=[
         f"log.dirs={ROOT}",
@@ -88,6 +88,23 @@ class Node:
     def create(self, name):
         topic = m.CreateTopicsRequestCreatableTopic(name=name, num_partitions=1, replication_factor=1)
         assert self.send(m.CreateTopicsRequest(topics=[topic], timeout_ms=1000), 7).topics[0].error_code == 0
+
+    def commit(self, offsets, leader_epoch=-1, *, version=7, **fields):
+        """Commit topic -> offset to the group g, without a member. Return topic -> error code."""
+        request = m.OffsetCommitRequest(group_id="g", **fields)
+        for name, offset in offsets.items():
+            partition = m.OffsetCommitRequestOffsetCommitRequestPartition(
+                committed_offset=offset, committed_leader_epoch=leader_epoch
+            )
+            request.topics.append(
+                m.OffsetCommitRequestOffsetCommitRequestTopic(name=name, partitions=[partition])
+            )
+        return {topic.name: topic.partitions[0].error_code for topic in self.send(request, version).topics}
+
+    def committed(self):
+        fetched = self.send(m.OffsetFetchRequest(group_id="g", topics=None), 7)
+        assert fetched.error_code == 0
+        return {topic.name: topic.partitions[0].committed_offset for topic in fetched.topics}
 
     def join(self, group_id):
         join = m.JoinGroupRequest(
@@ -194,23 +211,63 @@ def test_a_refused_member_cannot_commit_its_position_without_a_member_id(node, g
     assert commit() == 0
 
 
-def test_a_position_in_the_discarded_history_is_lowered_to_the_end_of_the_backup(node):
-    def stored(offset, leader_epoch):
-        partition = m.OffsetCommitRequestOffsetCommitRequestPartition(
-            committed_offset=offset, committed_leader_epoch=leader_epoch
-        )
-        topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name=T, partitions=[partition])
-        node.send(m.OffsetCommitRequest(group_id="g", topics=[topic]), 7)
-        fetched = node.send(m.OffsetFetchRequest(group_id="g", topics=None), 7)
-        return fetched.topics[0].partitions[0].committed_offset
-
+def test_a_position_in_the_discarded_history_is_refused(node):
     node.restore(BACKUP_S + DAY_S)
     node.start()
     (history,) = set(node.leader_epochs())
-    commits = (2, 0), (900, 0), (900, 50), (900, history), (900, -1)
-    assert [stored(*commit) for commit in commits] == [2, 3, 3, 900, 900]
+    for offset, leader_epoch in (900, history), (901, -1), (3, 0), (2, 50):
+        assert (node.commit({T: offset}, leader_epoch), node.committed()) == ({T: 0}, {T: offset})
+    for offset, leader_epoch in (4, 0), (900, 0), (900, 50):
+        assert (node.commit({T: offset}, leader_epoch), node.committed()) == (
+            {T: OFFSET_OUT_OF_RANGE},
+            {T: 2},
+        )
+    node.create("other")
+    assert node.commit({T: 900, "other": 0, "none": 0}, 0) == {T: OFFSET_OUT_OF_RANGE, "other": 0, "none": 3}
+    assert node.committed() == {T: 2, "other": 0}
     node.machine.clock.advance_ms(3_600_000)
-    assert stored(900, 0) == 900
+    assert (node.commit({T: 900}, 0), node.committed()[T]) == ({T: 0}, 900)
+
+
+def test_a_transaction_commits_a_new_position_with_the_leader_epoch_0_of_sarama(node):
+    def commit(offset, leader_epoch):
+        partition = m.TxnOffsetCommitRequestTxnOffsetCommitRequestPartition(
+            committed_offset=offset, committed_leader_epoch=leader_epoch
+        )
+        topic = m.TxnOffsetCommitRequestTxnOffsetCommitRequestTopic(name=T, partitions=[partition])
+        ids = {"transactional_id": "idle", "producer_id": producer.id, "producer_epoch": producer.epoch}
+        assert node.send(m.AddOffsetsToTxnRequest(group_id="g", **ids), 2).error_code == 0
+        response = node.send(m.TxnOffsetCommitRequest(group_id="g", topics=[topic], **ids), 2)
+        assert producer.end(commit=True, version=3) == 0
+        return response.topics[0].partitions[0].error_code, node.committed()[T]
+
+    node.restore(BACKUP_S + DAY_S)
+    node.start()
+    producer = node.idle
+    producer.begin()
+    assert (producer.add(0), producer.produce(9, 0)) == ([0], [0])
+    assert commit(5, 0) == (0, 5)  # the backup ends at 3
+    assert commit(900, 0) == commit(4, 50) == (OFFSET_OUT_OF_RANGE, 5)
+
+
+@pytest.mark.parametrize(("requested_ms", "days"), [(-1, 7), (2 * DAY_S * 1000, 2)])
+def test_the_retention_of_offsets_counts_from_the_restore(node, requested_ms, days):
+    def committed_after_a_check(now_s):
+        node.machine.kill()
+        node.machine.clock.set_wall_ms(now_s * 1000)
+        node.start()
+        node.committed()  # loads the coordinator
+        node.machine.clock.advance_ms(601_000)
+        node.broker.settle()
+        return node.committed()
+
+    node.start()
+    assert node.commit({T: 2}, version=4, retention_time_ms=requested_ms) == {T: 0}
+    node.mark()
+    restored_s = BACKUP_S + 8 * DAY_S
+    assert committed_after_a_check(restored_s) == {T: 2}
+    assert committed_after_a_check(restored_s + days * DAY_S - 700) == {T: 2}
+    assert committed_after_a_check(restored_s + days * DAY_S) == {}
 
 
 def test_the_groups_that_expect_a_member_are_bounded():

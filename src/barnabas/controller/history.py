@@ -38,6 +38,12 @@ def history_of(image: MetadataImage) -> int:
     return number if _FIRST <= number <= _LAST else 0
 
 
+def restored_ms(image: MetadataImage) -> int:
+    """Return the wall time of the last restore, or 0 without one. A wrong clock can make it too late."""
+    history = history_of(image)
+    return (ORIGIN_S + history) * 1000 if history else 0
+
+
 def is_recent(image: MetadataImage, now_ms: int) -> bool:
     """Whether the broker was restored within the last hour, so that clients may still be reconnecting.
 

@@ -2,6 +2,7 @@
 
 Offsets of subscribed topics do not expire. Retention counts from the commit or, in a classic group whose
 members all left, from then (KIP-211). An empty group without offsets is deleted too, except a share group.
+A restore restarts the retention, because nobody could commit to the backup.
 
 Each shard scans its groups every `offsets.retention.check.interval.ms`. The scans are staggered and write in
 small chunks, so that they do not stall a broker with many groups.
@@ -16,6 +17,7 @@ from typing import Final
 
 from barnabas.base.errors import ApiError
 from barnabas.base.uuids import NULL_UUID
+from barnabas.controller.history import restored_ms
 from barnabas.coordinator.model.group import Group, GroupType
 from barnabas.coordinator.offsets.committed import CommittedOffset
 from barnabas.coordinator.offsets.group_offsets import GroupOffsets, offset_tombstone
@@ -95,6 +97,7 @@ def _expired_tombstones(
     """Return the tombstones of a group's expired offsets, and its total number of committed offsets."""
     retention_ms = offsets.context.config_of(group_id).offsets_retention_minutes * _MS_PER_MINUTE
     pending = offsets.pending.partitions(group_id)
+    restore_ms = restored_ms(offsets.context.image)
     expired: list[CoordinatorRecord] = []
     total = 0
     for topic, partitions in offsets.committed.by_group.get(group_id, {}).items():
@@ -104,18 +107,21 @@ def _expired_tombstones(
         expired += [
             offset_tombstone(group_id, topic, partition)
             for partition, offset in partitions.items()
-            if _is_expired(offset, group, now_ms, retention_ms) and (topic, partition) not in pending
+            if _is_expired(offset, group, now_ms, retention_ms, restore_ms)
+            and (topic, partition) not in pending
         ]
     return expired, total
 
 
-def _is_expired(offset: CommittedOffset, group: Group, now_ms: int, retention_ms: int) -> bool:
+def _is_expired(
+    offset: CommittedOffset, group: Group, now_ms: int, retention_ms: int, restore_ms: int
+) -> bool:
     since_ms = group.offsets_expire_since_ms(offset.commit_timestamp_ms)
     if since_ms is None:
         return False
     if offset.expire_timestamp_ms >= 0:
-        return now_ms >= offset.expire_timestamp_ms
-    return now_ms - since_ms >= retention_ms
+        return now_ms >= offset.expire_timestamp_ms + max(restore_ms - offset.commit_timestamp_ms, 0)
+    return now_ms - max(since_ms, restore_ms) >= retention_ms
 
 
 def schedule_drop(offsets: GroupOffsets, deleted: Mapping[str, bytes]) -> None:
