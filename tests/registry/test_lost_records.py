@@ -94,9 +94,17 @@ def test_each_restore_skips_ids_and_versions_once():
         topic.compact()
         issued.append(topic.register("a", 3))
     assert issued == [
-        (101_002, 101_002), (101_003, 101_001), (101_004, 101_003),
-        (102_002, 102_002), (102_003, 102_001), (102_004, 102_003),
+        (101_002, 101_002), (101_003, 1), (101_004, 101_003),
+        (102_002, 102_002), (102_003, 1), (102_004, 102_003),
     ]  # fmt: skip
+
+
+def test_a_new_subject_counts_from_1_after_a_restore():
+    topic = Topic()
+    topic.history = 40_000_001
+    for number in range(3):
+        topic.restart()
+        assert topic.register("a", number) == (101_001 + number, 1 + number)
 
 
 def test_a_lost_schema_can_be_imported_with_its_id_and_version():

@@ -7,7 +7,8 @@ place of a guid. That record keeps the ids from being skipped twice, makes earli
 outlasts Apache Kafka's compaction, which drops the empty batch that marks the loss.
 
 A restore from a backup is a loss of unknown size at the end of the log. Its size is taken from the broker's
-history number, so that two restores of one backup skip different amounts and issue different ids.
+history number, so that two restores of one backup skip different amounts and issue different ids. A new
+subject still begins at version 1 after a restore, because references to it name that version.
 """
 
 import re
@@ -39,6 +40,7 @@ class Losses:
         self._unrecorded_history = history
         self._found: frozenset[range] = frozenset()
         self._recorded: frozenset[range] = frozenset()
+        self._restores: frozenset[range] = frozenset()
         self._registered_at: dict[str, tuple[int, int]] = {}  # a subject's highest version, and its offset
 
     def add(self, lost: range) -> bool:
@@ -53,6 +55,7 @@ class Losses:
             lost = range(min(int(found[1]), 2**62), min(int(found[2]), 2**62) + 1)
         elif found := _RESTORE.fullmatch(retire.guid):
             lost = range(int(found[2]), int(found[2]) + _skipped_in(int(found[1])))
+            self._restores |= {lost}
         else:
             return
         self._recorded |= {lost}
@@ -81,6 +84,8 @@ class Losses:
 
     def skipped_versions(self, subject: str, highest: int) -> int:
         """Return how many versions after `highest` may be lost: one per offset lost since it was stored."""
+        if highest == 0:
+            return sum(len(lost) for lost in self._found - self._restores)
         number, offset = self._registered_at.get(subject, (0, -1))
         skipped = sum(len(lost) for lost in self._found if number != highest or lost.start > offset)
         return skipped + _skipped_in(self._unrecorded_history)
