@@ -5,14 +5,14 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from barnabas.backup.destination import Destination
-from barnabas.backup.source import BackupError, Directory, Source
+from barnabas.backup.source import BackupError, Directory, Files, Source
 from barnabas.base.errors import ApiError
 from barnabas.metadata.metadata_log import TOPIC as METADATA_TOPIC
 from barnabas.metadata.records import MetadataError
 from barnabas.offline.doctor.directory import RootReport
 from barnabas.offline.doctor.examination import Examination, examine_locked
 from barnabas.offline.doctor.findings import Severity
-from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILE, BackupMark
+from barnabas.storage.backup_marks import INCOMPLETE, MARK_FILES, BackupMark
 from barnabas.storage.loading.segment_check import UnsupportedLogError
 from barnabas.storage.partition_directory import parse_name
 
@@ -38,8 +38,10 @@ def write_copies(
     for directory, _, _ in copies:
         logs = tuple(sorted(filter(parse_name, directory.logs)))
         mark = BackupMark(time_s=source.time_s, logs=logs, replaced_epoch=replaced_epoch)
-        directory.files.pop(MARK_FILE, None)
-        directory.files = {MARK_FILE: mark.encode(), **directory.files}  # before meta.properties
+        marks: Files = dict.fromkeys(MARK_FILES, mark.encode())
+        for name in marks:
+            directory.files.pop(name, None)
+        directory.files = marks | directory.files  # before meta.properties
     total_bytes, done_bytes = sum(one.directory.size_bytes for one in copies), 0
 
     def on_copied(size_bytes: int) -> None:

@@ -21,7 +21,7 @@ from barnabas.coordinator.transactions.coordinator import TransactionCoordinator
 from barnabas.handlers.services import Services
 from barnabas.net.reactor import Reactor
 from barnabas.replica.produce import OFFSETS_TOPIC, TRANSACTION_TOPIC
-from barnabas.storage.backup_marks import MARK_FILE, BackupMark, moment_text
+from barnabas.storage.backup_marks import BackupMark, mark_paths, moment_text
 from barnabas.system.disk import Disk
 
 _log = logging.getLogger(__name__)
@@ -74,7 +74,8 @@ class NewHistory:
         self._let_the_second_pass()
         if has_ended_all and all(directory.online for directory in services.logs.directories):
             for root in self._marks:
-                self._disk.unlink(f"{root}/{MARK_FILE}")
+                for path in mark_paths(self._disk, root):
+                    self._disk.unlink(path)
                 self._disk.sync_dir(root)
         else:
             _log.warning(

@@ -22,6 +22,9 @@ REPLACED_TOPIC: Final = "__barnabas_replaced"
 MARK_FILE: Final = ".barnabas-backup"
 """A `BackupMark` as JSON. It is a file, so Apache Kafka and earlier releases ignore it."""
 
+MARK_FILES: Final = (MARK_FILE, "barnabas-backup.json")
+"""The mark has two copies. `cp BACKUP/*` omits the hidden one, and 0.10.0 reads and updates no other."""
+
 LAST_BACKUP_FILE: Final = ".barnabas-last-backup"
 """Beside the metadata log: the moment that the last good backup shows, in decimal seconds since 1970."""
 
@@ -51,12 +54,17 @@ class BackupMark:
         return json.dumps({"version": _MARK_VERSION} | asdict(self), indent=0).encode() + b"\n"
 
 
+def mark_paths(disk: Disk, root: str) -> list[str]:
+    """Return the copies of the mark that a directory has. The first one counts."""
+    return [f"{root}/{name}" for name in MARK_FILES if disk.exists(f"{root}/{name}")]
+
+
 def read_mark(disk: Disk, root: str) -> BackupMark | None:
     """Return a directory's mark, or None without one. A corrupt one still counts. Raises OSError."""
-    path = f"{root}/{MARK_FILE}"
-    if not disk.exists(path):
+    paths = mark_paths(disk, root)
+    if not paths:
         return None
-    with closing(disk.open_readonly(path)) as file:
+    with closing(disk.open_readonly(paths[0])) as file:
         return decode_mark(file.read_at(0, min(file.size(), _MARK_BYTES_MAX)))
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from barnabas.metadata.image import MetadataImage
 from barnabas.metadata.metadata_log import DIRECTORY_NAME
 from barnabas.offline.doctor.findings import Finding, Severity
-from barnabas.storage.backup_marks import MARK_FILE, read_mark
+from barnabas.storage.backup_marks import mark_paths, read_mark
 from barnabas.storage.partition_directory import parse_name
 from barnabas.system.disk import Disk
 
@@ -17,7 +17,7 @@ def compare_mark(disk: Disk, root: str, image: MetadataImage | None) -> Iterator
         return
     if not mark.time_s:
         cause = "is corrupt, so the backup's time and its list of partitions are unknown"
-        yield Finding(severity=Severity.NOTE, kind="backup-mark", file=f"{root}/{MARK_FILE}", cause=cause)
+        yield Finding(severity=Severity.NOTE, kind="backup-mark", file=mark_paths(disk, root)[0], cause=cause)
     for name in mark.logs:
         key = parse_name(name)
         if key is None or disk.is_dir(f"{root}/{name}"):
