@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import random
 import shutil
 import subprocess
 from contextlib import suppress
@@ -12,12 +13,14 @@ import pytest
 from barnabas.backup.restoring import restore
 from barnabas.backup.source import BackupError
 from barnabas.controller.history import highest_epoch
+from barnabas.protocol import messages as m
 from barnabas.registry.client import RegistryClient
-from barnabas.registry.model import Schema
+from barnabas.registry.model import Reference, Schema
 from barnabas.server.broker import StartError
 from barnabas.storage.backup_marks import MARK_FILE, RESTORING_FILE, read_mark
 from barnabas.system.disk import OsDisk
 from harness import kafka
+from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.console import Visitor, reserved_port
 from harness.releases import release_program
@@ -25,7 +28,7 @@ from harness.threaded_broker import ThreadedBroker
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker
 from harness.waiting import wait_until
 from harness.wire import Wire
-from tests.backup.support import BATCHES, assert_filled, fill, findings, run, take
+from tests.backup.support import BATCHES, COMMAND, assert_filled, fill, findings, run, take
 from tests.support.mounts import small_ext4
 
 slow, extended = pytest.mark.slow, pytest.mark.extended
@@ -74,6 +77,7 @@ def test_a_restore_keeps_the_replaced_data_and_the_backup_as_they_were(backup, d
     report = json.loads(done.stdout)
     assert [line.split(": ")[1] for line in done.stderr.splitlines()] == ["copying", "verifying", "syncing"]
     assert (report["partitions"], report["time_s"]) == (2, read_mark(OsDisk(), str(backup)).time_s)
+    assert (report["removed_topics"], report["removed_groups"], report["warnings"]) == (["later"], [], [])
     (replaced,) = report["replaced"]
     assert (contents(data / replaced), contents(backup), findings(data)) == (old, saved, [])
     assert topics_in(data) == {"t", "empty"}
@@ -191,6 +195,108 @@ def test_all_of_a_brokers_directories_are_restored_together(tmp_path, separate):
     with ThreadedBroker(",".join(map(str, roots)), KEEP) as broker, Wire(broker.port) as wire:
         assert_filled(wire, "later", 0)
         assert_filled(wire, "later", 1)
+
+
+@slow
+def test_a_copy_without_hidden_files_begins_one_new_history(data, tmp_path):
+    def produce(wire, producer_id):
+        batch = build_batch([b"value"], producer_id=producer_id, producer_epoch=0, base_sequence=0)
+        assert wire.produce("empty", batch).error_code == 0
+
+    request, copy = m.InitProducerIdRequest(transactional_id=None), tmp_path / "copy"
+    with ThreadedBroker(data, KEEP) as broker, Wire(broker.port) as wire:
+        take([data], tmp_path / "backup")
+        survivor = wire.ask(request, 4).producer_id
+    subprocess.run("mkdir copy && cp -a backup/* copy", shell=True, cwd=tmp_path, check=True)
+    assert findings(copy) == []
+    with ThreadedBroker(copy, KEEP) as broker, Wire(broker.port) as wire:
+        produce(wire, survivor)
+        produce(wire, wire.ask(request, 4).producer_id)
+        assert wire.end_offset("empty") == 2
+        assert_filled(wire, "t")
+    assert read_mark(OsDisk(), str(copy)) is None
+
+
+@slow
+def test_removed_groups_and_topics_are_named_as_far_as_they_can_be_read(data, tmp_path):
+    def commit(group_id):
+        partition = m.OffsetCommitRequestOffsetCommitRequestPartition(committed_offset=1)
+        topic = m.OffsetCommitRequestOffsetCommitRequestTopic(name="t", partitions=[partition])
+        request = m.OffsetCommitRequest(group_id=group_id, topics=[topic])
+        wait_until(lambda: not wire.ask(request, 7).topics[0].partitions[0].error_code, "a commit")
+
+    backup = tmp_path / "backup"
+    with ThreadedBroker(data, KEEP, "offsets.topic.num.partitions=1") as broker, Wire(broker.port) as wire:
+        wire.ask(m.FindCoordinatorRequest(coordinator_keys=["any"]), 4)
+        commit("kept")
+        take([data], backup)
+        wire.make_topic("newest")
+        for group_id in ("new\n", "kept", "deleted"):
+            commit(group_id)
+        assert wire.ask(m.DeleteGroupsRequest(groups_names=["deleted"]), 2).results[0].error_code == 0
+        join = {"rebalance_timeout_ms": 60_000, "subscribed_topic_names": ["t"], "topic_partitions": []}
+        wire.ask(m.ConsumerGroupHeartbeatRequest(group_id="joined", member_id="one", **join), 1)
+    lines = run("restore", backup, shutil.copytree(data, tmp_path / "whole")).stdout.splitlines()
+    assert lines[3:-1] == ["  removed topic 'newest'", "  removed group 'joined'", "  removed group 'new\\n'"]
+
+    source = random.Random(1)
+    for number in range(30):
+        damaged = shutil.copytree(data, tmp_path / str(number))
+        shutil.rmtree(damaged / "__cluster_metadata-0")
+        (segment,) = damaged.glob("__consumer_offsets-0/*.log")
+        content = bytearray(segment.read_bytes())
+        position = source.randrange(len(content) // 2, len(content) - 20)
+        content[position : position + 20] = source.randbytes(20)
+        segment.write_bytes(content)
+        done = put(backup, damaged)
+        assert "new\n" in done.removed_groups
+        assert [warning.partition(":")[0] for warning in done.warnings] == [
+            "the removed topics are unknown",
+            "the list of removed groups may be wrong",
+        ]
+
+
+@slow
+def test_replacing_the_data_of_another_cluster_is_warned_about(backup, tmp_path):
+    with ThreadedBroker(tmp_path / "other") as broker, Wire(broker.port) as wire:
+        cluster_id = wire.ask(m.MetadataRequest(topics=[]), 12).cluster_id
+    done = run("restore", backup, tmp_path / "other")
+    assert done.returncode == 0
+    assert f"but the replaced data to cluster {cluster_id}" in done.stderr
+    assert put(backup, tmp_path / "other").warnings == put(backup, tmp_path / "new").warnings == []
+
+
+@slow
+def test_a_reference_to_version_1_of_a_new_subject_resolves(backup, data, tmp_path):
+    def register(name, fields, references=()):
+        text = json.dumps({"type": "record", "name": name, "fields": fields})
+        return registry.register(name, Schema(type="AVRO", text=text, references=references))
+
+    put(backup, data)
+    with (
+        reserved_port() as port,
+        BarnabasBroker(tmp_path, overrides={"schema.registry.listener": f"127.0.0.1:{port}"}),
+    ):
+        registry = RegistryClient(f"http://127.0.0.1:{port}")
+        first = register("Address", [])
+        reference = Reference(name="Address", subject="Address", version=1)
+        assert register("Customer", [{"name": "home", "type": "Address"}], (reference,)) > first > 100_000
+
+
+@slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("writer", ["0.10.0", "today"])
+def test_release_0_10_0_and_this_one_honor_each_others_marks(tmp_path, writer):
+    released, backup = release_program("464e570d", tmp_path / "release"), tmp_path / "backup"
+    writing, reading = (released, COMMAND) if writer == "0.10.0" else (COMMAND, released)
+    with BarnabasBroker(tmp_path, program=writing) as broker, Wire(broker.port) as wire:
+        fill(wire, "t")
+        subprocess.run([*writing, "backup", broker.data_dir, backup], check=True)
+    subprocess.run([*reading, "restore", backup, broker.data_dir], check=True)
+    for data_dir in (broker.data_dir, backup):
+        with BarnabasBroker(tmp_path, data_dir=data_dir, program=reading) as other, Wire(other.port) as wire:
+            assert_filled(wire, "t")
+    assert broker.log_path.read_text().count("restored from the backup of 20") == 2
 
 
 def test_a_hand_copy_of_a_backup_can_be_replaced(backup, original):

@@ -9,11 +9,12 @@ import secrets
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import count, takewhile
 from pathlib import Path
 
 from barnabas.backup import stopped
+from barnabas.backup.comparing import compare
 from barnabas.backup.copying import FAILURES, Copy, OnProgress, partition_count, verify, write_copies
 from barnabas.backup.destination import Destination
 from barnabas.backup.source import BackupError, FileStart, Source
@@ -36,6 +37,7 @@ class Restored:
         time_s: the moment that the backup shows, in seconds since 1970.
         owner: the user who owns the files.
         replaced: the folders with what the data directories held before.
+        removed_topics, removed_groups: those in `replaced` that the backup lacks, as far as it is readable.
     """
 
     time_s: int
@@ -44,6 +46,8 @@ class Restored:
     owner: str
     replaced: list[str]
     warnings: list[str]
+    removed_topics: list[str] = field(default_factory=list)
+    removed_groups: list[str] = field(default_factory=list)
 
 
 def restore(
@@ -85,13 +89,17 @@ def restore(
                     owners.give_contents(copy.path, owner)
                 copy.destination.publish()
             _swap(targets, owner)
+            replaced = [target.replaced for target in targets if target.replaced]
+            removed = compare(disk, replaced=replaced, backup=list(roots.values()))
             return Restored(
                 time_s=source.time_s,
                 partitions=partition_count(found),
                 size_bytes=size_bytes,
                 owner=owners.user_name(owners.owner_of(f"{filled[0].path}/{META_PROPERTIES}").uid),
-                replaced=[target.replaced for target in targets if target.replaced],
-                warnings=warnings,
+                replaced=replaced,
+                warnings=warnings + removed.warnings,
+                removed_topics=removed.topics,
+                removed_groups=removed.groups,
             )
     except FAILURES as error:
         raise BackupError(str(error)) from error

@@ -105,6 +105,12 @@ def restore_command(
     print_line(f"  the files belong to {done.owner}")
     for folder in done.replaced:
         print_line(f"  the replaced data is in {folder}")
+    for topic in done.removed_topics:
+        print_line(f"  removed topic {topic!r}")
+    for group in done.removed_groups:
+        print_line(f"  removed group {group!r}")
+    if done.removed_topics or done.removed_groups:
+        print_line("start their consumers before the producers, or auto.offset.reset=latest skips records")
 
 
 @contextmanager
