@@ -7,6 +7,7 @@ import pytest
 from barnabas.coordinator.runtime.appender import TransactionEnd
 from barnabas.coordinator.runtime.log_loader import LogLoader
 from barnabas.coordinator.runtime.runtime import FIRST_LOAD_US
+from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.protocol.record_batch_builder import BatchBuilder
@@ -266,6 +267,21 @@ def test_loading_replays_transactional_records_and_markers_with_their_producer_i
         )
     toy.read("a")
     assert toy.shard("a").events == ["0:a=1 by 7", "7 committed", "7 aborted", "loaded"]
+
+
+def test_markers_with_a_delete_horizon_are_replayed_only_if_the_load_has_read_their_records() -> None:
+    toy = ToyCoordinator()
+    producer = {"producer_id": 7, "producer_epoch": 0}
+    append_raw(toy, "a", batch_of(encoded(toy, "a", "1"), base_sequence=0, is_transactional=True, **producer))
+    marker = bytearray(
+        build_end_txn_batch(control_type=ControlType.COMMIT, coordinator_epoch=0, timestamp=1, **producer)
+    )
+    marker[22] |= 0x40  # the attribute of a delete horizon
+    marker[17:21] = crc32c(marker[21:], 0).to_bytes(4)
+    for _ in range(3):
+        append_raw(toy, "a", bytes(marker))
+    toy.read("a")
+    assert toy.shard("a").events == ["0:a=1 by 7", "7 committed", "loaded"]
 
 
 def test_a_transactional_write_is_one_batch_with_the_producer_id_and_epoch() -> None:

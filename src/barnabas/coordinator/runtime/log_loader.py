@@ -55,6 +55,7 @@ class LogLoader:
         "_cold_reads",
         "_log",
         "_now_us",
+        "_open_producers",
         "_shard",
         "_size",
         "_steps",
@@ -80,6 +81,7 @@ class LogLoader:
         self._shard = shard
         self._size = size
         self._now_us = now_us
+        self._open_producers: set[int] = set()
         self._cold_reads = cold_reads
         self._cold: ColdReadError | tuple[LeasedFile, int, int] | None = None
         self._steps = self._replay_all()
@@ -181,6 +183,14 @@ class LogLoader:
                 ErrorCode.CORRUPT_MESSAGE,
                 f"the batch at offset {header.base_offset} of {self._log.name} has a wrong checksum",
             )
+        if header.is_control:
+            yield  # compaction leaves a day's markers in a row
+            # A delete horizon shows that its records are gone, unless they were read before that compaction.
+            if header.delete_horizon_ms is not None and header.producer_id not in self._open_producers:
+                return
+            self._open_producers.discard(header.producer_id)
+        elif header.is_transactional:
+            self._open_producers.add(header.producer_id)
         try:
             records = parse_records(data, position, header)
         except DecodeError as error:
@@ -188,7 +198,6 @@ class LogLoader:
             return
         if header.is_control:
             self._replay_marker(records, header)
-            yield  # compaction leaves long runs of markers
             return
         producer_id = header.producer_id if header.is_transactional else NO_PRODUCER_ID
         for record in records:
