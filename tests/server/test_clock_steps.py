@@ -10,6 +10,7 @@ from barnabas.diagnosis.survey import RemoteEnds, Survey
 from barnabas.diagnosis.verdict import diagnose
 from barnabas.protocol import messages as m
 from harness.waiting import wait_until
+from harness.wire import Wire
 from tests.support.aging import HOUR_MS, MINUTE_MS, YEAR_MS, AgingBroker, Member
 
 
@@ -66,6 +67,29 @@ def test_a_lowered_retention_acts_at_once_on_both_sides_of_a_step(broker):
     broker.ask(m.IncrementalAlterConfigsRequest(resources=[resource]), 1)
     check_everything(broker)
     assert broker.start_offset("orders") == 2
+
+
+def test_a_tombstone_outlasts_a_step_on_either_side_of_its_first_compaction(broker):
+    broker.create("table", cleanup_policy="compact", min_cleanable_dirty_ratio="0", segment_ms="1")
+    log = broker.broker.services.replicas.partitions.by_name["table", 0].log
+    cleaned = broker.broker.services.logs.registry.checkpoints.cleaner_offsets
+
+    def is_kept_by_a_compaction():
+        broker.advance(MINUTE_MS)
+        end = broker.produce("table", b"v", key=b"other").base_offset
+        wait_until(
+            lambda: cleaned.get(("table", 0)) == end or (not log.cleaning and broker.advance(15_000)),
+            "compaction",
+        )
+        with Wire(broker.port) as wire:
+            return b"deleted" in bytes(wire.fetch("table", 0).records)
+
+    broker.produce("table", None, key=b"deleted")
+    for _ in range(2):
+        broker.clock.stepped_ms += YEAR_MS
+        assert is_kept_by_a_compaction()
+        broker.advance(HOUR_MS)
+    assert not is_kept_by_a_compaction()
 
 
 def test_a_refused_timestamp_is_logged_with_both_clocks(broker, caplog):

@@ -93,7 +93,7 @@ class GroupContext:
 
     def note_request(self, group_id: str, group: Group | None) -> None:
         """Note a request that claims membership in `group`, for `expects_member`."""
-        if (group is None or group.is_empty) and is_recent(self.image, self.clock.wall_ms()):
+        if (group is None or group.is_empty) and is_recent(self.image, timeline_of(self.clock).expiry_ms()):
             self.returning.expect(group_id, self.clock.monotonic_ms())
 
     def expects_member(self, group_id: str) -> bool:

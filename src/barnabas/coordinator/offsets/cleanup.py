@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import timeline_of
 from barnabas.base.uuids import NULL_UUID
 from barnabas.controller.history import restored_ms
 from barnabas.coordinator.model.group import Group, GroupType
@@ -51,10 +52,10 @@ def schedule_expiry(offsets: GroupOffsets, partition: int) -> None:
 
 
 def _schedule(offsets: GroupOffsets, delay_ms: int) -> None:
-    def expire(now_ms: int) -> Outcome[None]:
+    def expire(_: int) -> Outcome[None]:
         interval_ms = offsets.context.config_of("").offsets_retention_check_interval_ms
         _schedule(offsets, interval_ms)
-        return expire_offsets(offsets, now_ms)
+        return expire_offsets(offsets, timeline_of(offsets.context.clock).expiry_ms())
 
     offsets.context.timers.schedule(_EXPIRE, delay_ms, expire)
 
@@ -86,7 +87,9 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
         _log.debug("%d tombstones for expired offsets and groups", len(records))
     if left:
         offsets.context.timers.schedule(
-            EXPIRE_MORE, _STAGGER_MS, lambda later_ms: expire_offsets(offsets, later_ms, left)
+            EXPIRE_MORE,
+            _STAGGER_MS,
+            lambda _: expire_offsets(offsets, timeline_of(offsets.context.clock).expiry_ms(), left),
         )
     return Outcome(records=records, is_atomic=False)
 

@@ -12,6 +12,10 @@ from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 
 
+def was_just_restored(services: Services) -> bool:
+    return history_of(services.image) > 0 and is_recent(services.image, services.timeline.expiry_ms())
+
+
 def lost_positions(
     services: Services, request: messages.OffsetCommitRequest | messages.TxnOffsetCommitRequest
 ) -> set[tuple[str, int]]:
@@ -19,7 +23,7 @@ def lost_positions(
 
     The request's topics must have their names.
     """
-    if request.generation_id_or_member_epoch >= 0 or not is_recent(services.image, services.clock.wall_ms()):
+    if request.generation_id_or_member_epoch >= 0 or not was_just_restored(services):
         return set()
     history, lost = history_of(services.image), set()
     is_transactional = isinstance(request, messages.TxnOffsetCommitRequest)

@@ -56,21 +56,24 @@ class _HeldLog:
 class ReplicaHold:
     """Remembers the logs whose tombstones or markers were kept, so that removal resumes without a write."""
 
-    def __init__(self, source: IsrSource, wall_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, source: IsrSource, wall_ms: Callable[[], int], expiry_ms: Callable[[], int] | None = None
+    ) -> None:
         self._source = source
         self._wall_ms = wall_ms
+        self._expiry_ms = expiry_ms or wall_ms
         self._held: dict[TopicPartition, _HeldLog] = {}
 
     def is_due(self, key: TopicPartition) -> bool:
         """Whether a log needs a run although it may have no dirty records."""
         held = self._held.get(key)
-        if held is None or self._wall_ms() < max(held.retry_ms, held.horizon_ms or 0):
+        if held is None or self._expiry_ms() < max(held.retry_ms, held.horizon_ms or 0):
             return False
         return not self._source.out_of_sync(key)
 
     def run_ended(self, key: TopicPartition) -> None:
         if held := self._held.get(key):
-            held.retry_ms = self._wall_ms() + _RETRY_MS
+            held.retry_ms = self._expiry_ms() + _RETRY_MS
 
     def note_kept(self, key: TopicPartition, cleaned: Log) -> None:
         """Record that a run kept tombstones or markers for lack of a full ISR."""

@@ -24,10 +24,12 @@ def make_task(
     high_watermark: int | None = None,
     producers: tuple[ActiveProducer, ...] | None = None,
     is_on_all_replicas: bool = True,
+    wall_ms: int = 0,
 ) -> CleaningTask:
     """Return the task that compacts the range `found`, which has at least one segment. Raises OSError.
 
-    The keyword arguments are those of CleaningTask; `producers` may come from `active_producers`.
+    The keyword arguments are those of CleaningTask; `producers` may come from `active_producers`. New delete
+    horizons count from `wall_ms` if that is later than `now_ms`, which may ignore a step of the clock.
     """
     limit = found.first_uncleanable_offset
     sealed = [segment for segment in cleaned.segments if segment.base_offset < limit]
@@ -40,7 +42,7 @@ def make_task(
         first_dirty_offset=found.first_dirty_offset,
         first_uncleanable_offset=limit,
         now_ms=now_ms,
-        delete_retention_ms=topic.delete_retention_ms,
+        delete_retention_ms=topic.delete_retention_ms + max(0, wall_ms - now_ms),
         segment_bytes=topic.segment_bytes,
         segment_index_bytes=topic.segment_index_bytes,
         index_interval_bytes=topic.index_interval_bytes,
