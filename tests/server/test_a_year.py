@@ -95,8 +95,12 @@ def sizes(broker, data):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-def test_a_year_levels_off_and_deletes_nothing_early(tmp_path, monkeypatch):
-    monkeypatch.setattr(logging.getLogger("barnabas"), "propagate", False)  # pytest would keep each line
+def test_a_year_levels_off_and_deletes_nothing_early(tmp_path, monkeypatch, caplog):
+    caplog.set_level(logging.ERROR, "barnabas")  # pytest keeps each line
+    # These histories of clients have bounds that three clients a day would need years to reach.
+    monkeypatch.setattr("barnabas.coordinator.model.history.BYTES_MAX", 100_000)
+    monkeypatch.setattr("barnabas.fetch.history._CLOSED_MAX", 100)
+    monkeypatch.setattr("barnabas.handlers.refusals.ENTRIES_MAX", 100)
     chance, measured = Random(1), []
     with AgingBroker(tmp_path) as broker:
         events_id = broker.create("events", segment_ms=str(HOUR_MS))
@@ -112,6 +116,7 @@ def test_a_year_levels_off_and_deletes_nothing_early(tmp_path, monkeypatch):
         assert broker.start_offset("events") >= 364 - RETENTION_DAYS
     with AgingBroker(tmp_path, clock=broker.clock) as restarted:
         check_nothing_is_deleted_early(restarted, 364)
+    assert not caplog.records
     for name in measured[0]:
         second_quarter, last_quarter = (
             max(one[name] for one in part) for part in (measured[9:18], measured[-9:])
