@@ -157,7 +157,6 @@ def test_internal_topic_replicas_that_roll_at_different_offsets_differ_only_by_c
     overrides = {
         "offsets.topic.num.partitions": "1",
         "offsets.topic.replication.factor": "2",
-        "offsets.topic.segment.bytes": str(1 << 20),
         "log.cleaner.backoff.ms": "100",
     }
 
@@ -185,18 +184,21 @@ def test_internal_topic_replicas_that_roll_at_different_offsets_differ_only_by_c
             retry(lambda: consumer.committed([TopicPartition(TOPIC, 0)], 180), KafkaException, 180)
         consumer.committed([TopicPartition(TOPIC, 0)], 180)
         cluster.wait_in_sync()
+        # Below the size at which Barnabas rolls this topic early.
+        resize = requests.set_config(TOPIC_RESOURCE, OFFSETS, "internal.segment.bytes", "210000")
+        assert not requests.result(cluster.live[0].ask(resize)).error_code
         commit_until(lambda: f"{0:020}.log" not in active_segments())
         eventually(lambda: compacted_count() == 2, "compaction of both replicas")
         (follower,) = set(cluster.live) - {cluster.leader(OFFSETS)}
         follower.wipe()
         follower.start()
         cluster.wait_in_sync()
-        commit_until(lambda: len(follower.log_bytes(OFFSETS, 0)) > 500_000)
+        commit_until(lambda: len(follower.log_bytes(OFFSETS, 0)) > 100_000)
         before = active_segments()
         commit_until(lambda: active_segments() != before)
         eventually(lambda: compacted_count() == 1, "compaction of one replica")
         found = eventually(logs, "the logs")
-    assert max(map(len, found)) > 1_000_000
+    assert max(map(len, found)) > 200_000
     assert len(set(equally_compacted(found))) == 1
 
 
