@@ -23,6 +23,7 @@ AREAS = {
     "server": "console golden net redrive registry security server tiered transcripts",
     "limits": "server/test_route_loads.py",
     "partitions": "server/test_most_partitions.py",
+    "network": "network",
     "backup": "backup",
     "stuck": "diagnosis",
     "testing": "exploration testing",

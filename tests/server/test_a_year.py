@@ -84,7 +84,9 @@ def sizes(broker, data):
         "descriptors": len(os.listdir("/dev/fd")),
         "files": len(files),
         "metric series": series,
-        "bytes of notes": sum(size for path, size in files.items() if path.endswith(".barnabas-segments")),
+        "largest notes": max(
+            (size for path, size in files.items() if path.endswith(".barnabas-segments")), default=0
+        ),
         "bytes that a restart replays": sum(
             size
             for path, size in files.items()

@@ -38,7 +38,9 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
     if not isinstance(parameters, dict) or arguments.keys() - {"fetch", "layout", "transactional_ids"}:
         raise ValueError("explain needs the request under `fetch`")
     query = parse_query(parameters)
-    broker = _broker(local)
+    now_ms = local.services.clock.monotonic_ms()
+    link_limit = local.services.link_limits.of_client(query.client_host, query.client_id, now_ms)
+    broker = replace(_broker(local), link_limit=link_limit)
     if not arguments.get("transactional_ids", True):
         broker = replace(broker, holder_of=None)
     yield from _warm_up(local, broker, query)

@@ -89,6 +89,7 @@ def _overall(local: LocalServices) -> dict[str, object]:
         "reactor": plain_value(local.reactor.statistics()),
         "timers": plain_value(local.timers.statistics()),
         "cold_reads": None if local.cold_reads is None else plain_value(local.cold_reads.statistics()),
+        "fetch_link_limits": services.link_limits.applied,
         "fetch_verification": plain_value(services.fetches.verifier.statistics)
         if services.fetches.verifier
         else None,

@@ -768,6 +768,8 @@ OWN_KEYS: tuple[KeyRow, ...] = (
      "How records are sent: `zero_copy` with sendfile, `heap` through a buffer, or `auto` by size."),
     ("fetch.verify.crc", BOOLEAN, "false", LOW, "", "own", APPLIED,
      "Whether fetches verify batch CRCs and return CORRUPT_MESSAGE on a mismatch. Implies fetch.mode=heap."),
+    ("fetch.link.limit.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
+     "Whether a client that hangs up on a slow Fetch response, and asks again, gets smaller responses."),
     ("fetch.tls.read.bytes", INT, "65536", LOW, "1024..131072", "own listener", APPLIED,
      "Size of each log read that is encrypted for a TLS listener."),
     ("connections.max.memory.bytes", LONG, "536870912", LOW, "1..", "own", APPLIED,

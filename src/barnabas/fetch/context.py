@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
     from barnabas.fetch.history import FetchHistory
+    from barnabas.fetch.link_limits import LinkLimits
     from barnabas.fetch.service import FetchService
     from barnabas.fetch.session_cache import FetchSessionCache
     from barnabas.metadata.image import MetadataImage
@@ -26,6 +27,7 @@ class _Services(Protocol):
     fetches: FetchService
     fetch_history: FetchHistory
     fetch_sessions: FetchSessionCache
+    link_limits: LinkLimits
 
 
 class _Version(Protocol):

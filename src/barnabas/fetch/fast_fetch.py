@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError
+from barnabas.fetch.client_limits import limit_to_client, note_records
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.permissions import Permitted, permitted_topics
 from barnabas.fetch.request import PendingFetch
@@ -18,7 +19,7 @@ from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session import FINAL_EPOCH, FetchSession
 from barnabas.replica.fast_results import Read
-from barnabas.replica.fetch import FetchParams, FetchPartition, FetchReason, bounded_limits
+from barnabas.replica.fetch import FetchParams, FetchPartition, FetchReason
 from barnabas.replica.grants import Decline, Grants
 from barnabas.replica.partition import Partition
 from barnabas.replica.replica_manager import ReplicaManager
@@ -67,10 +68,13 @@ class FastFetches:
             return Decline.CONFIG
         if params.is_from_follower and not context.admit_follower():
             return Decline.CONFIG
-        if (quota := context.fetch_quota) is not None:
-            params.max_bytes, params.min_bytes = bounded_limits(
-                params.max_bytes, params.min_bytes, fetch_max_bytes, quota.fetch_bytes_max()
-            )
+        links = context.services.link_limits
+        may_be_limited = (
+            context.fetch_quota is not None or links.clients or context.connection.id in links.unconfirmed
+        )
+        if may_be_limited and limit_to_client(context, params) and not decoded.session_id:
+            listed = self.decode_topics(version, requests) if isinstance(requests, bytes) else requests
+            requests = links.in_random_order(listed)
         if params.max_wait_ms:
             params.max_wait_ms = context.wait_within_login(params.max_wait_ms)
         permitted = None
@@ -188,6 +192,8 @@ class FastFetches:
             changes = self._fetches.quiet_changes
             for index in result.at_end:
                 session.reading.make_quiet(requests[index], partitions[index], positions[index], changes)
+        if result.records_bytes:
+            note_records(context, result.records_bytes)
         context.respond_parts(result.parts)
 
 

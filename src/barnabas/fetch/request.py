@@ -13,6 +13,7 @@ from itertools import chain
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import FAILED_SESSION_CHARS_MAX, FAILED_SESSION_PARTITIONS_MAX, FETCH_PARTITIONS_MAX
+from barnabas.fetch.client_limits import limit_to_client, note_records
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.partitions import PartitionKey, asked_partitions, sort_out
 from barnabas.fetch.permissions import NOTHING, Permitted, log_denials, permitted_topics, without_revoked
@@ -57,9 +58,8 @@ def serve_fetch(
     """
     fetches, sessions = context.services.fetches, context.services.fetch_sessions
     client = client_metadata(context, request) if fetches.selects_replicas else UNKNOWN_CLIENT
-    quota = context.fetch_quota
-    quota_bytes = None if quota is None else quota.fetch_bytes_max()
-    params = fetch_params(request, context.api_version, fetch_max_bytes, client, quota_bytes)
+    params = fetch_params(request, context.api_version, fetch_max_bytes, client)
+    is_link_limited = limit_to_client(context, params)
     session = None
     if request.session_epoch not in _FULL_FETCH_EPOCHS:
         with_ids = context.api_version >= FIRST_WITH_TOPIC_IDS
@@ -89,6 +89,8 @@ def serve_fetch(
     if request.isolation_level not in _ISOLATION_LEVELS and len(fetch.readable):
         # Checked this late, as in Apache Kafka: the session epoch advances, and so does the client's.
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
+    if is_link_limited and isinstance(fetch.readable, list):  # a session rotates its partitions
+        fetch.readable = context.services.link_limits.in_random_order(fetch.readable)
     respond = counting(fetch.finish) if counting is not None and params.is_from_follower else fetch.finish
     fetches.fetch(params, fetch.readable, respond, context.connection)
 
@@ -265,6 +267,8 @@ class PendingFetch:
                 context.services.fetches.settle(session.reading, outcome)
             elif self._epoch == INITIAL_EPOCH and self.fits_session(False):
                 session_id = self._open_session(outcome)
+            if outcome.records_bytes:
+                note_records(context, outcome.records_bytes)
             write_response(context, session_id, partitions, results, self._failed, self._from_follower)
         except Exception:
             _log.exception("internal error while responding to %s", context)

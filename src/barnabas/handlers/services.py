@@ -8,8 +8,10 @@ from typing import TYPE_CHECKING, cast
 
 from barnabas.base.timeline import Timeline, timeline_of
 from barnabas.fetch.history import FetchHistory
+from barnabas.fetch.link_limits import LinkLimits
 from barnabas.handlers.refusals import Refusals
 from barnabas.handlers.request_log import RequestLog
+from barnabas.net.connection import Connection
 
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
@@ -111,6 +113,7 @@ class Services:
     made_transactions: TransactionCoordinator | None = None
     make_shares: Callable[[], ShareGroups] | None = None
     made_shares: ShareGroups | None = None
+    link_limits: LinkLimits = field(default_factory=LinkLimits)
     timeline: Timeline = None  # type: ignore[assignment]
 
     def __post_init__(self) -> None:
@@ -133,6 +136,13 @@ class Services:
         if self.replicas is not None:  # a controller has none
             self.replicas.connection_gone(connection)
             self.fetch_history.connection_gone(connection.id)
+        self.link_limits.connection_gone(connection.id)
+        if (
+            isinstance(connection, Connection)
+            and connection.has_peer_left
+            and (lost := connection.transfer())
+        ):
+            self.link_limits.gave_up(connection.peer_host, lost)
         if self.metering is not None:
             self.metering.connection_gone(connection)
         if self.made_shares is not None:

@@ -37,6 +37,7 @@ from barnabas.net.listener_traffic import ListenerTraffic
 from barnabas.net.output import SliceCutError, SliceError
 from barnabas.net.pipeline import Pipeline
 from barnabas.net.request_budget import RequestBudget
+from barnabas.net.transfer import SentRecords, Transfer, transfer_of
 from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP
 
 log = logging.getLogger(__name__)
@@ -88,6 +89,8 @@ class Connection:
     Attributes:
         id: Kafka's local:port-remote:port-number.
         active_ms: when bytes were last transferred, on the loop's clock.
+        has_peer_left: the peer closed or reset the connection, or TCP gave up on it.
+        sent_records: its last response with records; see `note_records`.
     """
 
     __slots__ = (
@@ -98,6 +101,7 @@ class Connection:
         "_is_processing",
         "_is_scheduled",
         "_loop",
+        "_lost",
         "_output",
         "_peer_events",
         "_state",
@@ -107,6 +111,7 @@ class Connection:
         "context",
         "fd",
         "frame_bytes_max",
+        "has_peer_left",
         "id",
         "idle_bucket",
         "is_token_authenticated",
@@ -120,6 +125,7 @@ class Connection:
         "requests_in_flight",
         "requests_received",
         "sasl",
+        "sent_records",
         "traffic",
         "transport",
         "version_requests",
@@ -151,7 +157,9 @@ class Connection:
         self.pipeline: Pipeline | None = None
         self.frame_bytes_max = traffic.config.socket_request_max_bytes
         self.requests_in_flight = self.version_requests = 0
-        self.outlives_peer = False
+        self.outlives_peer = self.has_peer_left = False
+        self.sent_records: SentRecords | None = None
+        self._lost: Transfer | None = None
         self.active_ms = loop.now_ms
         self.idle_bucket = self.requests_received = self.bytes_received = self.bytes_sent = 0
         self.memory = ConnectionMemory(self, loop)
@@ -222,7 +230,28 @@ class Connection:
             idle_ms=self._loop.now_ms - self.active_ms,
         )
 
+    def transfer(self) -> Transfer | None:
+        """Return the last response with records if it has not arrived, or had not at the close.
+
+        On an open connection that takes two system calls.
+        """
+        if self.sent_records is None or not self.is_open:
+            return self._lost
+        return self._read_transfer(self.sent_records)
+
+    def _read_transfer(self, sent: SentRecords) -> Transfer | None:
+        tcp_state = getattr(self.transport, "tcp_state", None)  # older transports lack it
+        tcp = tcp_state() if tcp_state else None
+        return transfer_of(
+            sent, tcp, bytes_sent=self.bytes_sent, sent_ms=self.active_ms, now_ms=self._loop.monotonic_ms()
+        )
+
     # Called by the handler
+
+    def note_records(self, size_bytes: int, client_id: str) -> None:
+        """Note that the next response has this many bytes of records, so that `transfer` can follow it."""
+        start = self.bytes_sent + len(self._output.buffer)
+        self.sent_records = self._loop.now_ms, start, size_bytes, client_id
 
     def respond(self, parts: Sequence[Part], when_sent: Callable[[], None] | None = None) -> None:
         output, loop = self._output, self._loop
@@ -312,6 +341,8 @@ class Connection:
             return
         self._stop_input(ConnectionState.CLOSED, reason)
         self.bytes_sent += self._output.close()
+        if self.sent_records is not None:
+            self._lost = self._read_transfer(self.sent_records)
         self.memory.connection_closed()
         self._loop.forget(self)
         self.transport.close()
@@ -398,7 +429,7 @@ class Connection:
         is_abandoned = self._is_abandoned_without_peer()
         if mask & (EPOLLERR | EPOLLHUP):
             if is_abandoned or self._input.is_paused or self._output.queue is not None:
-                self.close("the peer disconnected")
+                self._peer_left("the peer disconnected")
             elif self.input_state in (InputState.BLOCKED, InputState.POSTPONED):
                 self._watch(EPOLLONESHOT)  # with any other interest, even none, epoll keeps reporting a reset
             else:
@@ -410,7 +441,7 @@ class Connection:
         elif mask & EPOLLIN:
             self.receive()
         elif is_abandoned:
-            self.close("the peer closed the connection with a request in flight")
+            self._peer_left("the peer closed the connection with a request in flight")
         else:  # it may have closed only its sending half, and still read its responses
             self._peer_events = 0
             self._settle()
@@ -448,7 +479,7 @@ class Connection:
                 self._watch(EPOLLOUT | EPOLLRDHUP)
             return 0
         except OSError as error:
-            self.close(f"receiving failed: {error}")
+            self._peer_left(f"receiving failed: {error}")
             return 0
         if count:
             self.active_ms = self._loop.now_ms
@@ -460,7 +491,7 @@ class Connection:
             self._defer_end_of_stream()
         else:
             where = "" if self._input.reader is None else " in the middle of a request"
-            self.close(f"the peer closed the connection{where}")
+            self._peer_left(f"the peer closed the connection{where}")
         return count
 
     def _defer_end_of_stream(self) -> None:
@@ -560,7 +591,7 @@ class Connection:
             return
         input_state, output_state = self.input_state, self._output.state
         if output_state is OutputState.CLOSED and self._is_abandoned_without_peer():
-            self.close("the peer disconnected")
+            self._peer_left("the peer disconnected")
         elif self._output.queue is not None:
             if output_state is OutputState.YIELDED:
                 self._schedule()
@@ -606,6 +637,10 @@ class Connection:
         self._schedule()
 
     # Closing
+
+    def _peer_left(self, reason: str) -> None:
+        self.has_peer_left = True
+        self.close(reason)
 
     def _finish(self) -> None:
         """Close gracefully, so that the last response arrives."""

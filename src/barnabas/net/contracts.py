@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from barnabas.net.pipeline import Pipeline
     from barnabas.protocol import messages
     from barnabas.system.cold_reads import ColdReads
+    from barnabas.system.tcp_state import TcpState
 
 Part = bytes | bytearray | memoryview | FileSlice
 
@@ -245,6 +246,9 @@ class Transport(Protocol):
 
     def cork(self, on: bool) -> None:
         """Set or clear TCP_CORK, which holds back partial packets."""
+
+    def tcp_state(self) -> "TcpState | None":
+        """Return what the kernel knows about the bytes sent, if it tells."""
 
     def finish_sending(self) -> None:
         """Close the sending half. The only error is BlockingIOError: retry when the socket is writable."""

@@ -20,6 +20,7 @@ from barnabas.net.distinguished_name import subject_of
 from barnabas.net.tls_usage import may_authenticate
 from barnabas.system.features import HAS_CORK
 from barnabas.system.sockets import reset_on_close
+from barnabas.system.tcp_state import TcpState, read_tcp_state
 
 Buffer = bytes | bytearray | memoryview
 
@@ -163,6 +164,9 @@ class TlsTransport:
     def cork(self, on: bool) -> None:
         if HAS_CORK:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
+
+    def tcp_state(self) -> TcpState | None:
+        return read_tcp_state(self._socket)
 
     def finish_sending(self) -> None:
         if not self._send_close_notify():

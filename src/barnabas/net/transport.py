@@ -8,6 +8,7 @@ from contextlib import suppress
 from barnabas.system.features import HAS_CORK, HAS_SENDFILE, MSG_MORE, REFUSED
 from barnabas.system.file_calls import pread
 from barnabas.system.sockets import HAS_SENDMSG, reset_on_close
+from barnabas.system.tcp_state import TcpState, read_tcp_state
 
 Buffer = bytes | bytearray | memoryview
 
@@ -50,6 +51,9 @@ class PlaintextTransport:
     def cork(self, on: bool) -> None:
         if HAS_CORK:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, on)
+
+    def tcp_state(self) -> TcpState | None:
+        return read_tcp_state(self._socket)
 
     def finish_sending(self) -> None:
         with suppress(OSError):

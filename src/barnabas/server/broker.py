@@ -28,6 +28,7 @@ from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.source import MetadataSource
 from barnabas.coordinator.transactions.producer_ids import ProducerIds
+from barnabas.fetch.link_limits import LinkLimits
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
 from barnabas.handlers.dispatch import Dispatcher, decode_and_serve
@@ -502,6 +503,7 @@ class Broker:
                 select_replica=cluster.select_replica if cluster else None,
                 verifier=configs.fetch_verifier(settings),
             ),
+            link_limits=LinkLimits(is_enabled=settings.boolean("fetch.link.limit.enable")),
             producer_ids=ProducerIds(self._controller.allocate_producer_ids, self._unreserved_producer_ids()),
             fetch_sessions=FetchSessionCache(
                 slots=settings.integer("max.incremental.fetch.session.cache.slots"), entropy=self._entropy

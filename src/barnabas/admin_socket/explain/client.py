@@ -1,7 +1,8 @@
-"""The explanation steps that depend on the client: ACLs and quotas."""
+"""The explanation steps that depend on the client: ACLs, quotas and its link."""
 
 from barnabas.admin_socket.explain.partition import ExplainStep
 from barnabas.admin_socket.explain.query import FetchQuery
+from barnabas.fetch.link_limits import ClientLimit
 from barnabas.fetch.permissions import NOTHING, Permitted
 from barnabas.security.authorizer import Authorizer
 from barnabas.security.resources import CLUSTER_NAME, Operation, Resource
@@ -21,6 +22,23 @@ def authorization(authorizer: Authorizer, question: FetchQuery) -> tuple[Permitt
     text = f"{access.principal} from {access.host} is {'allowed' if allowed else 'denied'} {needed}"
     return permitted, ExplainStep(
         name="acl", rule="F9", text=text, facts={"principal": access.principal, "allowed": allowed}
+    )
+
+
+def slow_link(limit: ClientLimit) -> ExplainStep:
+    """Return the step about the limit with which a client's new connection begins."""
+    lost = limit.abandoned
+    return ExplainStep(
+        name="link",
+        rule="F47",
+        text=f"this client gave up after {lost.age_ms / 1000:.0f} s with {lost.delivered_bytes} of "
+        f"{lost.size_bytes} bytes: at most {limit.limit_bytes} bytes, until they arrive faster",
+        facts={
+            "limit_bytes": limit.limit_bytes,
+            "delivered_bytes": lost.delivered_bytes,
+            "response_bytes": lost.size_bytes,
+            "after_ms": lost.age_ms,
+        },
     )
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.admin_socket.explain.client import authorization, throttling
+from barnabas.admin_socket.explain.client import authorization, slow_link, throttling
 from barnabas.admin_socket.explain.partition import ExplainStep, FetchExplanation, explain_fetch
 from barnabas.admin_socket.explain.query import FetchQuery
 from barnabas.admin_socket.explain.transactions import HolderOf, held_back
@@ -33,11 +33,13 @@ from barnabas.replica.fetch import (
     FetchIsolation,
     FetchParams,
     FetchPartition,
+    bounded_limits,
     fetch_isolation,
 )
 from barnabas.system.cold_reads import ColdReadError
 
 if TYPE_CHECKING:
+    from barnabas.fetch.link_limits import ClientLimit
     from barnabas.fetch.reader import FetchReader
     from barnabas.metadata.image import MetadataImage
     from barnabas.quotas.clients import ClientQuotas
@@ -90,6 +92,7 @@ class ExplainedBroker:
     has_all_transactions: bool = True
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
+    link_limit: ClientLimit | None = None
 
 
 def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
@@ -216,6 +219,11 @@ class _ExplanationBuilder:
         if session is None and self.outcome:
             return
         self._explain_limits(params)
+        if (link := self.broker.link_limit) is not None:
+            params.max_bytes, params.min_bytes = bounded_limits(
+                params.max_bytes, params.min_bytes, link.limit_bytes
+            )
+            self.steps.append(slow_link(link))
         if self.broker.authorizer is not None:
             permitted, step = authorization(self.broker.authorizer, self.query)
             self.steps.append(step)

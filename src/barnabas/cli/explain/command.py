@@ -67,8 +67,8 @@ def _request_options(decorated: Callable[..., Any]) -> Callable[..., Any]:
         click.option("--version", "api_version", type=click.IntRange(4, FETCH_VERSION_MAX),
                      default=FETCH_VERSION_MAX, show_default=True, help="Version of the Fetch API."),
         click.option("--user", metavar="NAME", help="Apply this user's ACLs and quotas."),
-        click.option("--client-id", metavar="ID", help="Apply this client id's quotas."),
-        click.option("--client-host", metavar="ADDRESS", help="For ACLs with a host.  [default: 127.0.0.1]"),
+        click.option("--client-id", metavar="ID", help="Apply this client id's quotas and link limit."),
+        click.option("--client-host", metavar="ADDRESS", help="For ACLs and the link.  [default: 127.0.0.1]"),
     ]  # fmt: skip
     for option in reversed(options):
         decorated = option(decorated)

@@ -19,6 +19,7 @@ from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import FAILED_SESSION_PARTITIONS_MAX, INLINE_FETCH_PARTITIONS_MAX
+from barnabas.fetch.client_limits import limit_to_client, note_records
 from barnabas.fetch.partitions import shrunk
 from barnabas.fetch.share.delivery import Delivered, Delivery
 from barnabas.fetch.share.in_flight import Demand
@@ -90,23 +91,24 @@ def _serve(context: RequestContext, request: messages.ShareFetchRequest) -> Step
     if not may_wait or request.max_records <= 0 or request.max_bytes <= 0 or not context.connection.is_open:
         respond([])
         return
-    quota_bytes = context.fetch_quota.fetch_bytes_max() if context.fetch_quota else None
     max_bytes, min_bytes = bounded_limits(
-        request.max_bytes, request.min_bytes, context.services.settings.fetch_max_bytes, quota_bytes
+        request.max_bytes, request.min_bytes, context.services.settings.fetch_max_bytes
     )
     is_committed = service.context.config_of(session.group_id).isolation_level == "read_committed"
+    params = FetchParams(
+        context.wait_within_login(request.max_wait_ms),
+        min_bytes,
+        max_bytes,
+        fetch_isolation(CONSUMER_REPLICA_ID, is_committed),
+    )
+    limit_to_client(context, params)
     rotation = request.share_session_epoch % max(1, len(shares))
     Delivery(
         service.context,
         context.services.fetches,
         session=session,
         shares=shares[rotation:] + shares[:rotation],
-        params=FetchParams(
-            context.wait_within_login(request.max_wait_ms),
-            min_bytes,
-            max_bytes,
-            fetch_isolation(CONSUMER_REPLICA_ID, is_committed),
-        ),
+        params=params,
         demand=Demand(
             session.member, request.max_records, request.batch_size, request.share_acquire_mode == 1
         ),
@@ -190,6 +192,8 @@ def _respond(
         messages.ShareFetchResponseShareFetchableTopicResponse,
         messages.ShareFetchResponseNodeEndpoint,
     )
+    if records_bytes := sum(len(result.records or b"") for result in results):
+        note_records(context, records_bytes)
     if len(entries) > INLINE_FETCH_PARTITIONS_MAX:
         context.run(None, context.respond_large(response))
     else:

@@ -123,6 +123,7 @@ BROKER_ROWS: Final = (
     MetricInfo("barnabas_delayed_operations_completed", "counter", "Delayed requests that were satisfied."),
     MetricInfo("barnabas_delayed_operations_expired", "counter", "Delayed requests that timed out."),
     MetricInfo("barnabas_delayed_operations_cancelled", "counter", "Delayed requests whose client left."),
+    MetricInfo("barnabas_fetch_link_limits", "counter", "Times that a slow link limited a client's fetches."),
     MetricInfo("barnabas_fetch_sessions_created", "counter", "Fetch sessions created."),
     MetricInfo("barnabas_fetch_sessions_refused", "counter", "Sessions refused by a full cache."),
     MetricInfo("barnabas_slice_bytes", "counter", "Fetched bytes by mode: zero_copy (sendfile) or heap."),
@@ -212,6 +213,7 @@ def families(
     yield from _sessions(statistics["fetch_sessions"])
     yield from _sockets(statistics["reactor"])
     yield from _cold_reads(statistics["cold_reads"])
+    yield single("barnabas_fetch_link_limits", statistics.get("fetch_link_limits", 0))
     yield from _fetch_verification(statistics["fetch_verification"])
     yield from _logs(statistics)
     yield from _flushes(statistics["flushes"]["group_commit"], *flushes)

@@ -1,0 +1,58 @@
+"""How far a connection's last response with records has got on its way to the client.
+
+A response only leaves its position in the stream. The socket is read when someone asks, and when it closes.
+"""
+
+from dataclasses import dataclass
+
+from barnabas.base.limits import KEPT_NAME_CHARS_MAX
+from barnabas.system.tcp_state import TcpState
+
+SentRecords = tuple[int, int, int, str]
+"""Of a response: when it was ready, the connection's bytes before it, its bytes of records, its client id."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Transfer:
+    """A response whose records have not all arrived. Times are monotonic.
+
+    Attributes:
+        size_bytes: of its records.
+        delivered_bytes: what the peer has acknowledged or, without `tcp`, what the socket has accepted.
+        age_ms: from `began_ms` until now, or until the connection closed.
+        moving_ms: from `began_ms` until bytes were last sent. It stays short if the client does not read.
+    """
+
+    client_id: str
+    size_bytes: int
+    delivered_bytes: int
+    began_ms: int
+    age_ms: int
+    moving_ms: int
+    tcp: TcpState | None
+
+
+def transfer_of(
+    sent: SentRecords, tcp: TcpState | None, *, bytes_sent: int, sent_ms: int, now_ms: int
+) -> Transfer | None:
+    """Return None if the response has arrived.
+
+    Args:
+        bytes_sent, sent_ms: all that the socket has accepted, and when it last did so.
+    """
+    began_ms, start, size_bytes, client_id = sent
+    delivered_bytes = bytes_sent - start
+    if tcp is not None:
+        delivered_bytes -= tcp.unacknowledged_bytes
+        sent_ms = now_ms - tcp.sent_ago_ms
+    if delivered_bytes >= size_bytes:
+        return None
+    return Transfer(
+        client_id=client_id[:KEPT_NAME_CHARS_MAX],
+        size_bytes=size_bytes,
+        delivered_bytes=max(0, delivered_bytes),
+        began_ms=began_ms,
+        age_ms=now_ms - began_ms,
+        moving_ms=max(0, sent_ms - began_ms),
+        tcp=tcp,
+    )

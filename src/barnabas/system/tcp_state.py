@@ -1,0 +1,61 @@
+"""What the kernel knows about the bytes that a TCP socket has accepted. Only Linux reports it."""
+
+import socket
+import sys
+from dataclasses import dataclass
+from struct import Struct
+from typing import Final
+
+from barnabas.system import features
+
+if sys.platform == "linux":
+    import fcntl
+    import termios
+
+_TCP_INFO: Final = Struct("=2xB21xI16xI8xI8xI28xI")
+"""Of struct tcp_info: retransmits, unacked, last_data_sent, last_ack_recv, rtt and total_retrans."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TcpState:
+    """The sending half of a socket.
+
+    Attributes:
+        unacknowledged_bytes: accepted by the socket, and unsent or on their way. A reset does not change it.
+        packets_in_flight: 0 beside unacknowledged bytes if the peer's window is closed, and after a reset.
+        timeouts: how often in a row the oldest packet was sent again.
+        sent_ago_ms: since the last packet with data, which may be a retransmission.
+        acknowledged_ago_ms: since the last acknowledgement, which need not be of new data.
+        retransmissions: packets, since the connection opened.
+    """
+
+    unacknowledged_bytes: int
+    packets_in_flight: int
+    timeouts: int
+    sent_ago_ms: int
+    acknowledged_ago_ms: int
+    round_trip_us: int
+    retransmissions: int
+
+
+def read_tcp_state(connected: socket.socket) -> TcpState | None:
+    """Return None on other platforms, for other kinds of socket, and where a sandbox refuses the calls."""
+    if sys.platform != "linux" or not features.IS_LINUX:
+        return None
+    try:
+        info = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+        queued = fcntl.ioctl(connected, termios.TIOCOUTQ, bytes(4))
+    except OSError:
+        return None
+    if len(info) < _TCP_INFO.size:
+        return None
+    timeouts, in_flight, sent_ago_ms, acknowledged_ago_ms, round_trip_us, resent = _TCP_INFO.unpack(info)
+    return TcpState(
+        unacknowledged_bytes=int.from_bytes(queued, sys.byteorder),
+        packets_in_flight=in_flight,
+        timeouts=timeouts,
+        sent_ago_ms=sent_ago_ms,
+        acknowledged_ago_ms=acknowledged_ago_ms,
+        round_trip_us=round_trip_us,
+        retransmissions=resent,
+    )

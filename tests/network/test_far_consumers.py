@@ -1,0 +1,82 @@
+"""Real clients with default settings read a backlog that their link cannot carry in one response's time."""
+
+from contextlib import ExitStack
+from itertools import product
+
+import pytest
+
+from harness import backlog
+from harness.broker import BarnabasBroker
+from harness.certificates import Certificates
+from harness.share import configure_request
+from harness.waiting import poll
+from harness.wire import Wire
+
+pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
+
+LINKS = {"50ms": (50, 0, None), "5mbit": (0, 0, 5), "1mbit": (0, 0, 1), "lossy": (20, 0.01, None)}
+"""Round trip in ms, loss, and Mbit/s."""
+
+PROGRESS = 1000
+"""Records that take 80 s at 1 Mbit/s."""
+
+
+@pytest.fixture(scope="module")
+def programs():
+    return {client: backlog.program(client) for client in (*backlog.CLIENTS, "java-share")}
+
+
+def test_each_client_gets_each_record_once(programs, network, tmp_path):
+    certificates = Certificates(tmp_path)
+    plain, secure = f"{network.address}:9092", f"{network.address}:9093"
+    listeners = {
+        "listeners": f"LOCAL://127.0.0.1:9091,PLAINTEXT://{plain},SSL://{secure}",
+        "listener.security.protocol.map": "LOCAL:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL",
+    }
+    tls = [
+        "security.protocol=SSL",
+        "ssl.truststore.type=PEM",
+        f"ssl.truststore.location={certificates.truststore}",
+        "ssl.endpoint.identification.algorithm=",
+    ]
+    cases = [
+        *product(backlog.CLIENTS, ("50ms", "5mbit", "1mbit")),
+        ("java-tls", "5mbit"),
+        ("java-share", "1mbit"),
+        ("java", "lossy"),
+    ]
+    with ExitStack() as running:
+        broker = running.enter_context(
+            BarnabasBroker(tmp_path, overrides=listeners | certificates.broker_overrides())
+        )
+        with Wire(9091) as wire:
+            wire.make_topic(backlog.TOPIC, backlog.PARTITIONS)
+            backlog.fill(wire)
+            wire.ask(configure_request("java-share-1mbit", auto_offset_reset="earliest"), 1)
+        consumers, wanted = {}, {}
+        for node, (client, link) in enumerate(cases, 1):
+            round_trip_ms, loss, mbit_per_s = LINKS[link]
+            network.add(node, round_trip_ms=round_trip_ms, loss=loss)
+            if mbit_per_s:
+                network.limit(node, mbit_per_s)
+            name, command = f"{client}-{link}", network.prefix(node) + programs[client.removesuffix("-tls")]
+            bootstrap, *settings = [secure, *tls] if client == "java-tls" else [plain]
+            consumers[name] = running.enter_context(
+                backlog.Consumer(command, bootstrap, tmp_path / name, *settings)
+            )
+            wanted[name] = PROGRESS if link == "1mbit" else len(backlog.RECORDS)
+
+        def unfinished():
+            return {name: one.count() for name, one in consumers.items() if one.count() < wanted[name]}
+
+        poll(unfinished, lambda left: not left, "the backlog", 400, pause_s=1)
+    received = {name: consumer.records() for name, consumer in consumers.items()}
+    repeats = {name: len(records) - len(set(records)) for name, records in received.items()}
+    assert repeats == dict.fromkeys(received, 0)
+    for name, records in received.items():
+        if wanted[name] == PROGRESS:
+            assert len({partition for partition, _ in records}) > PROGRESS // backlog.RECORDS_EACH, name
+        else:
+            assert sorted(records) == backlog.RECORDS, name
+    near_enough = cases.index(("librdkafka", "50ms")) + 1
+    assert f".{near_enough} gave up" not in broker.log_path.read_text()
