@@ -119,8 +119,7 @@ def test_a_year_levels_off_and_deletes_nothing_early(tmp_path, monkeypatch, capl
     with AgingBroker(tmp_path, clock=broker.clock) as restarted:
         check_nothing_is_deleted_early(restarted, 364)
     assert not caplog.records
+    # Files and bytes rise and fall with each compaction. Steady growth would double the peak.
     for name in measured[0]:
-        second_quarter, last_quarter = (
-            max(one[name] for one in part) for part in (measured[9:18], measured[-9:])
-        )
-        assert last_quarter <= second_quarter * (1.01 if name == "memory blocks" else 1.25), name
+        first_half, second_half = (max(one[name] for one in part) for part in (measured[:19], measured[19:]))
+        assert second_half <= first_half * (1.01 if name == "memory blocks" else 1.25), name
