@@ -37,7 +37,7 @@ class ClosedError(AssertionError):
 
 
 class Wire:
-    """One blocking connection to 127.0.0.1.
+    """One blocking connection.
 
     Attributes:
         sent, received: the last request and response frame, without their length.
@@ -50,8 +50,9 @@ class Wire:
         *,
         client_id: str = CLIENT_ID,
         tls: ssl.SSLContext | None = None,
+        host: str = "127.0.0.1",
     ) -> None:
-        sock = socket.create_connection(("127.0.0.1", port), timeout=timeout_s)
+        sock = socket.create_connection((host, port), timeout=timeout_s)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.sock = tls.wrap_socket(sock, server_hostname="127.0.0.1") if tls else sock
         self.client_id = client_id

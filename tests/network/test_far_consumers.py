@@ -14,7 +14,13 @@ from harness.wire import Wire
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
 
-LINKS = {"50ms": (50, 0, None), "5mbit": (0, 0, 5), "1mbit": (0, 0, 1), "lossy": (20, 0.01, None)}
+LINKS = {
+    "50ms": (50, 0, None),
+    "5mbit": (0, 0, 5),
+    "1mbit": (0, 0, 1),
+    "20mbit": (0, 0, 20),
+    "lossy": (20, 0.01, None),
+}
 """Round trip in ms, loss, and Mbit/s."""
 
 PROGRESS = 1000
@@ -44,6 +50,7 @@ def test_each_client_gets_each_record_once(programs, network, tmp_path):
         ("java-tls", "5mbit"),
         ("java-share", "1mbit"),
         ("java", "lossy"),
+        ("sarama", "20mbit"),  # longer than its session, but within its timeout
     ]
     with ExitStack() as running:
         broker = running.enter_context(

@@ -31,6 +31,14 @@ class Transfer:
     moving_ms: int
     tcp: TcpState | None
 
+    @property
+    def received_ms(self) -> int:
+        """When the peer last took bytes. Retransmissions to a silent peer do not count."""
+        sent_ms = self.began_ms + self.moving_ms
+        if self.tcp is None:
+            return sent_ms
+        return min(sent_ms, self.began_ms + self.age_ms - self.tcp.acknowledged_ago_ms)
+
 
 def transfer_of(
     sent: SentRecords, tcp: TcpState | None, *, bytes_sent: int, sent_ms: int, now_ms: int

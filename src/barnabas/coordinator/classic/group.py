@@ -10,8 +10,8 @@ long, and a class per state would scatter the rules.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import Enum
 from types import MappingProxyType
 from typing import Final
@@ -21,6 +21,7 @@ from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.coordinator.classic.protocols import select_protocol, subscribed_topics
 from barnabas.coordinator.model.group import GroupType
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Reply
+from barnabas.net.transfer import Transfer
 from barnabas.protocol import messages
 
 CONSUMER_PROTOCOL_TYPE: Final = "consumer"
@@ -78,6 +79,7 @@ class ClassicMember:
         sync_reply: completes its pending SyncGroup.
         session_deadline_ms: when its session expires, monotonic; see `classic/sessions.py`.
         session_timer_ms: when its timer fires, monotonic; -1 when it has none.
+        transfer: returns the Fetch response in transit on the connection of its last heartbeat.
     """
 
     member_id: str
@@ -94,6 +96,7 @@ class ClassicMember:
     sync_reply: Reply[messages.SyncGroupResponse] | None = None
     session_deadline_ms: int = 0
     session_timer_ms: int = -1
+    transfer: Callable[[], Transfer | None] | None = field(default=None, compare=False, repr=False)
 
     @property
     def is_static(self) -> bool:

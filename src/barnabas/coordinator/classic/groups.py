@@ -111,7 +111,7 @@ class ClassicGroups:
 
     def heartbeat(
         self,
-        client: GroupClient,  # noqa: ARG002
+        client: GroupClient,
         request: messages.HeartbeatRequest,
         api_version: int,  # noqa: ARG002
         now_ms: int,  # noqa: ARG002
@@ -126,7 +126,10 @@ class ClassicGroups:
         if not isinstance(group, ClassicGroup):
             unknown = ErrorCode.UNKNOWN_MEMBER_ID if request.group_id else ErrorCode.INVALID_GROUP_ID
             raise ApiError(unknown)
-        return classic_requests.heartbeat(group, self._rebalances, request)
+        outcome = classic_requests.heartbeat(group, self._rebalances, request)
+        if member := group.members.get(request.member_id):
+            member.transfer = client.transfer
+        return outcome
 
     def leave(
         self,

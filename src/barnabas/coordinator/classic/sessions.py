@@ -7,6 +7,9 @@ is rescheduled immediately only when the deadline moves earlier.
 A timer that fires late means that the broker itself stalled, for example on a machine pause or a slow disk.
 Heartbeats may then be waiting unread, so members get a grace period.
 
+sarama sends heartbeats on the connection on which it fetches, where they wait behind a slow response. Its
+session therefore lasts while it receives that one response. It would otherwise never get to commit.
+
 Replacing the timer on each heartbeat would cost several times as much, and a periodic scan of all members
 would be late by up to its interval.
 """
@@ -59,7 +62,7 @@ class ClassicSessions:
         deadline_ms = now_ms + timeout_ms
         member.session_deadline_ms = deadline_ms
         if not 0 <= member.session_timer_ms <= deadline_ms:
-            self._arm(group, member, now_ms)
+            self._arm(group, member, now_ms, deadline_ms)
 
     def stop(self, group: ClassicGroup, member: ClassicMember) -> None:
         """Cancel the session timer of a member that is removed or about to change its id."""
@@ -75,11 +78,11 @@ class ClassicSessions:
     def stop_pending(self, group_id: str, member_id: str) -> None:
         self._timers.cancel(_key(group_id, member_id))
 
-    def _arm(self, group: ClassicGroup, member: ClassicMember, now_ms: int) -> None:
-        member.session_timer_ms = member.session_deadline_ms
+    def _arm(self, group: ClassicGroup, member: ClassicMember, now_ms: int, due_ms: int) -> None:
+        member.session_timer_ms = due_ms
         self._timers.schedule(
             _key(group.group_id, member.member_id),
-            member.session_deadline_ms - now_ms,
+            due_ms - now_ms,
             lambda wall_ms: self._timer_fired(group, member, wall_ms),
         )
 
@@ -90,10 +93,21 @@ class ClassicSessions:
         now_ms = self._clock.monotonic_ms()
         if now_ms - timer_ms >= STALL_MIN_MS:
             member.session_deadline_ms = max(member.session_deadline_ms, now_ms + STALL_GRACE_MS)
-        if now_ms < member.session_deadline_ms:
-            self._arm(group, member, now_ms)
+        due_ms = member.session_deadline_ms
+        if now_ms >= due_ms:
+            due_ms = _deadline_behind_response(member)
+        if now_ms < due_ms:
+            self._arm(group, member, now_ms, due_ms)
             return NOTHING
         return self._expired(group, member, wall_ms)
+
+
+def _deadline_behind_response(member: ClassicMember) -> int:
+    """Return a later deadline if a response from before the present one holds up the member's heartbeats."""
+    transfer = member.transfer() if member.transfer else None
+    if transfer is None or transfer.began_ms > member.session_deadline_ms - STALL_MIN_MS:
+        return member.session_deadline_ms
+    return transfer.received_ms + member.session_timeout_ms
 
 
 def _key(group_id: str, member_id: str) -> tuple[str, str, str]:

@@ -20,6 +20,7 @@ from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
 from barnabas.coordinator.model.returning_members import ReturningMembers
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord, Timers
+from barnabas.net.transfer import Transfer
 from barnabas.timing.steps import StepRunner
 
 if TYPE_CHECKING:
@@ -43,11 +44,13 @@ class GroupClient:
         client_id: empty if the request's header had none.
         host: the peer's address in Kafka's format, with a leading slash: `/127.0.0.1`.
         may_describe: which topics a regular expression may resolve to; None for all.
+        transfer: `Connection.transfer` of its connection.
     """
 
     client_id: str
     host: str
     may_describe: Callable[[str], bool] | None = None
+    transfer: Callable[[], Transfer | None] | None = None
 
 
 class GroupMember(Protocol):
