@@ -158,6 +158,9 @@ class Reactor:
         """All listeners, including closed ones."""
         return tuple(self._acceptor.listeners)
 
+    def connections(self) -> list[Connection]:
+        return list(self._connections.values())
+
     def connection_ids(self) -> set[str]:
         return {connection.id for connection in self._connections.values()}
 
