@@ -226,7 +226,9 @@ def test_a_position_in_the_discarded_history_is_refused(node):
     assert node.commit({T: 900, "other": 0, "none": 0}, 0) == {T: OFFSET_OUT_OF_RANGE, "other": 0, "none": 3}
     assert node.committed() == {T: 2, "other": 0}
     node.machine.clock.advance_ms(3_600_000)
-    assert (node.commit({T: 900}, 0), node.committed()[T]) == ({T: 0}, 900)
+    assert (node.commit({T: 4}, 0), node.committed()[T]) == ({T: 0}, 4)
+    # librdkafka repeats a refused position for as long as its partition gets no record.
+    assert (node.commit({T: 900}, 0), node.committed()[T]) == ({T: OFFSET_OUT_OF_RANGE}, 4)
 
 
 def test_a_transaction_commits_a_new_position_with_the_leader_epoch_0_of_sarama(node):

@@ -373,8 +373,7 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.consumer.update": {".timing.steps": "T"},
     "coordinator.streams.topology": {_LONG: "ENTRY_SIZE topology_size"},
     "handlers.api.lost_positions": {".compat.lost_positions": "lower_lost_positions"},
-    "handlers.api.api_08_offset_commit": {".compat.lost_positions": "lower_lost_positions"},
-    "handlers.api.api_28_txn_offset_commit": {".compat.lost_positions": "lower_lost_positions"},
+    "handlers.fast_commits": {".controller.history": "is_recent"},
     "backup.copying": {".storage.backup_marks": "MARK_FILE"},
     "server.new_history": {".storage.backup_marks": "MARK_FILE"},
     "offline.doctor.backup_mark": {".storage.backup_marks": "MARK_FILE"},
@@ -405,14 +404,18 @@ NAMES: dict[str, dict[str, str]] = {
     "client.transactions": {"": "Answer=Result"},
     "admin_socket.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
     "admin_socket.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
-    "handlers.api.api_08_offset_commit": {"": "TopicAnswer=TopicResponse"},
+    "handlers.api.api_08_offset_commit": {
+        ".compat.lost_positions": "lower_lost_positions",
+        "": "TopicAnswer=TopicResponse",
+    },
     "handlers.api.api_09_offset_fetch": {
         "": "GroupAnswer=GroupResponse TopicAnswer=TopicResponse",
         _LONG: "fetch_all_in_steps",
         ".timing.steps": "Steps gather",
     },
     "handlers.api.api_28_txn_offset_commit": {
-        "": "TopicAnswer=TopicResponse PartitionAnswer=PartitionResponse"
+        ".compat.lost_positions": "lower_lost_positions",
+        "": "TopicAnswer=TopicResponse PartitionAnswer=PartitionResponse",
     },
     "handlers.api.api_47_offset_delete": {"": "TopicAnswer=TopicResponse"},
     "offline.doctor.directory": {

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError
-from barnabas.handlers.api.lost_positions import was_just_restored
+from barnabas.controller.history import history_of
 from barnabas.handlers.request import UNCOUNTED_BYTES_MAX, RequestContext
 from barnabas.protocol import messages
 from barnabas.replica.grants import Decline
@@ -56,7 +56,7 @@ class FastCommits:
             return Decline.GROUP
         offsets = hosted.shard.offsets
         group, topics = offsets.groups.get(group_id), offsets.committed.by_group.get(group_id)
-        may_be_lost = epoch < 0 and was_just_restored(services)
+        may_be_lost = epoch < 0 and history_of(services.image) > 0
         if group is None or topics is None or may_be_lost:
             return Decline.OFFSET
         try:

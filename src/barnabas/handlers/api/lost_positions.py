@@ -12,29 +12,34 @@ from barnabas.handlers.services import Services
 from barnabas.protocol import messages
 
 
-def was_just_restored(services: Services) -> bool:
-    return history_of(services.image) > 0 and is_recent(services.image, services.timeline.expiry_ms())
-
-
 def lost_positions(
     services: Services, request: messages.OffsetCommitRequest | messages.TxnOffsetCommitRequest
 ) -> set[tuple[str, int]]:
-    """Return the (topic, partition) of each offset past a recently restored backup, with an older epoch.
+    """Return the (topic, partition) of each offset that is out of range for an epoch before the restore.
 
     The request's topics must have their names.
     """
-    if request.generation_id_or_member_epoch >= 0 or not was_just_restored(services):
+    history = history_of(services.image)
+    if request.generation_id_or_member_epoch >= 0 or not history:
         return set()
-    history, lost = history_of(services.image), set()
+    lost = set()
+    was_just_restored = is_recent(services.image, services.timeline.expiry_ms())
     is_transactional = isinstance(request, messages.TxnOffsetCommitRequest)
     for topic in request.topics:
         for commit in topic.partitions:
             key = topic.name, commit.partition_index
             partition = services.replicas.partitions.by_name.get(key)
-            if partition is None or not 0 <= commit.committed_leader_epoch < history:
+            if (
+                partition is None
+                or not partition.is_leader
+                or not 0 <= commit.committed_leader_epoch < history
+            ):
                 continue
             log = partition.log
-            if is_transactional and commit.committed_leader_epoch == 0:
+            if not was_just_restored:
+                # librdkafka repeats a refused position for as long as its partition gets no record.
+                end_offset = log.log_end_offset
+            elif is_transactional and commit.committed_leader_epoch == 0:
                 # sarama always sends 0. The restore expired all transactional ids, so this application has
                 # started or aborted since, and either takes it back to its committed offsets.
                 end_offset = log.log_end_offset
