@@ -111,7 +111,8 @@ class Application:
 class Applications:
     """All applications of a run. Their commands and events are in events.log in `folder`."""
 
-    def __init__(self, folder, bootstrap, rng):
+    def __init__(self, folder, bootstrap, rng, *, has_defaults=False):
+        self._librdkafka = {} if has_defaults else LIBRDKAFKA
         self.ledger = Ledger()
         self.all = []
         self.is_producing = False
@@ -138,7 +139,7 @@ class Applications:
             library=library,
             role=role,
             topic=topic,
-            settings=settings | (LIBRDKAFKA if library == "librdkafka" else {}),
+            settings=settings | (self._librdkafka if library == "librdkafka" else {}),
             is_steady=is_steady,
             stops_on_errors=self._rng.random() < 0.5,
         )

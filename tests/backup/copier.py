@@ -4,9 +4,10 @@ import subprocess
 import time
 
 from harness import toolchain
-from tests.interop.transactions.copiers import COPIERS
+from tests.interop.transactions.copiers import COPIERS, INTEROP
 
 ABORT_EVERY = 7
+COMMANDS = COPIERS | {"sarama": lambda: [str(toolchain.built_go(INTEROP / "go")), "sarama", "copier"]}
 
 
 class Copier:
@@ -14,7 +15,7 @@ class Copier:
 
     def __init__(self, library, bootstrap, source, folder):
         self.name = self.client = f"{library}.copier"
-        self._command = [*COPIERS[library](), bootstrap, self.name, source, self.name, str(ABORT_EVERY)]
+        self._command = [*COMMANDS[library](), bootstrap, self.name, source, self.name, str(ABORT_EVERY)]
         self._log_path = folder / f"{self.name}.log"
         self.process = None
 

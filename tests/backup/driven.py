@@ -11,7 +11,7 @@ Commands
     stop                                    flushes or commits as the library does, and closes the client
 
 An assigned consumer reads all partitions without joining its group, and commits to it. franz-go cannot commit
-then, and starts at the beginning.
+then, and starts at the beginning. sarama has only the roles producer and consumer.
 
 Events
     ready                                   a producer takes commands
@@ -36,7 +36,7 @@ from harness import toolchain
 from harness.jvm import SIMPLE_LOGGER, java
 
 INTEROP = toolchain.TESTS / "interop"
-LIBRARIES = ("java", "librdkafka", "franz-go")
+LIBRARIES = ("java", "librdkafka", "franz-go", "sarama")
 
 
 class Event(NamedTuple):
@@ -54,7 +54,7 @@ def command_of(library):
         logging = ["log.org.apache.kafka.clients.consumer.internals=info", "showDateTime=true"]
         logging.append("dateTimeFormat=HH:mm:ss.SSS")
         return [program, *(f"{SIMPLE_LOGGER}.{setting}" for setting in logging), *arguments]
-    if library == "franz-go":
+    if library in ("franz-go", "sarama"):
         return [str(toolchain.built_go(INTEROP / "go")), library, "driven"]
     return [sys.executable, "-m", "tests.backup.driven_confluent"]
 

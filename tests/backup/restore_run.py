@@ -2,6 +2,7 @@
 
 A `Plan` has the main choices, and its seed makes the smaller ones. Neither fixes the timing. Clients keep
 their default settings, except for the timers of groups: a restored group waits for members that have left.
+DEFAULTS_SEED changes no default of the broker or of a driven client. The copiers keep their own settings.
 """
 
 import itertools
@@ -39,9 +40,15 @@ BROKER = {
         for timer, value in (("session.timeout", "6000"), ("heartbeat.interval", "1000"))
     },
 }
+DEFAULT_BROKER = {"log.initial.task.delay.ms": "30000"}
+"""Undoes the only override of the harness."""
+
 CLASSIC = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
-OTHER_RESET = {"java": "earliest", "librdkafka": "earliest", "franz-go": "latest"}
+OTHER_RESET = {"java": "earliest", "librdkafka": "earliest", "franz-go": "latest", "sarama": "earliest"}
 """The `auto.offset.reset` that is not the library's default."""
+
+PROTOCOLS = dict.fromkeys(LIBRARIES, ("classic", "consumer")) | {"sarama": ("classic",)}
+DEFAULTS_SEED = 3
 
 LOST_RESTARTS = (("kill",), (), ("stop",), ("kill", "kill"), (), ("stop", "kill"), ("kill", "kill", "kill"))
 LOST_RECORDS = 1000
@@ -52,7 +59,7 @@ LOST_RECORDS = 1000
 class Restore:
     """Attributes:
     ending: how the broker before it ends: kill or stop.
-    method: `barnabas restore` into an absent or an empty directory, or copy.
+    method: `barnabas restore` into an absent or an empty directory, or copy: `cp -a BACKUP/* DIR`.
     overtaking: when the logs grow past their lost ends: at once, before any client is back; later; or never.
     restarted_share: of the applications; each restarts during the outage or at some moment after it.
     killed: the libraries whose process is killed and restarted during the outage.
@@ -78,6 +85,7 @@ class Plan:
     lost_restarts: tuple[str, ...]
     commit_interval_ms: int
     restores: tuple[Restore, ...]
+    has_defaults: bool = False
 
     @classmethod
     def of(cls, seed):
@@ -99,6 +107,7 @@ class Plan:
             lost_restarts=LOST_RESTARTS[seed % len(LOST_RESTARTS)],
             commit_interval_ms=5000 if seed % 2 else 1000,
             restores=restores,
+            has_defaults=seed == DEFAULTS_SEED,
         )
 
 
@@ -109,11 +118,16 @@ def violations_of(plan, folder, *, program=COMMAND, patience_s=TIMEOUT_S):
         patience_s: how long clients may make no progress after a restore.
     """
     print(plan)
+    rng = random.Random(plan.seed)
     with reserved_port() as registry_port:
-        overrides = BROKER | {"schema.registry.listener": f"127.0.0.1:{registry_port}"}
+        overrides = (DEFAULT_BROKER if plan.has_defaults else BROKER) | {
+            "schema.registry.listener": f"127.0.0.1:{registry_port}"
+        }
         with (
             BarnabasBroker(folder, overrides=overrides, program=program) as broker,
-            closing(Applications(folder, broker.bootstrap, random.Random(plan.seed))) as applications,
+            closing(
+                Applications(folder, broker.bootstrap, rng, has_defaults=plan.has_defaults)
+            ) as applications,
         ):
             run = Run(plan, broker, applications, program, f"http://127.0.0.1:{registry_port}", patience_s)
             run.start_applications()
@@ -162,10 +176,18 @@ class Run:
         )
         return added
 
+    def group_settings(self, group):
+        if self.plan.has_defaults:
+            return {"group.id": group}
+        return {"group.id": group, "auto.commit.interval.ms": self.plan.commit_interval_ms}
+
     def add_consumer(self, library, name, protocol, settings, topic=ORDERS):
         name = f"{protocol}-{name}"
-        settings = settings | (CLASSIC if protocol == "classic" else {"group.protocol": protocol})
-        settings |= {"group.id": f"{library}.{name}", "auto.commit.interval.ms": self.plan.commit_interval_ms}
+        settings = settings | self.group_settings(f"{library}.{name}")
+        if protocol != "classic":
+            settings["group.protocol"] = protocol
+        elif not self.plan.has_defaults:
+            settings |= CLASSIC
         self.applications.add(library, name, "consumer", settings, topic=topic)
 
     def start_applications(self):
@@ -177,13 +199,12 @@ class Run:
                 copier.start()
         for library in LIBRARIES:
             reset = OTHER_RESET[library]
-            for protocol in ("classic", "consumer"):
+            for protocol in PROTOCOLS[library]:
                 self.add_consumer(library, "default", protocol, {})
                 self.add_consumer(library, reset, protocol, {"auto.offset.reset": reset})
-            settings = {
-                "group.id": f"{library}.assigned",
-                "auto.commit.interval.ms": self.plan.commit_interval_ms,
-            }
+            if library == "sarama":  # it has no share groups, and does not detect truncation (KIP-320)
+                continue
+            settings = self.group_settings(f"{library}.assigned")
             self.applications.add(library, "assigned", "assigned", settings)
             self.applications.add(library, "share", "share", {"group.id": f"{library}.share"})
         self.add_consumer(
@@ -220,7 +241,7 @@ class Run:
                 arguments = application.library, name, application.role, application.settings
                 self.applications.add(*arguments, topic=application.topic)
         for library in LIBRARIES:
-            protocol = self.rng.choice(["classic", "consumer"])
+            protocol = self.rng.choice(PROTOCOLS[library])
             self.add_consumer(library, "lost", protocol, {"auto.offset.reset": "earliest"})
         self.append_to_orders([LOST_RECORDS] * PARTITIONS[ORDERS])
         self.wait_for_steady_producers()
@@ -270,7 +291,8 @@ class Run:
         data_dir = self.broker.data_dir
         data_dir.rename(data_dir.with_name(f"lost-{number}"))
         if method == "copy":
-            self.call("cp", "-a", self.backup, data_dir)
+            data_dir.mkdir()
+            self.call("cp", "-a", *self.backup.glob("[!.]*"), data_dir)
             return
         if method == "empty":
             data_dir.mkdir()

@@ -1,4 +1,4 @@
-"""Restores a backup under running Java, librdkafka and franz-go clients.
+"""Restores a backup under running Java, librdkafka, franz-go and sarama clients.
 
 restore_run.py has the workload, and promises.py the checks. With -s, a test prints the errors that the
 applications saw. Its directory has each library's log, and all commands and events in events.log.

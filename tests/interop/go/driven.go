@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -26,13 +27,18 @@ type driven struct {
 	commands chan []string
 }
 
-func runDriven() {
+func runDriven(library string) {
+	run := driven.run
+	if library == "sarama" {
+		run = driven.runSarama
+		sarama.Logger = log.Default()
+	}
 	clients := map[string]driven{}
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		words := strings.Fields(input.Text())
 		if words[1] == "start" {
 			clients[words[0]] = driven{words[0], make(chan []string, drivenCommandsMax)}
-			go clients[words[0]].run(words[2], words[3], words[4:])
+			go run(clients[words[0]], words[2], words[3], words[4:])
 		} else {
 			clients[words[0]].commands <- words[1:]
 		}

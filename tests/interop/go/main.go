@@ -12,7 +12,7 @@
 //
 // With `member` as the second argument it is a member of a consumer group instead: member.go. With `copier` it
 // copies a topic within transactions: copier_franz.go. With `checked` it produces for a fault run: checked.go.
-// With `driven` it runs many franz-go clients on command: driven.go.
+// With `driven` it runs many franz-go or sarama clients on command: driven.go, driven_sarama.go.
 package main
 
 import (
@@ -57,11 +57,15 @@ func main() {
 		os.Exit(2)
 	}
 	if len(os.Args) > 2 && os.Args[2] == "copier" {
-		runCopier(os.Args[3:])
+		if os.Args[1] == "sarama" {
+			runSaramaCopier(os.Args[3:])
+		} else {
+			runCopier(os.Args[3:])
+		}
 		return
 	}
 	if len(os.Args) > 2 && os.Args[2] == "driven" {
-		runDriven()
+		runDriven(os.Args[1])
 		return
 	}
 	if len(os.Args) > 2 && os.Args[2] == "member" {
