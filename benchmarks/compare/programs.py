@@ -93,6 +93,15 @@ PROGRAMS = {
         " `kill -9`, timed until every partition has a leader; the controller's 9-second session timeout is"
         " most of it. All processes share the CPUs, which favors the single-threaded broker.",
     ),
+    "links": Program(
+        title="Far and slow links",
+        module="benchmarks.links",
+        quick_options="--seconds 10",
+        method="A group consumer with default settings reads 5,280 records of 10 KB from 48 partitions, once,"
+        " timed from its launch. Each has a network namespace and a link of its own, limited by `tc tbf` or"
+        " delayed by a relay. Autotuned means that Kafka's two `socket.*.buffer.bytes` are -1, the default of"
+        " Barnabas. Kafka has no warm-up. This needs root.",
+    ),
     "test-brokers": Program(
         title="Test brokers",
         module="benchmarks.testing_kit",

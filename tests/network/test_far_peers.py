@@ -7,18 +7,27 @@ from contextlib import ExitStack
 import pytest
 
 from barnabas.protocol import messages as m
+from harness import toolchain
 from harness.batches import current_batch
 from harness.broker import BarnabasBroker
-from harness.cluster import BARNABAS, Cluster, eventually
+from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
+from harness.kafka_tools import shared_tools
 from harness.waiting import poll
 from harness.wire import Wire, fetch_request
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
+@pytest.fixture(scope="module")
+def _kafka_jars():
+    toolchain.kafka_classpath()
+    shared_tools()
+
+
+@pytest.mark.usefixtures("_kafka_jars")
 def test_a_follower_catches_up_although_a_full_response_outlasts_its_timeout(network, tmp_path):
     partitions = range(12)
-    with Cluster(tmp_path, [BARNABAS] * 2, defaults={}, namespaces=network) as cluster:
+    with Cluster(tmp_path, [BARNABAS] * 2, [KAFKA], defaults={}, namespaces=network) as cluster:
         leader, follower = cluster.brokers.values()
         cluster.create_topic("t", [(1, 2)] * len(partitions))
         follower.stop()

@@ -1,4 +1,4 @@
-"""The command `fetches`: a page of the parked fetches, the latest completed ones, and the sessions.
+"""The command `fetches`: a page of the parked and the completed fetches, responses in transit and sessions.
 
 Arguments: `skip`, `sessions_skip` and `limit` select the pages; `client` (part of a client id) and `topic`
 filter them. Without a filter only the page is visited, however many fetches are parked.
@@ -108,7 +108,18 @@ def fetches(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
         completions = services.fetches.observer = _Completions(services)
     completions.until_us = now_us + _RECORDING_US
     skip = int(arguments.get("sessions_skip", 0))
+    in_transit = []
+    for connection in local.reactor.connections():
+        if connection.sent_records and not connection.requests_in_flight:
+            yield b""
+            if (transfer := connection.transfer()) and client in transfer.client_id:
+                in_transit.append((transfer, connection.peer_host))
+    in_transit.sort(key=lambda pair: pair[0].began_ms)
     result = {
+        "in_transit": [
+            asdict(transfer) | {"host": host, "state": transfer.state, "bytes_per_s": transfer.bytes_per_s}
+            for transfer, host in in_transit[:limit]
+        ],
         "total": total,
         "matches": matches if is_filtered else total,
         "parked": parked,

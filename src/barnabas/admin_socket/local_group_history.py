@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -101,7 +102,9 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     yield from json_document(
         {"is_complete": has_all_fetches(services), "shared_clients": sorted(shared)},
         namesakes=([*key, count] for key, count in namesakes.items()),
-        readers=reader_rows(services, clients, topics, asked_for_group),
+        readers=reader_rows(
+            services, clients, topics, asked_for_group, with_transfers=bool(arguments.get("transfers"))
+        ),
         refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),
         partitions=_partition_rows(local, group_id, topics),
     )
@@ -268,13 +271,21 @@ def _count_namesakes(
 
 
 def reader_rows(
-    services: Services, clients: Clients, topics: set[str], asked_for_group: Mapping[str, bool]
+    services: Services,
+    clients: Clients,
+    topics: set[str],
+    asked_for_group: Mapping[str, bool],
+    *,
+    with_transfers: bool = False,
 ) -> Iterator[Row]:
+    """The commands of earlier releases fail at a field that they do not know, so `transfer` is optional."""
     to_wall_ms = _to_wall_ms(services)
     for connection, fetcher in list(services.fetch_history.fetchers.items()):
         host = _host(fetcher.host)
         if (fetcher.client_id, host) not in clients:
             continue
+        transfer = fetcher.transfer()
+        in_transit = transfer and asdict(transfer) | {"began_ms": transfer.began_ms + to_wall_ms}
         for (topic, number), position in list(fetcher.positions.items()):
             if topic in topics:
                 yield {
@@ -303,7 +314,7 @@ def reader_rows(
                     "repeats": position.repeats,
                     "repeated_offset": position.repeated_offset,
                     "repeated_ms": position.repeated_ms + to_wall_ms,
-                }
+                } | ({"transfer": in_transit} if in_transit and with_transfers else {})
 
 
 def streak_row(services: Services, source: Source, streak: Streak, connections: set[str]) -> Row:

@@ -118,7 +118,9 @@ def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
             yield b""
     yield from history.json_document(
         {"is_complete": history.has_all_fetches(services)},
-        readers=history.reader_rows(services, clients, set(arguments.get("topics", ())), {}),
+        readers=history.reader_rows(
+            services, clients, set(arguments.get("topics", ())), {}, with_transfers=True
+        ),
         lookups=(
             (source.group, history.streak_row(services, source, streak, connections))
             for source, streak in list(services.refusals.lookups.items())

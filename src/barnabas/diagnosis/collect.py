@@ -25,7 +25,9 @@ from barnabas.diagnosis.evidence import (
 )
 from barnabas.diagnosis.findings import some
 from barnabas.diagnosis.source import FINISHED, Histories, Source
+from barnabas.net.transfer import Transfer
 from barnabas.redrive.progress import is_progress
+from barnabas.system.tcp_state import TcpState
 
 _POINTS_MAX: Final = 64
 _TRANSACTIONS_MAX: Final = 10
@@ -303,7 +305,7 @@ def _add_traffic(evidence: Evidence, traffic: Histories, clients: set[Client]) -
         for row in seen["readers"]:
             partition = evidence.partitions.get((row.pop("topic"), row.pop("partition")))
             if partition and (row["client_id"], row["host"]) in clients:
-                partition.readers.append(Reader(**row))
+                partition.readers.append(_reader(row))
         for row in seen["partitions"]:
             if partition := evidence.partitions.get((row["topic"], row["partition"])):
                 partition.sees_fetches = seen["is_complete"]
@@ -313,6 +315,13 @@ def _add_traffic(evidence: Evidence, traffic: Histories, clients: set[Client]) -
                 if row["share"]:
                     partition.share = ShareState(**row["share"])
                     partition.committed = partition.share.start_offset
+
+
+def _reader(row: dict[str, Any]) -> Reader:
+    if transfer := row.get("transfer"):
+        tcp = transfer["tcp"] and TcpState(**transfer["tcp"])
+        row = row | {"transfer": Transfer(**transfer | {"tcp": tcp})}
+    return Reader(**row)
 
 
 def _extend_trails(evidence: Evidence, earlier: Evidence | None) -> None:

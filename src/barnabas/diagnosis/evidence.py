@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from barnabas.base.removals import Removal
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.groups import GroupInfo, TopicPartition
+from barnabas.net.transfer import Transfer
 
 Trail = list[tuple[int, int]]
 """The values that an offset has had, each as (when it was first seen, value), oldest first."""
@@ -46,6 +47,7 @@ class Reader:
     Attributes:
         is_of_group: whether the connection asked for this group's coordinator, if it asked for any.
         has_records, any_fetch_ms: about all partitions of the connection.
+        transfer: the connection's response that has not arrived. The `sent` fields leave it out.
     """
 
     connection: str
@@ -71,6 +73,7 @@ class Reader:
     repeats: int = 0
     repeated_offset: int = -1
     repeated_ms: int = -1
+    transfer: Transfer | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

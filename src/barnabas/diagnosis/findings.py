@@ -17,6 +17,7 @@ class Cause(StrEnum):
 
     UNKNOWN_TOPIC = auto()
     REFUSED = auto()
+    NETWORK = auto()
     REBALANCING = auto()
     EXPIRED = auto()
     OPEN_TRANSACTION = auto()

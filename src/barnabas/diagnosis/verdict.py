@@ -23,6 +23,7 @@ from barnabas.diagnosis.rules import (
     fetch_rules,
     lag_rules,
     member_rules,
+    network_rules,
     progress_rules,
 )
 from barnabas.diagnosis.rules.judgement import Judgement, joined
@@ -86,6 +87,7 @@ def judge(case: Case) -> Judgement:
         findings = [delay_rules.within_delay(case, finding, judgement.throttled) for finding in findings]
     for finding in delay_rules.judge(case, late):
         findings = _merged(case, judgement, findings, finding)
+    findings = [network_rules.with_transfer(case, finding) for finding in findings]
     judgement.findings = [
         member_rules.with_silence(case, delay_rules.with_setting(case, finding)) for finding in findings
     ]

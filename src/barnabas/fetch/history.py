@@ -3,6 +3,8 @@
 Work for each partition of each response would slow every fetch. So a response only leaves a reference to what
 was computed anyway, and `sample` turns a connection's last few responses into positions, about once a second.
 Counts are therefore lower bounds, but a connection's last fetch is never missed.
+
+Records count as sent when they have arrived: at the connection's next fetch, or when someone asks.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
+from barnabas.net.connection import Connection
+from barnabas.net.transfer import Transfer
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchParams, FetchPartition
 from barnabas.timing.steps import Steps
 
@@ -83,11 +87,13 @@ class Fetcher:
         deliveries, empty: its responses with records, and the last one without, since the last sample.
         room_bytes: the size of OFFSETS for as many partitions as are reserved for it.
         has_records: whether it was ever sent a record. This is exact.
+        unconfirmed: the positions and high watermarks of the last sampled response, until it has arrived.
     """
 
     __slots__ = (
-        "client_id", "deliveries", "empty", "has_records", "host", "is_open", "last_ms", "max_wait_ms",
-        "min_bytes", "positions", "read_committed", "room_bytes", "software",
+        "_connection", "_lost", "client_id", "deliveries", "empty", "has_records", "host", "is_open",
+        "last_ms", "max_wait_ms", "min_bytes", "positions", "read_committed", "room_bytes", "software",
+        "unconfirmed",
     )  # fmt: skip
 
     def __init__(self, context: FetchContext) -> None:
@@ -101,6 +107,30 @@ class Fetcher:
         self.is_open = True
         self.has_records = self.read_committed = False
         self.room_bytes = self.last_ms = self.max_wait_ms = self.min_bytes = 0
+        self.unconfirmed: list[tuple[Position, int]] = []
+        self._connection = connection if isinstance(connection, Connection) else None
+        self._lost: Transfer | None = None
+
+    def transfer(self) -> Transfer | None:
+        """Return the response that has not arrived, if any. Call this before reading `positions`."""
+        transfer = self._connection.transfer() if self._connection else self._lost
+        if transfer is None:
+            self.confirm()
+        return transfer
+
+    def note_records(self, position: Position, high_watermark: int) -> None:
+        if self._connection or self._lost:
+            self.unconfirmed.append((position, high_watermark))
+        else:
+            position.note_records(high_watermark)
+
+    def confirm(self) -> None:
+        for position, high_watermark in self.unconfirmed:
+            position.note_records(high_watermark)
+        self.unconfirmed.clear()
+
+    def close(self) -> None:
+        self._lost, self._connection, self.is_open = self.transfer(), None, False
 
 
 class FetchHistory:
@@ -162,7 +192,7 @@ class FetchHistory:
     def connection_gone(self, connection_id: str) -> None:
         fetcher = self.fetchers.get(connection_id)
         if fetcher is not None and fetcher.is_open:
-            fetcher.is_open = False
+            fetcher.close()
             self._closed.append(connection_id)
             if len(self._closed) > _CLOSED_MAX:
                 self._forget_oldest()
@@ -227,6 +257,7 @@ class FetchHistory:
 
     def _apply(self, fetcher: Fetcher, response: Response, image: MetadataImage) -> int:
         received_us, params, partitions, offsets, version, _ = response
+        fetcher.confirm()
         fetcher.last_ms = received_us // 1000
         fetcher.max_wait_ms, fetcher.min_bytes = params.max_wait_ms, params.min_bytes
         fetcher.read_committed = params.isolation is FetchIsolation.TXN_COMMITTED
@@ -237,7 +268,7 @@ class FetchHistory:
         ):
             position = self._move(fetcher, partition, offset, image)
             if position is not None and high_watermark >= 0:
-                position.note_records(high_watermark)
+                fetcher.note_records(position, high_watermark)
         return len(partitions)
 
     def _move(
@@ -250,6 +281,8 @@ class FetchHistory:
                 return None
             position = Position(topic.topic_id, offset, fetcher.last_ms)
             fetcher.positions[topic.name, partition.partition] = position
+        elif offset != position.offset:  # a session can be ahead of the sampled responses
+            fetcher.confirm()
         position.offset, position.last_ms = offset, fetcher.last_ms
         return position
 

@@ -4,12 +4,29 @@ A response only leaves its position in the stream. The socket is read when someo
 """
 
 from dataclasses import dataclass
+from enum import StrEnum, auto
+from typing import Final
 
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.system.tcp_state import TcpState
 
 SentRecords = tuple[int, int, int, str]
 """Of a response: when it was ready, the connection's bytes before it, its bytes of records, its client id."""
+
+LATE_MS: Final = 3_000
+_TIMEOUTS_MIN: Final = 3
+"""On a lossy link, one retransmission or two can be lost as well."""
+
+
+class TransferState(StrEnum):
+    MOVING = auto()
+    """For less than LATE_MS."""
+    SLOW = auto()
+    UNACKNOWLEDGED = auto()
+    NOT_READ = auto()
+    """The peer has closed its window."""
+    STOPPED = auto()
+    """For a reason that the socket does not show, such as the broker's disk."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,6 +47,24 @@ class Transfer:
     age_ms: int
     moving_ms: int
     tcp: TcpState | None
+
+    @property
+    def state(self) -> TransferState:
+        if self.age_ms < LATE_MS:
+            return TransferState.MOVING
+        if self.tcp is not None and self.tcp.timeouts >= _TIMEOUTS_MIN:
+            return TransferState.UNACKNOWLEDGED
+        if self.tcp is not None and not self.tcp.unacknowledged_bytes:
+            return TransferState.STOPPED
+        if self.age_ms - self.moving_ms < LATE_MS:
+            return TransferState.SLOW
+        if self.tcp is None or self.tcp.packets_in_flight:
+            return TransferState.STOPPED
+        return TransferState.NOT_READ
+
+    @property
+    def bytes_per_s(self) -> int:
+        return self.delivered_bytes * 1000 // max(1, self.age_ms)
 
     @property
     def received_ms(self) -> int:

@@ -8,7 +8,7 @@ from barnabas.client.groups import GroupMember
 from barnabas.diagnosis.case import Case, name_of
 from barnabas.diagnosis.evidence import PartitionEvidence
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
-from barnabas.diagnosis.rules import commit_rules, fetch_rules
+from barnabas.diagnosis.rules import commit_rules, fetch_rules, network_rules
 from barnabas.diagnosis.rules.judgement import Doubt, Judgement, joined
 from barnabas.diagnosis.rules.pace import Pace, delay_ms, pace_of, seen_commits
 
@@ -23,7 +23,9 @@ def of_members(case: Case, partitions: Sequence[PartitionEvidence], *, members_c
     for owned in by_member.values():
         owned.sort(key=lambda partition: _age(case, partition), reverse=True)
         loops = (fetch_rules.rereading(case, partition, members_change=members_change) for partition in owned)
-        if loop := next(filter(None, loops), None):
+        if undelivered := network_rules.undelivered(case, owned):
+            parts.append(Judgement([undelivered]))
+        elif loop := next(filter(None, loops), None):
             waiting = [partition for partition in owned if case.waits(partition)]
             parts.append(Judgement([_with_other_records(case, loop, waiting)]))
         elif owner := case.owners.get(owned[0].key):

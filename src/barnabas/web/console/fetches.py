@@ -51,6 +51,7 @@ def fetches(visit: Visit) -> Row:
     return {
         "total": found["total"],
         "parked": Table("parked", found["parked"], found["matches"], skip),
+        "in_transit": found["in_transit"],
         "sessions": Table("sessions", found["sessions"], found["session_count"], sessions_skip),
         "completed": [row | {"reason": REASONS[row["reason"]]} for row in found["completed"]],
         "reasons": {REASONS[name]: count for name, count in growth.most_common() if name in REASONS},

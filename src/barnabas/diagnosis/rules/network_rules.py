@@ -1,0 +1,121 @@
+"""The cause `network`: records were sent to a member, but have not arrived.
+
+A client that does not read its socket is no fault of the network, so that only adds evidence to other causes.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from barnabas.client.groups import GroupMember
+from barnabas.diagnosis import thresholds as limits
+from barnabas.diagnosis.case import Case, about, at, client_of, name_of
+from barnabas.diagnosis.evidence import Change, PartitionEvidence, Reader
+from barnabas.diagnosis.findings import Cause, Finding, duration, plural
+from barnabas.net.transfer import Transfer, TransferState
+
+_SETTINGS: Final = {
+    "kgo": "Lower its FetchMaxBytes, or raise RequestTimeoutOverhead",
+    "sarama": "Lower its Consumer.Fetch.Default, or raise Net.ReadTimeout",
+    "kafkajs": "Lower its maxBytes, or raise requestTimeout",
+    "confluent-kafka": "Lower its fetch.max.bytes, or raise socket.timeout.ms",
+    "rdkafka": "Lower its fetch.max.bytes, or raise socket.timeout.ms",
+    "kafka-python": "Lower its fetch_max_bytes, or raise request_timeout_ms",
+    "java": "Lower its fetch.max.bytes, or raise request.timeout.ms. For a long round trip, set "
+    "receive.buffer.bytes=-1",
+    "": "Lower its fetch.max.bytes, or raise its request timeout",
+}
+"""By a part of the client's software name, or else of its id. The first match counts."""
+
+_ABOUT_FETCHES: Final = Cause.STALLED, Cause.NOT_FETCHING, Cause.REREADING, Cause.FALLING_BEHIND
+
+
+def undelivered(case: Case, owned: Sequence[PartitionEvidence]) -> Finding | None:
+    """Report the member of these partitions, or the group's last one, if it waits for the network."""
+    member = case.owners.get(owned[0].key) or next(reversed(case.evidence.changes), None)
+    stuck = [partition for partition in owned if case.is_stuck(partition)]
+    if member is None or (found := _late_response(case, member, stuck)) is None:
+        return None
+    partition, reader, transfer = found
+    if transfer.state is TransferState.UNACKNOWLEDGED:
+        reason = f"the host of member {name_of(member)} does not acknowledge the records that are sent to it"
+        next_step = (
+            f"Check that {reader.host.lstrip('/')} is up, and that no firewall, NAT or VPN drops this "
+            "connection. If heartbeats still arrive, suspect the path's MTU."
+        )
+    elif transfer.state is TransferState.SLOW and not any(_has_work(case, member, one) for one in owned):
+        reason = f"the link to member {name_of(member)} is too slow for its Fetch responses"
+        name = (reader.software or reader.client_id).lower()
+        next_step = next(f"{advice}." for part, advice in _SETTINGS.items() if part in name)
+    else:
+        return None
+    return Finding(
+        cause=Cause.NETWORK,
+        summary=f"{case.name} has waited for {duration(case.stuck_ms(partition))}: {reason}.",
+        evidence=[case.progress(partition), _described(reader, transfer)],
+        next_step=next_step,
+        **at(replace(partition, record=None, other_record=None), partition.next_offset),
+        **about(member),
+    )
+
+
+def with_transfer(case: Case, finding: Finding) -> Finding:
+    """Add a late response to another finding about the same member."""
+    member = next((one for one in case.members if one.member_id == finding.member), None)
+    if member is None or finding.cause not in _ABOUT_FETCHES:
+        return finding
+    owned = filter(None, map(case.evidence.partitions.get, member.partitions or ()))
+    if (found := _late_response(case, member, owned)) is None:
+        return finding
+    _, reader, transfer = found
+    evidence = [*finding.evidence, _described(reader, transfer)]
+    if transfer.state is TransferState.NOT_READ:
+        evidence.append("Its receive buffer is full: the client, or a proxy before it, does not read.")
+        return replace(finding, evidence=evidence)
+    return replace(finding, evidence=evidence, also_fits=[*finding.also_fits, Cause.NETWORK])
+
+
+def _late_response(
+    case: Case, member: GroupMember | Change, partitions: Iterable[PartitionEvidence]
+) -> tuple[PartitionEvidence, Reader, Transfer] | None:
+    """Return the member's newest late response, unless a connection without one may be the member's."""
+    for partition in partitions:
+        readers = case.readers(partition, member)
+        if any(reader.is_open and reader.transfer is None for reader in readers):
+            continue
+        # Its new connection has had no time to be late, but the one that it gave up was.
+        readers += [
+            one for one in partition.readers if not one.is_open and client_of(one) == client_of(member)
+        ]
+        for reader in sorted(readers, key=lambda reader: reader.last_ms, reverse=True):
+            transfer = reader.transfer
+            if transfer is None or transfer.state is TransferState.MOVING:
+                continue
+            if case.since(transfer.began_ms + transfer.age_ms) <= limits.RETRY_GAP_MS:
+                return partition, reader, transfer
+    return None
+
+
+def _has_work(case: Case, member: GroupMember | Change, partition: PartitionEvidence) -> bool:
+    """Return whether the member commits here, or has received the next record."""
+    if case.is_moving(partition):
+        return True
+    return case.waits(partition) and any(
+        reader.sent_offset >= 0
+        and (reader.offset > partition.next_offset or reader.offset == reader.sent_offset)
+        for reader in case.readers(partition, member)
+    )
+
+
+def _described(reader: Reader, transfer: Transfer) -> str:
+    text = (
+        f"{transfer.delivered_bytes:,} of a response's {transfer.size_bytes:,} bytes arrived in "
+        f"{duration(transfer.age_ms)}, at {transfer.bytes_per_s * 8 / 1e6:.1f} Mbit/s"
+    )
+    text += "." if reader.is_open else ", and then the connection closed."
+    if (tcp := transfer.tcp) is not None:
+        text += (
+            f" The round trip is {tcp.round_trip_us / 1000:.1f} ms, and the connection has had "
+            f"{plural(tcp.retransmissions, 'retransmission')}."
+        )
+    return text
