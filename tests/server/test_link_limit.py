@@ -68,7 +68,7 @@ def test_f47_responses_fit_without_parking_or_starving(broker, has_session, capl
     assert 70_000 < limit < 150_000
     served, session = set(), {"session_epoch": 0} if has_session else {}
     with Wire(broker.port) as wire:
-        for epoch in range(1, 21):
+        for epoch in range(1, 100):
             response = wire.ask(fetch(min_bytes=2_000_000, **session), 12)
             got = sizes(response)
             assert got == {3: len(LARGE)} or sum(got.values()) == limit
@@ -76,6 +76,8 @@ def test_f47_responses_fit_without_parking_or_starving(broker, has_session, capl
             if has_session:
                 session = {"session_id": response.session_id, "session_epoch": epoch, "topics": []}
             broker.advance(90_000)
+            if len(served) == PARTITIONS:
+                break
         assert served == set(range(PARTITIONS))
         assert [sum(sizes(wire.ask(fetch(), 12)).values()) for _ in range(6)][-1] == EVERYTHING
     assert caplog.text.count("gave up on a fetch response") == 1

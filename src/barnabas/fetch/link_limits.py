@@ -12,9 +12,9 @@ import logging
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from random import Random
 from typing import Final
 
+from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.net.transfer import SentRecords, Transfer
@@ -74,7 +74,7 @@ class LinkLimits:
         unconfirmed: the connections that got more than LIMIT_BYTES_MIN, and have not fetched since.
     """
 
-    def __init__(self, *, is_enabled: bool = True) -> None:
+    def __init__(self, *, is_enabled: bool = True, entropy: Entropy | None = None) -> None:
         self.clients: OrderedDict[tuple[str, str], ClientLimit] = OrderedDict()
         self.applied = 0
         self.unconfirmed: set[str] = set()
@@ -82,7 +82,7 @@ class LinkLimits:
         self._connections: dict[str, int] = {}
         self._now_ms = 0
         self._throttle = LogThrottle(lambda: self._now_ms)
-        self._chance = Random(0)
+        self._entropy = entropy or SystemEntropy()
 
     def gave_up(self, host: str, abandoned: Transfer, open_connection_id: str | None = None) -> None:
         """Note that a client hung up before a response had arrived, or fetched again on that connection."""
@@ -167,11 +167,10 @@ class LinkLimits:
         by_topic: dict[str, list[FetchPartition]] = {}
         for partition in partitions:
             by_topic.setdefault(partition.topic, []).append(partition)
-        topics = list(by_topic.values())
-        self._chance.shuffle(topics)
-        for of_topic in topics:
-            self._chance.shuffle(of_topic)
-        return [partition for of_topic in topics for partition in of_topic]
+        random = self._entropy.random_bytes(4 * (len(by_topic) + len(partitions)))
+        ranks = iter(memoryview(random).cast("I"))
+        topics = sorted(by_topic.values(), key=lambda _: next(ranks))
+        return [partition for of_topic in topics for partition in sorted(of_topic, key=lambda _: next(ranks))]
 
 
 def _raised(limit_bytes: int, last: SentRecords, target_ms: int, now_ms: int) -> int:

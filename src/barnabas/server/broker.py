@@ -503,7 +503,9 @@ class Broker:
                 select_replica=cluster.select_replica if cluster else None,
                 verifier=configs.fetch_verifier(settings),
             ),
-            link_limits=LinkLimits(is_enabled=settings.boolean("fetch.link.limit.enable")),
+            link_limits=LinkLimits(
+                is_enabled=settings.boolean("fetch.link.limit.enable"), entropy=self._entropy
+            ),
             producer_ids=ProducerIds(self._controller.allocate_producer_ids, self._unreserved_producer_ids()),
             fetch_sessions=FetchSessionCache(
                 slots=settings.integer("max.incremental.fetch.session.cache.slots"), entropy=self._entropy
