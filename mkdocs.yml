@@ -83,6 +83,7 @@ nav:
       - docs/reference/kafka-compatibility.md
       - docs/reference/clients.md
       - docs/reference/limits.md
+      - docs/reference/network.md
       - docs/reference/platforms.md
       - docs/reference/remote-format.md
       - docs/reference/fetch-rules.md
