@@ -10,6 +10,7 @@ import pytest
 from barnabas.config.settings import load_settings
 from barnabas.controller.history import ORIGIN_S, PRODUCER_IDS_PER_SECOND, next_history
 from barnabas.coordinator.model.returning_members import ReturningMembers
+from barnabas.net.client_information import ClientInformation
 from barnabas.protocol import messages as m
 from barnabas.server import new_history
 from barnabas.storage.backup_marks import MARK_FILE, BackupMark, decode_mark
@@ -46,6 +47,8 @@ SETTINGS = load_settings(
 class Node:
     """A broker with clients in every state, and a backup of it."""
 
+    software = "librdkafka"
+
     def __init__(self, machine):
         self.machine = machine
         machine.clock.set_wall_ms(BACKUP_S * 1000)
@@ -81,7 +84,9 @@ class Node:
 
     def send(self, request, version):
         responses = []
-        SimulatedConnection("c").ask(self.broker.dispatcher, request, version, 1, responses.append)
+        connection = SimulatedConnection("c")
+        connection.context = self.software and ClientInformation(self.software)
+        connection.ask(self.broker.dispatcher, request, version, 1, responses.append)
         self.broker.settle()
         return responses[0]
 
@@ -248,8 +253,31 @@ def test_a_transaction_commits_a_new_position_with_the_leader_epoch_0_of_sarama(
     producer = node.idle
     producer.begin()
     assert (producer.add(0), producer.produce(9, 0)) == ([0], [0])
+    node.software = "sarama"
     assert commit(5, 0) == (0, 5)  # the backup ends at 3
     assert commit(900, 0) == commit(4, 50) == (OFFSET_OUT_OF_RANGE, 5)
+    node.software = "apache-kafka-java"
+    assert commit(4, 0) == (OFFSET_OUT_OF_RANGE, 5)
+
+
+@pytest.mark.parametrize("software", ["sarama", None])
+def test_a_client_that_always_sends_epoch_0_commits_a_new_position_at_once(node, software):
+    node.restore(BACKUP_S + DAY_S)
+    node.start()
+    node.software = software
+    assert (node.commit({T: 4}, 0), node.committed()) == ({T: 0}, {T: 4})
+
+
+def test_the_hour_after_a_restore_ends_although_the_clock_was_ahead(node):
+    node.restore(BACKUP_S + 365 * DAY_S)
+    node.start()
+    node.machine.clock.set_wall_ms((BACKUP_S + DAY_S) * 1000)
+    assert node.commit({T: 4}, 0) == {T: OFFSET_OUT_OF_RANGE}
+    node.machine.clock.advance_ms(3_600_000)
+    assert node.commit({T: 4}, 0) == {T: 0}
+    node.machine.clock.advance_ms(8 * DAY_S * 1000)
+    node.broker.settle()
+    assert node.committed() == {}
 
 
 @pytest.mark.parametrize(("requested_ms", "days"), [(-1, 7), (2 * DAY_S * 1000, 2)])

@@ -57,6 +57,7 @@ class Timeline:
         self.wall_ms, self.monotonic_ms = clock.wall_ms, clock.monotonic_ms
         self.monotonic_us = clock.monotonic_us
         self._checked_ms, self._to_wall_ms = self._read()
+        self.began_ms = self._checked_ms
         self._periods = [_Period(began_ms=self._checked_ms, stepped_ms=0)]
         self._checking = threading.Lock()  # logs are recovered on worker threads
 
@@ -121,16 +122,16 @@ class Timeline:
         """Return the wall time without the forward steps of the last hour, to decide what has expired.
 
         Args:
-            timestamp_ms: ignore only the steps after it, so that newer records age as usual.
+            timestamp_ms: if only a faster clock has shown it, it ages by that one, so that a lowered
+                retention also applies to what was written since a step.
         """
         now_ms = self.steady_ms()
-        present_ms = lowest_ms = self._periods[-1].stepped_ms
-        for period in reversed(self._periods):
-            if now_ms - period.ended_ms >= HOLD_MS:
-                break
-            if timestamp_ms is not None and period.showed(timestamp_ms, now_ms):
-                return now_ms + min(present_ms, period.stepped_ms)
-            lowest_ms = min(lowest_ms, period.stepped_ms)
+        recent = [period for period in self._periods if now_ms - period.ended_ms < HOLD_MS]
+        lowest_ms = min(period.stepped_ms for period in recent)
+        if timestamp_ms is not None and timestamp_ms > now_ms + lowest_ms:
+            for period in reversed(recent):
+                if period.showed(timestamp_ms, now_ms):
+                    return now_ms + min(recent[-1].stepped_ms, period.stepped_ms)
         return now_ms + lowest_ms
 
 

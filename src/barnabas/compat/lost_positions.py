@@ -1,8 +1,14 @@
 """The released function that lowered the commits which are now refused. Only the alias table leads here."""
 
-from barnabas.controller.history import history_of, is_recent
+from barnabas.controller.history import ORIGIN_S, history_of
 from barnabas.handlers.services import Services
+from barnabas.metadata.image import MetadataImage
 from barnabas.protocol import messages
+
+
+def is_recent(image: MetadataImage, now_ms: int) -> bool:
+    history = history_of(image)
+    return history > 0 and now_ms // 1000 < ORIGIN_S + history + 3600
 
 
 def lower_lost_positions(

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from barnabas.base.timeline import Timeline
 from barnabas.metadata.image import BrokerRegistration, MetadataImage
 from barnabas.metadata.records import VersionedRecord
 from barnabas.metadata.snapshot_records import partition_record, partition_record_version
@@ -38,19 +39,21 @@ def history_of(image: MetadataImage) -> int:
     return number if _FIRST <= number <= _LAST else 0
 
 
-def restored_ms(image: MetadataImage) -> int:
-    """Return the wall time of the last restore, or 0 without one. A wrong clock can make it too late."""
+def restored_ms(image: MetadataImage, timeline: Timeline) -> int:
+    """Return the wall time of the last restore, or 0 without one. It is no later than this run's startup."""
     history = history_of(image)
-    return (ORIGIN_S + history) * 1000 if history else 0
+    return min((ORIGIN_S + history) * 1000, timeline.began_ms + timeline.stepped_ms()) if history else 0
 
 
-def is_recent(image: MetadataImage, now_ms: int) -> bool:
+def was_just_restored(image: MetadataImage, timeline: Timeline) -> bool:
     """Whether the broker was restored within the last hour, so that clients may still be reconnecting.
 
     What guards against their old positions then ends, because some clients commit made-up leader epochs.
     """
     history = history_of(image)
-    return history > 0 and now_ms // 1000 < ORIGIN_S + history + _HOUR_S
+    if not history:
+        return False
+    return timeline.steady_ms() < min((ORIGIN_S + history) * 1000, timeline.began_ms) + _HOUR_S * 1000
 
 
 def highest_epoch(image: MetadataImage) -> int:

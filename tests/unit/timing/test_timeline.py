@@ -27,7 +27,9 @@ def test_expiry_goes_by_the_slowest_clock_of_the_last_hour_and_durations_by_none
             )
         recent = [now_ms + to_wall_ms for at_ms, to_wall_ms in shown if now_ms - at_ms < HOLD_MS]
         assert timeline.expiry_ms() == min(clock.wall_ms(), *recent)
-        assert timeline.expiry_ms(stamped_ms) == min(clock.wall_ms(), stamped_ms + pause_ms)
+        assert timeline.expiry_ms(timeline.expiry_ms() - 1000) == timeline.expiry_ms()  # of a right producer
+        if stamped_ms > timeline.expiry_ms():
+            assert timeline.expiry_ms(stamped_ms) == min(clock.wall_ms(), stamped_ms + pause_ms)
         assert timeline.steady_ms() == began_ms + now_ms
         assert timeline.since_ms(stamped_ms) == pause_ms
 

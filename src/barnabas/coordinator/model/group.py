@@ -15,7 +15,7 @@ from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
 from barnabas.base.timeline import timeline_of
-from barnabas.controller.history import is_recent
+from barnabas.controller.history import was_just_restored
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
 from barnabas.coordinator.model.returning_members import ReturningMembers
@@ -96,7 +96,7 @@ class GroupContext:
 
     def note_request(self, group_id: str, group: Group | None) -> None:
         """Note a request that claims membership in `group`, for `expects_member`."""
-        if (group is None or group.is_empty) and is_recent(self.image, timeline_of(self.clock).expiry_ms()):
+        if (group is None or group.is_empty) and was_just_restored(self.image, timeline_of(self.clock)):
             self.returning.expect(group_id, self.clock.monotonic_ms())
 
     def expects_member(self, group_id: str) -> bool:

@@ -100,7 +100,7 @@ def _expired_tombstones(
     """Return the tombstones of a group's expired offsets, and its total number of committed offsets."""
     retention_ms = offsets.context.config_of(group_id).offsets_retention_minutes * _MS_PER_MINUTE
     pending = offsets.pending.partitions(group_id)
-    restore_ms = restored_ms(offsets.context.image)
+    restore_ms = restored_ms(offsets.context.image, timeline_of(offsets.context.clock))
     expired: list[CoordinatorRecord] = []
     total = 0
     for topic, partitions in offsets.committed.by_group.get(group_id, {}).items():

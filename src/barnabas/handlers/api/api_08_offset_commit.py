@@ -32,7 +32,7 @@ def handle(
 ) -> messages.OffsetCommitResponse | None:
     version = context.api_version
     failed = _remove_unknown(context, request)
-    if lost := lost_positions(context.services, request):
+    if lost := lost_positions(context, request):
         refused = messages.OffsetCommitResponse(topics=_remove_lost(request, lost))
         failed = _merged(failed, refused, by_id=version >= _FIRST_WITH_TOPIC_IDS).topics
     if failed and not request.topics:

@@ -64,7 +64,7 @@ def handle(
         if code := (yield from _admit(context, request)):
             fail(ApiError(_client_error(code, version)))
             return
-        if lost_positions(context.services, request):
+        if lost_positions(context, request):
             fail(ApiError(ErrorCode.OFFSET_OUT_OF_RANGE))
             return
         context.services.groups.write(

@@ -19,6 +19,7 @@ from collections.abc import Callable
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import PATTERN_WORK_MAX
 from barnabas.base.regex import full_matcher, pattern_size
+from barnabas.base.timeline import Timeline
 from barnabas.coordinator.transactions.state import TransactionMetadata, TransactionState, state_name
 from barnabas.handlers.request import RequestContext
 from barnabas.protocol import messages
@@ -39,7 +40,7 @@ def handle(context: RequestContext, request: messages.ListTransactionsRequest) -
     if transactions.is_loading:
         raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)
     names = {state_name(state) for state in TransactionState}
-    passes = _filter(request, context.services.clock.wall_ms())
+    passes = _filter(request, context.services.timeline)
     response = messages.ListTransactionsResponse(
         unknown_state_filters=[name for name in request.state_filters if name not in names]
     )
@@ -65,7 +66,9 @@ def error_response(
     return messages.ListTransactionsResponse(error_code=error.code)
 
 
-def _filter(request: messages.ListTransactionsRequest, now_ms: int) -> Callable[[TransactionMetadata], bool]:
+def _filter(
+    request: messages.ListTransactionsRequest, timeline: Timeline
+) -> Callable[[TransactionMetadata], bool]:
     states = frozenset(request.state_filters)
     producer_ids = frozenset(request.producer_id_filters)
     duration_ms = request.duration_filter
@@ -75,7 +78,7 @@ def _filter(request: messages.ListTransactionsRequest, now_ms: int) -> Callable[
         return (
             (not states or state_name(metadata.state) in states)
             and (not producer_ids or metadata.producer_id in producer_ids)
-            and (duration_ms <= _ANY_DURATION or now_ms - metadata.start_ms > duration_ms)
+            and (duration_ms <= _ANY_DURATION or timeline.since_ms(metadata.start_ms) > duration_ms)
             and matches(metadata.transactional_id)
         )
 

@@ -7,24 +7,31 @@ librdkafka does not, and would skip the new records below that offset.
 The handlers refuse such a commit. Storing another offset would mislead a client whose position was right.
 """
 
-from barnabas.controller.history import history_of, is_recent
-from barnabas.handlers.services import Services
+from typing import Final
+
+from barnabas.controller.history import history_of, was_just_restored
+from barnabas.handlers.request import RequestContext
+from barnabas.net.client_information import UNKNOWN
 from barnabas.protocol import messages
+
+_WITH_EPOCH_0: Final = "sarama", UNKNOWN
+"""The software that sends leader epoch 0 for an unknown one. kafka-go reports no name."""
 
 
 def lost_positions(
-    services: Services, request: messages.OffsetCommitRequest | messages.TxnOffsetCommitRequest
+    context: RequestContext, request: messages.OffsetCommitRequest | messages.TxnOffsetCommitRequest
 ) -> set[tuple[str, int]]:
     """Return the (topic, partition) of each offset that is out of range for an epoch before the restore.
 
     The request's topics must have their names.
     """
+    services, software = context.services, context.connection.context
     history = history_of(services.image)
     if request.generation_id_or_member_epoch >= 0 or not history:
         return set()
     lost = set()
-    was_just_restored = is_recent(services.image, services.timeline.expiry_ms())
-    is_transactional = isinstance(request, messages.TxnOffsetCommitRequest)
+    is_recent = was_just_restored(services.image, services.timeline)
+    knows_epochs = software is not None and software.name not in _WITH_EPOCH_0
     for topic in request.topics:
         for commit in topic.partitions:
             key = topic.name, commit.partition_index
@@ -36,14 +43,9 @@ def lost_positions(
             ):
                 continue
             log = partition.log
-            if not was_just_restored:
-                # librdkafka repeats a refused position for as long as its partition gets no record.
-                end_offset = log.log_end_offset
-            elif is_transactional and commit.committed_leader_epoch == 0:
-                # sarama always sends 0. The restore expired all transactional ids, so this application has
-                # started or aborted since, and either takes it back to its committed offsets.
-                end_offset = log.log_end_offset
-            else:
+            # The log end always counts: librdkafka repeats a refused position until it gets a record.
+            end_offset = log.log_end_offset
+            if is_recent and (commit.committed_leader_epoch > 0 or knows_epochs):
                 _, end_offset = log.leader_epochs.end_offset_for(history - 1, log.log_end_offset)
             if 0 <= end_offset < commit.committed_offset:
                 lost.add(key)
