@@ -97,6 +97,7 @@ def _broker(local: LocalServices) -> ExplainedBroker:
         listeners=_listeners(local),
         holder_of=holder_among(transactions, services.timeline.steady_ms(), services.timeline.steady_of),
         has_all_transactions=has_all,
+        cut_off_notice=services.replication.cut_off_notice() if services.replication else None,
     )
 
 

@@ -22,8 +22,10 @@ def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[st
     share = (
         services.made_shares.service.loaded(group, key, or_draining=True) if services.made_shares else None
     )
+    notice = services.replication.cut_off_notice() if services.replication else None
+    warning = {"warning": notice} if notice else {}
     if share is None or share.state is None:
-        return {"active": False, "ranges": []}
+        return {"active": False, "ranges": [], **warning}
     config = services.groups.config_of(group).share
     now_ms = services.clock.wall_ms()
     to_wall_ms = now_ms - services.clock.monotonic_ms()
@@ -34,6 +36,7 @@ def explain_share(local: LocalServices, arguments: Mapping[str, Any]) -> dict[st
         if one.first < start
     ]
     return {
+        **warning,
         "active": True,
         "now_ms": now_ms,
         "start_offset": share.state.start,

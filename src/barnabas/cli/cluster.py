@@ -186,6 +186,7 @@ def describe(
         for one in status.brokers
         if one.state == "unreachable"
     )
+    print_warnings(broker.notice for broker in status.brokers if broker.notice)
     degraded = [one for one in status.partitions if len(one.isr) < len(one.replicas) or one.problems]
     shown = degraded if under_replicated else status.partitions
     if output == "json":

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster, PartitionInfo
-from barnabas.client.errors import BrokerError, ConnectionLostError
+from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.protocol import messages as m
 from barnabas.protocol.api_keys import ApiKey
 
@@ -22,13 +22,17 @@ _PROBLEMS: Final[dict[int, str]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerStatus:
-    """A broker's address and `state`: active, fenced, or unreachable (not fenced yet)."""
+    """A broker's address and `state`: active, fenced, unreachable (not fenced yet) or cut off.
+
+    A broker that is cut off from the controller gives the details in `notice`.
+    """
 
     id: int
     host: str
     port: int
     rack: str | None
     state: str
+    notice: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,15 +76,23 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
     brokers, ends = [], {}
     for broker in sorted(described.brokers, key=lambda one: one.broker_id):
         state = "fenced" if broker.is_fenced else "active"
+        notice = None
         try:
             if not broker.is_fenced:
                 ends.update(_log_end_offsets(cluster, broker.broker_id, partitions))
+                if notice := cut_off_notice(cluster, broker.broker_id):
+                    state = "cut off"
         except ConnectionLostError:
             cluster.drop(broker.broker_id)
             state = "unreachable"
         brokers.append(
             BrokerStatus(
-                id=broker.broker_id, host=broker.host, port=broker.port, rack=broker.rack, state=state
+                id=broker.broker_id,
+                host=broker.host,
+                port=broker.port,
+                rack=broker.rack,
+                state=state,
+                notice=notice,
             )
         )
 
@@ -118,6 +130,24 @@ def describe_cluster(cluster: Cluster, topics: list[str] | None = None) -> Clust
         for one in partitions
     ]
     return ClusterStatus(cluster_id=described.cluster_id, brokers=brokers, partitions=statuses)
+
+
+def cut_off_notice(cluster: Cluster, node: int | None = None) -> str | None:
+    """Return a broker's warning that it is cut off from the controller; None if it gives none.
+
+    Without `node`, ask the broker that supplies the metadata.
+    """
+    request = m.DescribeClusterRequest(include_fenced_brokers=True)
+    try:
+        if node is None:
+            response = cluster.request_any(ApiKey.DESCRIBE_CLUSTER, request)
+        else:
+            response = cluster.connection(node).request(ApiKey.DESCRIBE_CLUSTER, request)
+    except ClientError:
+        if node is not None:
+            cluster.drop(node)
+        return None
+    return None if response.error_code else response.error_message or None
 
 
 def _log_end_offsets(

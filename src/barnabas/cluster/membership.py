@@ -69,6 +69,7 @@ class Membership:
         self._next: Timer | None = None  # None while a heartbeat is in flight
         self._is_due = False
         self._unfenced_until_ms = 0
+        self._confirmed_ms: int | None = None  # when the controller last accepted a heartbeat
 
     @property
     def is_in_image(self) -> bool:
@@ -84,6 +85,18 @@ class Membership:
     def may_be_fenced(self) -> bool:
         """Return whether this broker is fenced or its session may have expired without its knowledge."""
         return self._quorum.clock.monotonic_ms() >= self._unfenced_until_ms
+
+    def cut_off_notice(self) -> str | None:
+        """Return a warning for operators if no heartbeat has been accepted for a whole session."""
+        if self._confirmed_ms is None:
+            return None
+        silent_ms = self._quorum.clock.monotonic_ms() - self._confirmed_ms
+        if silent_ms < self._settings.integer("broker.session.timeout.ms"):
+            return None
+        return (
+            f"broker {self._node_id} has been cut off from the controller for {silent_ms // 1000} s, "
+            "so it may be fenced, and the leaders and offsets that it reports may be out of date"
+        )
 
     def previous_session_has_ended(self) -> bool:
         """Return whether this node id is unregistered or fenced; if not, note the duplicate in `obstacle`."""
@@ -226,6 +239,7 @@ class Membership:
         def received(response: Any) -> None:
             if response is not None and not response.error_code:
                 self._unfenced_until_ms = 0 if response.is_fenced else session_end_ms
+                self._confirmed_ms = self._quorum.clock.monotonic_ms()
             self._received(request, response)
 
         self._quorum.send("heartbeat", request, received, session_ms // 2)

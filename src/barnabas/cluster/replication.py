@@ -107,6 +107,9 @@ class Replication:
     def _accepts_loss(self, partition: Partition) -> bool:
         return self._consent.accepts_any_loss(partition)
 
+    def cut_off_notice(self) -> str | None:
+        return self.controller.membership.cut_off_notice()
+
     def problems(self) -> list[str]:
         """Return why the broker is not ready for clients."""
         problems = ["the controller has fenced this broker"] if self.controller.membership.is_fenced else []

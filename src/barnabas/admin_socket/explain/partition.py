@@ -107,11 +107,14 @@ def explain_fetch(
     params: FetchParams,
     requests: Sequence[FetchPartition],
     focus: int,
+    *,
+    is_cut_off: bool = False,
 ) -> FetchExplanation:
     """Explain how the partition `requests[focus]` of a fetch would be served.
 
     Args:
         requests: all partitions of the fetch, in order. Earlier ones use up part of the byte limit.
+        is_cut_off: the broker is cut off from the controller. No follower is blamed then.
     Raises:
         ExplainError: a bug in this module.
     """
@@ -121,7 +124,7 @@ def explain_fetch(
         before = [other.records for other in results[:focus]]
         spent = sum(len(records) for records in before if records is not None)
         share = _RemainingLimit(max(0, params.max_bytes - spent), spent == 0)
-        steps = _partition_steps(partitions, params, request, result, share)
+        steps = _partition_steps(partitions, params, request, result, share, is_cut_off=is_cut_off)
         records = result.records
         byte_range = None if records is None else (records.path, records.position, records.length)
         if not records_bytes:
@@ -152,6 +155,8 @@ def _partition_steps(
     request: FetchPartition,
     result: FetchPartitionResult,
     share: _RemainingLimit,
+    *,
+    is_cut_off: bool,
 ) -> list[ExplainStep]:
     partition = partitions.by_name.get((request.topic, request.partition))
     steps = [_lookup(partition, request, result)]
@@ -170,7 +175,7 @@ def _partition_steps(
         return steps
     if params.is_from_follower and result.error_code is _NONE and result.diverging_epoch is None:
         steps.append(_follower(params, request))
-    steps += [_offsets(partition), _bound(partition, params)]
+    steps += [_offsets(partition, is_cut_off=is_cut_off), _bound(partition, params)]
     if request.last_fetched_epoch != NO_LEADER_EPOCH:
         diverges, step = _divergence(partition, request, result)
         steps.append(step)
@@ -335,12 +340,14 @@ def _follower(params: FetchParams, request: FetchPartition) -> ExplainStep:
     )
 
 
-def _offsets(partition: Partition) -> ExplainStep:
+def _offsets(partition: Partition, *, is_cut_off: bool) -> ExplainStep:
     snapshot = partition.offset_snapshot()
     start, end = snapshot.log_start_offset, snapshot.log_end_offset.message_offset
     high_watermark = snapshot.high_watermark.message_offset
     stable = snapshot.last_stable_offset.message_offset
     why, replication = _lagging_replicas(partition) if high_watermark < end else ("", {})
+    if why and is_cut_off:
+        why, replication = "; another broker may lead this partition by now", {}
     return ExplainStep(
         name="offsets",
         rule="F13",

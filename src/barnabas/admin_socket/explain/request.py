@@ -93,6 +93,7 @@ class ExplainedBroker:
     authorizer: Authorizer | None = None
     quotas: ClientQuotas | None = None
     link_limit: ClientLimit | None = None
+    cut_off_notice: str | None = None
 
 
 def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
@@ -103,6 +104,8 @@ def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
     """
     question.check()
     builder = _ExplanationBuilder(broker, question)
+    if broker.cut_off_notice:
+        builder.steps.append(ExplainStep(name="cut_off", rule="F12", text=broker.cut_off_notice))
     builder.run()
     return {
         "request": builder.described(),
@@ -249,7 +252,14 @@ class _ExplanationBuilder:
         if focus is None:
             self._respond_missing(codes[0], params, readable)
             return
-        explained = explain_fetch(self.broker.reader, self.broker.partitions, params, readable, focus)
+        explained = explain_fetch(
+            self.broker.reader,
+            self.broker.partitions,
+            params,
+            readable,
+            focus,
+            is_cut_off=bool(self.broker.cut_off_notice),
+        )
         self.steps += explained.steps
         self._explain_transaction(readable[focus])
         if quotas and bucket:

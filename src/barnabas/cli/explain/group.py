@@ -17,6 +17,7 @@ from barnabas.cli.root import CommandFailed
 from barnabas.client import groups
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
+from barnabas.client.replication import cut_off_notice
 from barnabas.client.visibility import Visibility
 from barnabas.config.group_delays import parse_delay
 from barnabas.diagnosis.collect import Collector
@@ -65,6 +66,8 @@ class _Watch(threading.Thread):
                 f"Offsets may be missing: {gap}."
                 for gap in Visibility(self._cluster).topics(with_names=False)
             ]
+        if notice := cut_off_notice(self._cluster):
+            self.gaps.append(f"{notice.capitalize()}.")
         while (
             self._always or needs_watching(evidence)
         ) and evidence.now_ms - evidence.watched_since_ms < self._watch_ms:
@@ -149,6 +152,8 @@ def _rank_all(
         collector = Collector(LiveSource(cluster))
         listed = [group.group_id for group in groups.list_groups(cluster)]
         print_warnings(Visibility(cluster).groups())
+        if notice := cut_off_notice(cluster):
+            print_warnings([notice])
         found = collect_all(
             collector, list(dict.fromkeys([*listed, *collector.sought_groups()])), watch_ms=watch_ms
         )

@@ -8,7 +8,7 @@ import click
 from barnabas.cli.command_config import command_config_option
 from barnabas.cli.explain.source import share_state
 from barnabas.cli.options import Bootstrap, BootstrapServers, GroupName, TopicName, output_option
-from barnabas.cli.output import Cell, Column, print_json, print_line, print_table
+from barnabas.cli.output import Cell, Column, print_json, print_line, print_table, print_warnings
 
 _COLUMNS = [Column(heading=name) for name in ("Offsets", "State", "Deliveries", "Member", "Locked until")]
 
@@ -40,6 +40,8 @@ def explain_share(*, offset: int | None, bootstrap_server: Bootstrap | None, out
     if output == "json":
         print_json(found)
         return
+    if "warning" in found:
+        print_warnings([found["warning"]])
     if not found["active"]:
         print_line(
             "No member of {group} is fetching {topic}-{partition}, so no record is held.".format(**key)

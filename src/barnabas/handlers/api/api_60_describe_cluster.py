@@ -5,6 +5,8 @@ Returns the cluster id and the brokers (KIP-700).
 Behaviour
 - A broker listener describes only brokers. The controller endpoint type (v1) gets MISMATCHED_ENDPOINT_TYPE,
   and any other UNSUPPORTED_ENDPOINT_TYPE (KIP-919).
+- If fenced brokers are asked for, a broker that is cut off from the controller says so in the error message,
+  without an error code. Other clients ignore that, and `barnabas cluster describe` shows it.
 Versions
 - 1 endpoint type (KIP-919); 2 fenced brokers (KIP-1073)
 """
@@ -40,7 +42,11 @@ def handle(
             ErrorCode.UNSUPPORTED_ENDPOINT_TYPE, f"Unsupported endpoint type {request.endpoint_type}"
         )
     services = context.services
+    notice = None
+    if request.include_fenced_brokers and services.replication is not None:
+        notice = services.replication.cut_off_notice()
     return messages.DescribeClusterResponse(
+        error_message=notice,
         cluster_id=services.cluster_id,
         controller_id=services.node_id,
         brokers=[

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from barnabas.client.cluster import PartitionInfo, Retry
 from barnabas.client.errors import ClientError
+from barnabas.client.replication import cut_off_notice
 from barnabas.client.visibility import Visibility
 from barnabas.diagnosis.watches import Survey
 from barnabas.web.console.formats import duration, size
@@ -23,11 +24,14 @@ def overview(visit: Visit) -> Row:
     for one in sorted(visit.described.brokers, key=lambda one: one.broker_id):
         is_silent = visit.may_inspect and all(disk.broker != one.broker_id for disk in disks)
         state = "fenced" if one.is_fenced else "unreachable" if is_silent else "active"
-        brokers.append({"broker": one, "state": state, "leaders": leaders[one.broker_id]})
         if state != "active":
             problems.append(
                 f"Broker {one.broker_id} is {state}. Check that it is running and can be reached."
             )
+        elif visit.may_inspect and (notice := cut_off_notice(visit.cluster, one.broker_id)):
+            state = "cut off"
+            problems.append(f"{notice.capitalize()}. Check the controllers and the network to them.")
+        brokers.append({"broker": one, "state": state, "leaders": leaders[one.broker_id]})
     for disk in disks:
         where = f"Log directory {disk.path} on broker {disk.broker}"
         if disk.error:
