@@ -129,3 +129,15 @@ class Namespaces(ExitStack):
                 _ip(f"{neighbor} replace {entry} lladdr 02:00:00:00:00:00")
                 healing.callback(_ip, f"{neighbor} delete {entry}")
             yield
+
+    def forget_connections(self, node_id: int, port: int) -> None:
+        """Drop all further packets of the open connections to a node's port, as a restarted firewall does."""
+        prefix = self.prefix(node_id)
+        listed = subprocess.check_output([*prefix, "ss", "-Htn", f"sport = :{port}"], text=True)
+        ports = ", ".join(line.split()[-1].rpartition(":")[2] for line in listed.splitlines())
+        rules = f"""table inet forgotten {{
+            chain incoming {{ type filter hook input priority 0; tcp sport {{ {ports} }} drop; }}
+            chain outgoing {{ type filter hook output priority 0; tcp dport {{ {ports} }} drop; }}
+        }}
+        """
+        subprocess.run([*prefix, "nft", "-f", "-"], input=rules, text=True, check=True)

@@ -72,6 +72,7 @@ class Channel:
         self._session: Timer | None = None
         self._is_expiring = False
         self._requests: deque[tuple[Message, OnResponse, Timer]] = deque()
+        self._late_result: dict[Callable[[], object], object] = {}
 
     @property
     def in_flight(self) -> int:
@@ -152,6 +153,10 @@ class Channel:
             self._connect(self._address)
 
     def _run_blocking(self, call: Callable[[], object]) -> None:
+        """Run a step of the login. A token that arrives too late for one connection serves the next."""
+        if call in self._late_result:
+            self._continue_setup(self._late_result.pop(call))
+            return
         setup, results = self._setup, []
 
         def work() -> None:
@@ -162,6 +167,9 @@ class Channel:
 
         def done(error: OSError | None) -> None:
             if self._setup is not setup:
+                if error is None:
+                    self._late_result = {call: results[0]}
+                    self._connector.call_later(self._connector.setup_timeout_ms, self._late_result.clear)
                 return
             if error is None:
                 self._continue_setup(results[0])

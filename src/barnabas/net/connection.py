@@ -39,6 +39,7 @@ from barnabas.net.pipeline import Pipeline
 from barnabas.net.request_budget import RequestBudget
 from barnabas.net.transfer import SentRecords, Transfer, transfer_of
 from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP
+from barnabas.system.region import LeasedFile
 
 log = logging.getLogger(__name__)
 
@@ -207,6 +208,14 @@ class Connection:
     @property
     def input_state(self) -> InputState:
         return self._input.state(self.requests_in_flight)
+
+    @property
+    def has_queued_output(self) -> bool:
+        return self._output.queue is not None
+
+    def leased_files(self) -> list[LeasedFile]:
+        """Return the files that its unsent responses keep open."""
+        return [] if self._output.queue is None else self._output.queue.leased_files()
 
     def buffer_bytes(self) -> int:
         """Return the heap memory of the waiting input and output."""

@@ -5,14 +5,20 @@ before the TCP window is negotiated.
 """
 
 import errno
+import logging
 import socket
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 
 from barnabas.net.contracts import ConnectionHandler
 from barnabas.net.listener_config import OS_DEFAULT_BUFFER, ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
-from barnabas.system.sockets import own_address
+from barnabas.system.sockets import fail_when_silent, own_address
+
+log = logging.getLogger(__name__)
+
+_ANY_IPV4 = "0.0.0.0"
 
 
 class ListenError(OSError):
@@ -101,6 +107,10 @@ class Listener:
         self._socket = _bind(config)
         self.fd = self._socket.fileno()
         self.host, self.port = self._socket.getsockname()[:2]
+        if config.host == _ANY_IPV4 and self.host != _ANY_IPV4:
+            self.host = _ANY_IPV4
+            message = "listener %s on 0.0.0.0:%d also accepts IPv6, unless socket.dual.stack.enable=false"
+            log.info(message, config.name, self.port)
         self.is_listening = False
         if listens:
             self.listen()
@@ -179,7 +189,13 @@ def plain_address(address: str | tuple[str, int] | tuple[str, int, int, int]) ->
 
 
 def _bind(config: ListenerConfig) -> socket.socket:
-    family, address = _resolve(config)
+    if config.host == _ANY_IPV4 and config.is_dual_stack:
+        with suppress(ListenError):  # the host has no IPv6, or another process has the port there
+            return _bind_to(config, socket.AF_INET6, ("::", config.port))
+    return _bind_to(config, *_resolve(config))
+
+
+def _bind_to(config: ListenerConfig, family: int, address: tuple[str, int]) -> socket.socket:
     try:
         sock = socket.socket(family, socket.SOCK_STREAM)
     except OSError as error:
@@ -187,6 +203,8 @@ def _bind(config: ListenerConfig) -> socket.socket:
     try:
         own_address(sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        if config.silence_ms >= 0:
+            fail_when_silent(sock, config.silence_ms)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if family == socket.AF_INET6:
             # As in Java, only the wildcard address is dual-stack.
@@ -206,8 +224,8 @@ def _bind(config: ListenerConfig) -> socket.socket:
 def _resolve(config: ListenerConfig) -> tuple[int, tuple[str, int]]:
     """Return the address family and address to bind. Like Java, prefer the host's first IPv4 address."""
     if not config.host:
-        family = socket.AF_INET6 if _has_ipv6() else socket.AF_INET
-        return family, ("::" if family == socket.AF_INET6 else "0.0.0.0", config.port)
+        family = socket.AF_INET6 if config.is_dual_stack and _has_ipv6() else socket.AF_INET
+        return family, ("::" if family == socket.AF_INET6 else _ANY_IPV4, config.port)
     # Passing bytes avoids importing the IDNA codec.
     host = config.host.encode("ascii") if config.host.isascii() else config.host
     try:

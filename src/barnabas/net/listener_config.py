@@ -34,13 +34,14 @@ class ListenerConfig:
     """The settings of one listener.
 
     Attributes:
-        host: empty binds all interfaces, dual-stack if IPv6 is available.
+        host: empty or 0.0.0.0 binds all interfaces, with IPv6 too if it is available and `is_dual_stack`.
         port: 0 picks a free one.
         zero_copy_min_bytes: the smallest slice for sendfile. On loopback it breaks even at 64 to 128 KiB.
         socket_request_max_bytes: a longer frame closes the connection.
         socket_send_buffer_bytes, socket_receive_buffer_bytes: -1 for the system default.
         max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
         tls_read_bytes: read from a slice at a time for encryption; at most STAGING_BYTES.
+        silence_ms: a peer that acknowledges nothing for this long is disconnected; -1 for the system default.
     """
 
     name: str = "PLAINTEXT"
@@ -56,6 +57,8 @@ class ListenerConfig:
     connection_creation_rate: int = UNLIMITED
     tls: TlsConfig | None = None
     tls_read_bytes: int = TLS_READ_BYTES
+    is_dual_stack: bool = True
+    silence_ms: int = -1
 
     def __post_init__(self) -> None:
         _require(0 <= self.port <= 65535, f"port {self.port} is not in 0..65535")
@@ -78,7 +81,7 @@ class ConnectionLimits:
     Attributes:
         max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
         max_connections_per_ip: excess connections are closed at once.
-        max_connections_per_ip_overrides: limits by address. The caller resolves host names.
+        max_connections_per_ip_overrides: limits by host. `per_ip` needs the addresses from `HostLimits`.
         connections_max_idle_ms: may be exceeded by a sixteenth; -1 disables it.
         creation_window_ms: the window of all creation rates, including those of listeners.
         queued_max_request_bytes: memory for large requests being received; 0 or less for no limit.

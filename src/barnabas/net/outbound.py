@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
+from barnabas.net.address_cache import Candidate
 from barnabas.net.contracts import Transport
 from barnabas.net.frame_reader import FrameReader
 from barnabas.net.transport import PlaintextTransport
 from barnabas.system.poller import EPOLLIN, EPOLLOUT
-from barnabas.system.sockets import CONNECTING, error_of
+from barnabas.system.sockets import CONNECTING, error_of, fail_when_silent
 
 if TYPE_CHECKING:
     import ssl
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
     from barnabas.net.reactor import Reactor
 
 _RESPONSE_BYTES_MAX: Final = 2**31 - 1
+
+_LOOKUP_WAIT_MS: Final = 200
+"""After this long without the result of its lookup, a connection uses the last known addresses."""
 
 
 class OutboundConnection:
@@ -27,6 +31,7 @@ class OutboundConnection:
         on_frame: receives each response without its length.
         on_lost: receives the reason, at most once, never after `close` and never from inside `send`.
         receive_buffer_bytes: -1 leaves the socket buffer to the kernel.
+        silence_ms: the connection is lost once the peer's host acknowledges nothing for this long.
     """
 
     def __init__(
@@ -38,6 +43,7 @@ class OutboundConnection:
         *,
         tls: ssl.SSLContext | None = None,
         receive_buffer_bytes: int = -1,
+        silence_ms: int = 10_000,
     ) -> None:
         self._reactor = reactor
         self._address = address
@@ -45,14 +51,18 @@ class OutboundConnection:
         self._on_lost = on_lost
         self._tls = tls
         self._receive_buffer_bytes = receive_buffer_bytes
-        self._candidates: list[Any] = []
+        self._silence_ms = silence_ms
+        self._candidates: list[Candidate] = []
+        self._chosen: Candidate | None = None
+        self._has_response = False
         self._socket: socket.socket | Transport | None = None
         self._transport: Transport | None = None  # once frames can be sent
         self._interest = 0
         self._unsent = bytearray()
         self._reader = FrameReader(_RESPONSE_BYTES_MAX, reactor.frame_memory)
         self._is_closed = False
-        reactor.resolvers.run(self._look_up, self._connect)
+        self._lookup_timer = reactor.call_later(_LOOKUP_WAIT_MS, self._use_known_addresses)
+        reactor.addresses.refresh(address, self._looked_up)
 
     def send(self, frame: bytes) -> None:
         """Send a request that already has its length prefix, now or once connected."""
@@ -66,6 +76,8 @@ class OutboundConnection:
     def close(self) -> None:
         """Drop the connection and whatever is unsent."""
         self._is_closed = True
+        self._lookup_timer.cancel()
+        self._reactor.addresses.stop_waiting(self._address, self._looked_up)
         self._reader.discard()
         self._close_socket()
 
@@ -73,6 +85,8 @@ class OutboundConnection:
         if self._socket is not None:
             self._reactor.unwatch_socket(self._socket.fileno())
             self._socket.close()
+            if self._chosen is not None and not self._has_response:
+                self._reactor.addresses.demote(self._address, self._chosen)
         self._socket = self._transport = None
 
     def _fail(self, error: Exception | None) -> None:
@@ -85,21 +99,33 @@ class OutboundConnection:
         self._interest = interest
         self._reactor.watch_socket(self._socket.fileno(), interest, on_ready)
 
-    def _look_up(self) -> None:
-        try:
-            self._candidates = socket.getaddrinfo(*self._address, type=socket.SOCK_STREAM)
-        except UnicodeError:
-            raise OSError("not a valid host name") from None
+    def _use_known_addresses(self) -> None:
+        self._candidates = self._reactor.addresses.known(self._address)
+        if self._candidates:
+            self._connect(None)
+
+    def _looked_up(self, error: OSError | None) -> None:
+        self._lookup_timer.cancel()
+        known = self._reactor.addresses.known(self._address)
+        if self._chosen is None:
+            self._candidates = known
+            self._connect(error)
+        elif self._chosen in known:
+            self._candidates = [candidate for candidate in self._candidates if candidate in known]
+        else:  # another node may have the old address by now
+            self._fail(error or OSError("the host name has a new address"))
 
     def _connect(self, error: OSError | None) -> None:
         """Try the host's next address. If none is left, fail with `error`, the previous step's failure."""
         while self._candidates and not self._is_closed:
             self._close_socket()
-            family, kind, protocol, _, address = self._candidates.pop(0)
+            self._chosen = self._candidates.pop(0)
+            family, kind, protocol, _, address = self._chosen
             try:
                 self._socket = opened = socket.socket(family, kind, protocol)
                 opened.setblocking(False)
                 opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                fail_when_silent(opened, self._silence_ms)
                 if self._receive_buffer_bytes > 0:
                     opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, self._receive_buffer_bytes)
                 code = opened.connect_ex(address)
@@ -151,6 +177,7 @@ class OutboundConnection:
             self._fail(error)
             return
         for frame in frames:
+            self._has_response = True
             if not self._is_closed:
                 self._on_frame(frame)
 

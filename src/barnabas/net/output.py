@@ -20,7 +20,7 @@ from itertools import islice
 from barnabas.net.bulk_send import BulkSend
 from barnabas.net.contracts import Part, Transport
 from barnabas.system.cold_reads import ColdReads
-from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice
+from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice, LeasedFile
 from barnabas.system.worker import RunBlocking
 
 Buffer = bytes | bytearray | memoryview
@@ -189,6 +189,9 @@ class OutputQueue:
     def waiting_bytes(self) -> int:
         """Unsent bytes, including slices."""
         return sum(map(len, self._parts)) - self._offset
+
+    def leased_files(self) -> list[LeasedFile]:
+        return [part.leased for part in self._parts if isinstance(part, FileSlice)]
 
     def extend(self, parts: Sequence[Part]) -> None:
         """Append parts, except empty ones. An empty slice is released."""

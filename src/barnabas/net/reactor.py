@@ -22,11 +22,13 @@ from threading import RLock
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.limits import LOGIN_MEMORY_BYTES_MAX, READ_CHUNK_BYTES, STEP_US, TURN_MS
 from barnabas.net.acceptor import Acceptor
+from barnabas.net.address_cache import AddressCache
 from barnabas.net.backlog import Backlog, lane_of
 from barnabas.net.bulk_send import send_spans
 from barnabas.net.connection import READ_INTEREST, Connection, ConnectionStatistics
 from barnabas.net.contracts import ConnectionHandler, Timer, Timers, Transport
 from barnabas.net.frame_memory import FrameMemory
+from barnabas.net.host_limits import HostLimits
 from barnabas.net.idle_connections import IdleConnections
 from barnabas.net.listener import Listener
 from barnabas.net.listener_config import STAGING_BYTES, UNLIMITED, ConnectionLimits, ListenerConfig
@@ -34,8 +36,9 @@ from barnabas.net.log_throttle import LogThrottle
 from barnabas.net.memory_limit import MemoryLimit
 from barnabas.net.reactor_state import TRANSITIONS, ReactorState, ReactorStatistics
 from barnabas.net.request_budget import RequestBudget
+from barnabas.net.stalled_readers import CHECK_INTERVAL_MS, close_stalled
 from barnabas.system.cold_reads import ColdReads
-from barnabas.system.poller import EPOLLIN, Wakeup, make_poller
+from barnabas.system.poller import EPOLLIN, EPOLLOUT, Wakeup, make_poller
 from barnabas.system.region import FileSlice
 from barnabas.system.worker import WorkerPool
 
@@ -60,7 +63,8 @@ class Reactor:
 
     Attributes:
         now_ms: the monotonic clock at the start of this iteration.
-        resolvers: threads that look up the host names of outbound connections.
+        resolvers: threads that look up host names.
+        logins: threads for the logins of outbound connections, which must not wait behind slow lookups.
     """
 
     def __init__(
@@ -75,8 +79,7 @@ class Reactor:
         self._clock = clock or SystemClock()
         self._timers = timers
         self._on_slice_error = on_slice_error
-        self.now_ms = self._clock.monotonic_ms()
-        self.small_answer_ms = self.now_ms
+        self.now_ms = self.small_answer_ms = self._clock.monotonic_ms()
         self.throttle = LogThrottle(self._clock.monotonic_ms)
         self.receive_buffer = bytearray(RECEIVE_BUFFER_BYTES)
         self.receive_view = memoryview(self.receive_buffer)[:READ_CHUNK_BYTES]
@@ -97,6 +100,7 @@ class Reactor:
             IdleConnections(max(1, max_idle_ms)) if max_idle_ms >= 0 else None
         )
         self._idle_timer: Timer | None = None
+        self._stall_timer: Timer | None = None
         self._state = ReactorState.RUNNING
         self.is_stopping = False
         self.cold_reads: ColdReads | None = None
@@ -106,6 +110,8 @@ class Reactor:
         self.gathered: list[Connection] = []
         self._senders = WorkerPool(self.call_soon_threadsafe, name="barnabas-sender")
         self.resolvers = WorkerPool(self.call_soon_threadsafe, name="barnabas-resolver")
+        self.logins = WorkerPool(self.call_soon_threadsafe, name="barnabas-login", threads_max=4)
+        self.addresses = AddressCache(self.resolvers.run)
         self._sockets: dict[int, Callable[[], None]] = {}
         self._poller = make_poller()
         self._wakeup = Wakeup()
@@ -121,6 +127,7 @@ class Reactor:
             limits=limits,
             opened=self._open,
         )
+        self._host_limits = HostLimits(limits, self._acceptor.limit, self.resolvers.run, self.call_later)
         self._advancing: list[Connection] = []
         self._backlog: Backlog[Connection] = Backlog()
         # The last request that was served without queueing, and its start time.
@@ -132,10 +139,7 @@ class Reactor:
         self._calls_from_threads: deque[Callable[[], object]] = deque()
         self._turn_end_calls: list[Callable[[], object]] = []
         self._stopping_hooks: list[Callable[[], object]] = []
-        self._next_number = 0
-        self._iterations = 0
-        self._events = 0
-        self._closed_idle = 0
+        self._next_number = self._iterations = self._events = self._closed_idle = 0
 
     # Listeners
 
@@ -166,7 +170,7 @@ class Reactor:
 
     def limit_connections(self, limits: ConnectionLimits) -> None:
         """Change the connection count and rate limits, keeping open connections and the other limits."""
-        self._acceptor.limit(limits)
+        self._host_limits.change(limits)
 
     def limit_listener(
         self, listener: Listener, max_connections: int, creation_rate: int = UNLIMITED
@@ -356,6 +360,8 @@ class Reactor:
 
     def watch(self, connection: Connection, interest: int) -> None:
         self._poller.modify(connection.fd, interest)
+        if interest & EPOLLOUT and self._stall_timer is None:
+            self._stall_timer = self.call_later(CHECK_INTERVAL_MS, self._close_stalled)
 
     def advance_soon(self, connection: Connection) -> None:
         self._advancing.append(connection)
@@ -557,6 +563,11 @@ class Reactor:
             connection.close(f"idle for {self.now_ms - connection.active_ms} ms (connections.max.idle.ms)")
         self._set_idle_timer()
 
+    def _close_stalled(self) -> None:
+        blocked = [connection for connection in self._connections.values() if connection.has_queued_output]
+        self._stall_timer = self.call_later(CHECK_INTERVAL_MS, self._close_stalled) if blocked else None
+        close_stalled(blocked, self.now_ms, self.throttle)
+
     # Stopping
 
     def _become(self, state: ReactorState) -> None:
@@ -590,6 +601,7 @@ class Reactor:
         self._acceptor.close()
         self._senders.close()
         self.resolvers.close()
+        self.logins.close()
         self._sockets.clear()
         self._poller.close()
         with self._wake_lock:

@@ -128,9 +128,10 @@ class ClusterMember:
                 *link,
                 tls=self._security[listener, mechanism_key].tls,
                 receive_buffer_bytes=buffer_bytes,
+                silence_ms=settings.integer("socket.connection.setup.timeout.ms"),
             ),
             authenticate=security.credentials.login if security.credentials else None,
-            run_blocking=self._reactor.resolvers.run if security.credentials else run_inline,
+            run_blocking=self._reactor.logins.run if security.credentials else run_inline,
             call_later=self._reactor.call_later,
             setup_timeout_ms=settings.integer("socket.connection.setup.timeout.ms"),
         )

@@ -44,7 +44,17 @@ def listener_config(settings: Settings, address: ListenerAddress) -> ListenerCon
         connection_creation_rate=listener_creation_rate(settings, address.name),
         tls=listener_tls(settings, address),
         tls_read_bytes=tls_read_bytes,
+        is_dual_stack=_is_dual_stack(settings, address),
+        silence_ms=settings.integer("connections.max.idle.ms"),
     )
+
+
+def _is_dual_stack(settings: Settings, address: ListenerAddress) -> bool:
+    if address.port and any(other.port == address.port and ":" in other.host for other in settings.listeners):
+        return False  # that listener serves IPv6 on this port (KIP-797)
+    if settings.system_properties.get("java.net.preferIPv4Stack", "").lower() == "true":
+        return False
+    return settings.boolean("socket.dual.stack.enable")
 
 
 def socket_buffer_bytes(settings: Settings, name: str) -> int:

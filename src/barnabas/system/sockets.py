@@ -42,6 +42,26 @@ def reset_on_close(connected: socket.socket) -> None:
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
 
+def fail_when_silent(tcp: socket.socket, silence_ms: int) -> None:
+    """Let the system probe an idle peer, and fail the connection once it acknowledges nothing for this long.
+
+    The time is kept between 10 seconds and 12 hours. Accepted sockets inherit it from their listener. Only
+    Linux also applies it while bytes wait to be sent or acknowledged.
+    """
+    silence_s = min(max(silence_ms // 1000, 10), 12 * 3600)
+    interval_s, probes = silence_s // 10, 5
+    idle_option = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
+    tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in (
+        (idle_option, silence_s - probes * interval_s),
+        ("TCP_KEEPINTVL", interval_s),
+        ("TCP_KEEPCNT", probes),
+        ("TCP_USER_TIMEOUT", silence_s * 1000),
+    ):
+        with suppress(AttributeError, OSError):  # the platform or a sandbox lacks the option
+            tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
+
 def host_name() -> str:
     return socket.gethostname()
 
