@@ -6,4 +6,7 @@ from barnabas.compat.finder import AliasFinder
 
 __version__ = "0.11.0.dev0"
 
+TESTING_PLUGIN = "barnabas.exploration.front_ends.plugin"
+"""The module that implements `testing/plugin.py`."""
+
 sys.meta_path.insert(0, AliasFinder())

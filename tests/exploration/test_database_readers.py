@@ -20,11 +20,11 @@ import pymysql
 import pytest
 import trustme
 
-from barnabas.exploration.observing import tables
-from barnabas.exploration.observing.databases import reader as databases
-from barnabas.exploration.observing.databases.reader import read_sqlite, reader_for
-from barnabas.exploration.observing.rows import rows_of
-from barnabas.exploration.observing.tables import UnreadableError
+from barnabas.testing.outcome import tables
+from barnabas.testing.outcome.databases import reader as databases
+from barnabas.testing.outcome.databases.reader import read_sqlite, reader_for
+from barnabas.testing.outcome.rows import rows_of
+from barnabas.testing.outcome.tables import UnreadableError
 from harness.mariadb import running_mariadb
 from harness.postgres import create_database, running_postgres
 from harness.waiting import retry, wait_until
@@ -210,7 +210,7 @@ def test_a_silent_server_and_a_missing_driver_are_explained(scheme, driver, monk
         read = reader_for(f"{scheme}://user@127.0.0.1:{silent.getsockname()[1]}/shop?sslmode=disable")
         with pytest.raises(UnreadableError, match="took more than"):
             read()
-        monkeypatch.delitem(sys.modules, f"barnabas.exploration.observing.databases.{scheme}")
+        monkeypatch.delitem(sys.modules, f"barnabas.testing.outcome.databases.{scheme}")
         monkeypatch.setitem(sys.modules, driver, None)
         with pytest.raises(UnreadableError, match="needs the databases extra"):
             read()

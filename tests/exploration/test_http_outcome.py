@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 
-from barnabas.exploration.observing import http
-from barnabas.exploration.observing.http import Exchanges, Requests
-from barnabas.exploration.observing.tables import UnreadableError
 from barnabas.testing.calls import Call, Calls
+from barnabas.testing.outcome import http
+from barnabas.testing.outcome.http import Exchanges, Requests
+from barnabas.testing.outcome.tables import UnreadableError
 from barnabas.testing.proxy import Proxy
 from harness.waiting import wait_until
 

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from barnabas.exploration.observing.remote_observer import RemoteObserver
+from barnabas.testing.outcome.remote_observer import RemoteObserver
 from barnabas.exploration.planning.fault import APPLICATION_KINDS, INPUT_KINDS
 from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, Service, json_rpc
 from barnabas.testing.control import Control, error_type

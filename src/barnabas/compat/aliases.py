@@ -31,6 +31,11 @@ _ADMIN_SOCKET_MODULES = """
     local_survey progress transaction_statistics
 """
 
+_OUTCOME_MODULES = """
+    bodies databases databases.login databases.mysql databases.postgresql databases.reader databases.sqlite
+    databases.sqlite_copy http observers remote_observer rows tables
+"""
+
 _LONG = ".compat.long_work"
 
 MODULES: dict[str, str] = {
@@ -171,6 +176,7 @@ MODULES: dict[str, str] = {
     "client.waiting_records": ".diagnosis.waiting_records",
     "web.console.diagnoses": ".diagnosis.watches",
     "web.console.redrive_jobs": ".redrive.jobs",
+    **{f"exploration.observing.{name}": f".testing.outcome.{name}" for name in _OUTCOME_MODULES.split()},
     "testing.exploration.advice": ".exploration.reporting.advice",
     "testing.exploration.fault": ".exploration.planning.fault",
     "testing.exploration.findings": ".exploration.reporting.findings",
@@ -467,6 +473,8 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.exploration": "comparison consumer_rules links logins output_rules safety",
     },
     "exploration.observing.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
+    "exploration.observing": {},
+    "exploration.observing.marks": {".testing.outcome.tables": "MARK_MAX MARK_MIN"},
     "compat.links": {".compat.exploration": "keyed_output"},
     "testing.exploration.consumer_rules": {
         ".compat.exploration": "last_offset never_returns quits skipped uncommitted"

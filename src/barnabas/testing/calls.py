@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final
 
-from barnabas.exploration.observing.observers import Observers
 from barnabas.testing.events import Event, Kind
 from barnabas.testing.kinds import CallFault
+from barnabas.testing.outcome.observers import Observers
 from barnabas.testing.processes import now_s, sleep
 from barnabas.testing.traffic import keep
 

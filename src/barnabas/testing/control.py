@@ -12,22 +12,19 @@ from dataclasses import dataclass, field
 from difflib import get_close_matches
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import ClientError
-from barnabas.exploration.observing.remote_observer import RemoteObserver
-from barnabas.exploration.running.shared_trial import SharedTrial
 from barnabas.testing import arguments
 from barnabas.testing.faults import Faults, Rule
 from barnabas.testing.json_rpc import UnknownMethodError
 from barnabas.testing.kafka import KafkaBroker, KafkaCluster
 from barnabas.testing.node import Node
 from barnabas.testing.node_settings import Login
+from barnabas.testing.outcome.remote_observer import RemoteObserver
+from barnabas.testing.plugin import EnclosingRun, ExploreMethods, load_plugin
 from barnabas.testing.service import Service
-
-if TYPE_CHECKING:
-    from barnabas.exploration.front_ends.libraries import Explorations
 
 _BYTES_KEY: Final = "$base64"
 _CLIENT_SETTINGS: Final = ("bootstrap_servers", "confluent_config", "java_config", "kafka_python_config")
@@ -174,11 +171,11 @@ def _take(name: str, params: dict[str, Any], known: Mapping[int, Any]) -> Any:
 class Control:
     """The brokers and clusters of one test server. `call` may run on many threads."""
 
-    def __init__(self, trial: SharedTrial | None = None) -> None:
+    def __init__(self, trial: EnclosingRun | None = None) -> None:
         self._trial = trial
         self._handles = count(1)
         self._started: dict[int, _Started] = {}
-        self._explorations: Explorations | None = None
+        self._explorations: ExploreMethods | None = None
 
     def call(self, method: str, params: dict[str, Any]) -> object:
         """Run a JSON-RPC method and return its result as JSON values."""
@@ -206,9 +203,9 @@ class Control:
     def _start(self, options: dict[str, Any]) -> object:
         kafka = KafkaCluster(**options) if "brokers" in options else KafkaBroker(**options)
         if self._explorations and self._explorations.is_running:
-            kafka._trials = [self._explorations.including]
+            kafka.hooks.trials = [self._explorations.including]
         elif self._trial:
-            kafka._trials = [self._trial.including]
+            kafka.hooks.trials = [self._trial.including]
         started, handle = _Started(kafka.start()), next(self._handles)
         self._started[handle] = started
         result = {"broker": handle, "warnings": kafka._warnings}
@@ -226,9 +223,8 @@ class Control:
                 observer.close()
 
     def _explore(self, method: str, params: dict[str, Any]) -> object:
-        from barnabas.exploration.front_ends.libraries import Explorations  # noqa: PLC0415 - slow to import
 
-        self._explorations = self._explorations or Explorations()
+        self._explorations = self._explorations or load_plugin().explore_methods()
         return _invoke(method, getattr(self._explorations, method.removeprefix("explore.")), params)
 
     def finish(self) -> None:

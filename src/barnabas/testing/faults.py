@@ -94,10 +94,6 @@ class Rule:
             state["is_removed"] = True
             node._sync_rules()
 
-    def _mark(self, flag: str) -> None:
-        for _, state in self._installed:
-            state[flag] = True
-
     def __enter__(self) -> Self:
         return self
 

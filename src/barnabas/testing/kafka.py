@@ -24,17 +24,14 @@ from barnabas.client.cluster import Cluster, Retry
 from barnabas.client.consumer import ConsumedRecord
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.client.producer import Producer
-from barnabas.exploration.observing.databases.reader import read_sqlite, reader_for
-from barnabas.exploration.observing.observers import Observer
-from barnabas.exploration.running import shared_trial
 from barnabas.protocol.releases import find_release
 from barnabas.security.acls import AclFilter
 from barnabas.system.file_calls import remove_tree
 from barnabas.testing import arguments, clearing, inspection
 from barnabas.testing.arguments import Data, Headers
-from barnabas.testing.calls import Calls
 from barnabas.testing.events import Event
 from barnabas.testing.faults import Faults
+from barnabas.testing.hooks import Hooks
 from barnabas.testing.name_patterns import matches
 from barnabas.testing.node import ControllerNode, Node, claim_port, no_effect_warnings, warn_of_ignored
 from barnabas.testing.node_settings import (
@@ -51,13 +48,14 @@ from barnabas.testing.node_settings import (
     broker_settings,
     changed_settings,
 )
+from barnabas.testing.outcome.databases.reader import read_sqlite, reader_for
+from barnabas.testing.outcome.observers import Observer
 from barnabas.testing.processes import FORK_SERVER, TIMEOUT_S, in_thread, now_s, sleep, wait_while
 from barnabas.testing.proxy import Proxy
 from barnabas.testing.seed import Record, Topic, Topics, Users, load_seed
 from barnabas.testing.service import Service
 
 if TYPE_CHECKING:
-    from barnabas.exploration.running.trial import Trial
     from barnabas.testing.schemas import Schemas
 
 _CONTROLLER_ID: Final = 1000
@@ -165,16 +163,9 @@ class KafkaBase:
         self._owner = 0
         self._warnings: list[str] = []
         self._used = inspection.Used()
-        self._trials: list[Callable[[KafkaBase], AbstractContextManager[object]]] = [shared_trial.as_guest]
-        """Entered once the brokers run, before the seed, so that an exploration can change that input."""
         self._spread = counter()
-        self._on_report: Callable[[str], None] | None = None
-        self._why_give_up: Callable[[], object] | None = None
-        self._recording: Trial | None = None
-        self._calls = Calls()
-        self._proxies: list[Proxy] = []
-        self._services: list[Service] = []
-        self.faults = Faults(lambda: self.brokers, self._calls)
+        self.hooks = Hooks(self)
+        self.faults = Faults(lambda: self.brokers, self.hooks.calls)
 
     def _take_node_id(self) -> int:
         given = str(self._config.pop("node.id", self._config.pop("broker.id", 1)))
@@ -223,9 +214,9 @@ class KafkaBase:
                 self._warnings.append("the container listener is open to the network")
             for text in self._warnings:
                 warnings.warn(text, stacklevel=3)
-            for trial in self._trials:
+            for trial in self.hooks.trials:
                 cleanup.enter_context(trial(self))
-            cleanup.callback(self._calls.clear_rules)
+            cleanup.callback(self.hooks.calls.clear_rules)
             cleanup.callback(self._end_services_and_proxies)
             cleanup.callback(self.settle)
             self._apply_seed()
@@ -441,7 +432,7 @@ class KafkaBase:
         """Poll until `obstacle` returns a false value, even through outages that another thread causes."""
 
         def attempt() -> object:
-            if self._why_give_up and (reason := self._why_give_up()):
+            if self.hooks.why_give_up and (reason := self.hooks.why_give_up()):
                 raise TimeoutError(reason)
             try:
                 with self._client(outlasts_outage=False) as client:
@@ -522,7 +513,7 @@ class KafkaBase:
         fields = {"key": key, "headers": headers, "partition": partition, "timestamp_ms": timestamp_ms}
         shared = Record.of(fields | {"partitioner": partitioner})
         records = [replace(shared, value=arguments.data("each of values", value)) for value in values]
-        self._calls.observers.before_input()
+        self.hooks.calls.observers.before_input()
         self._write(self._use_topic("topic", topic), records)
 
     def _use_topic(self, argument: str, name: object) -> str:
@@ -602,8 +593,8 @@ class KafkaBase:
 
     def _read_early(self) -> None:
         """Let an exploration read the outcome, since a test may clean up once its wait is over."""
-        if self._recording:
-            self._recording.read_early()
+        if self.hooks.recording:
+            self.hooks.recording.read_early()
 
     def wait_until_reading(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
         """Wait until a group has all partitions and a position in each, or raise TimeoutError.
@@ -676,12 +667,12 @@ class KafkaBase:
             name: for reports and the `target` filter of faults; proxy-1, proxy-2 and so on by default.
         """
         self.brokers  # noqa: B018 - raises if not started
-        name = f"proxy-{len(self._proxies) + 1}" if name is None else arguments.text("name", name)
-        self._proxies.append(proxy := Proxy(arguments.text("address", address), name, self._calls))
+        name = f"proxy-{len(self.hooks.proxies) + 1}" if name is None else arguments.text("name", name)
+        self.hooks.proxies.append(proxy := Proxy(arguments.text("address", address), name, self.hooks.calls))
         if reader := reader_for(address):
-            self._calls.observers.add(Observer(name, reader, "tables"))
+            self.hooks.calls.observers.add(Observer(name, reader, "tables"))
         else:
-            self._calls.observers.add(Observer(name, proxy.requests.read, "requests"))
+            self.hooks.calls.observers.add(Observer(name, proxy.requests.read, "requests"))
         return proxy.address
 
     def observe(self, name: str, function: Callable[[], object] | str | os.PathLike[str]) -> None:
@@ -702,7 +693,7 @@ class KafkaBase:
             function = partial(read_sqlite, os.path.abspath(function))
         elif not callable(function) or inspect.iscoroutinefunction(function):
             arguments.wrong_type("function", "a function that is not async, or a SQLite file", function)
-        self._calls.observers.add(Observer(name, function, "function"))
+        self.hooks.calls.observers.add(Observer(name, function, "function"))
 
     def service(
         self,
@@ -715,21 +706,21 @@ class KafkaBase:
         It gets a listener of its own: in KAFKA_BOOTSTRAP_SERVERS, and wherever `command` or `env` has
         `bootstrap_servers`. Raises StartupError if the command cannot be run.
         """
-        self._services.append(service := Service(self, command, env, cwd))
+        self.hooks.services.append(service := Service(self, command, env, cwd))
         return service
 
     def _end_services_and_proxies(self, chosen: Collection[object] | None = None) -> None:
-        for service in self._services[::-1]:
+        for service in self.hooks.services[::-1]:
             if chosen is None or service in chosen:
-                self._services.remove(service)
+                self.hooks.services.remove(service)
                 service.stop()
-        for proxy in self._proxies[::-1]:
+        for proxy in self.hooks.proxies[::-1]:
             if chosen is None or proxy in chosen:
-                self._proxies.remove(proxy)
+                self.hooks.proxies.remove(proxy)
                 proxy.close()
-        for observer in self._calls.observers.all[::-1]:
+        for observer in self.hooks.calls.observers.all[::-1]:
             if chosen is None or observer in chosen:
-                self._calls.observers.all.remove(observer)
+                self.hooks.calls.observers.all.remove(observer)
 
     def _variables(self) -> dict[str, str]:
         """Return the environment variables with which a program finds the broker."""
@@ -743,45 +734,41 @@ class KafkaBase:
     @property
     def is_explored(self) -> bool:
         """Whether an exploration is recording this broker."""
-        return self._recording is not None
+        return self.hooks.recording is not None
 
     def declare_service(self, groups: Sequence[str]) -> None:
         """Tell an exploration that a service in this process has these groups, and outlives the test."""
         names = [arguments.text("each of groups", group) for group in arguments.items("groups", groups)]
         for group in names or [""]:
-            self._note(Event(kind="declared", group=group))
-
-    def _note(self, event: Event) -> None:
-        if journal := self._calls.journal:
-            journal.write(event)
+            self.hooks.note(Event(kind="declared", group=group))
 
     def settle(self) -> None:
         """End the test's body. While exploring, wait for a declared service, and read the outcome."""
-        if self._recording:
-            self._recording.settle()
+        if self.hooks.recording:
+            self.hooks.recording.settle()
 
     def begin_call(self, target: str, request: str) -> dict[str, object]:
         """Report a call that passes no proxy. Return its `call` number and the `action` that faults order."""
         data = arguments.text("request", request).encode(errors="replace")
-        call = self._calls.begin(arguments.text("target", target), data, is_write=True)
+        call = self.hooks.calls.begin(arguments.text("target", target), data, is_write=True)
         return {"call": call.id, "action": call.outcome}
 
     def is_down(self, target: str) -> bool:
         """Return whether a fault now fails every call to a target, so that no connection to it may work."""
-        return self._calls.is_down(arguments.text("target", target))
+        return self.hooks.calls.is_down(arguments.text("target", target))
 
     def end_call(self, call: int, has_succeeded: bool = True) -> None:
         """Report the end of a call of `begin_call` whose action was not `fail`."""
-        self._calls.end(
+        self.hooks.calls.end(
             arguments.integer("call", call), has_succeeded=arguments.flag("has_succeeded", has_succeeded)
         )
 
     def report(self) -> str:
         """Describe topics, group lag, fault rules, recent errors and the latest fetches."""
         text = inspection.report(self.brokers, lambda: self._client(timeout_s=6), self._used)
-        text = "\n".join([text, *(service._report() for service in self._services)])
-        if self._on_report:
-            self._on_report(text)
+        text = "\n".join([text, *self.hooks.service_reports()])
+        if self.hooks.on_report:
+            self.hooks.on_report(text)
         return text
 
     def clear_report(self) -> None:

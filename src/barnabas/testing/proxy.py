@@ -12,9 +12,9 @@ import threading
 from contextlib import suppress
 from typing import Final
 
-from barnabas.exploration.observing.http import Exchanges, Requests
 from barnabas.testing.calls import Call, Calls
 from barnabas.testing.node_settings import HOST
+from barnabas.testing.outcome.http import Exchanges, Requests
 
 _ADDRESS: Final = re.compile(
     r"(?P<before>(?:(?P<scheme>[A-Za-z][\w+.:-]*)://(?:[^/?#;]*@)?)?)"

@@ -90,12 +90,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _fault_plugin(given: Any) -> object:
-    from barnabas.exploration.front_ends import pytest_hooks  # noqa: PLC0415
+    from barnabas.testing.plugin import load_plugin  # noqa: PLC0415
 
     if given.kafka_fault and given.kafka_explore:
         raise pytest.UsageError("--kafka-fault cannot be combined with --kafka-explore")
     try:
-        return pytest_hooks.plugin_for(_used_by, given)
+        return load_plugin().for_pytest(_used_by, given)
     except ValueError as error:
         raise pytest.UsageError(
             f"{'--kafka-fault' if given.kafka_fault else '--kafka-explore'}: {error}"
@@ -129,7 +129,7 @@ def _in_use(config: pytest.Config) -> dict[str, Any]:
 def _provide(request: pytest.FixtureRequest, kafka: Any) -> Iterator[Any]:
     in_use, name = _in_use(request.config), str(request.fixturename)
     if including := getattr(request.config.pluginmanager.get_plugin("barnabas-faults"), "including", None):
-        kafka._trials.append(partial(including, name))
+        kafka.hooks.trials.append(partial(including, name))
     with kafka:
         in_use[name] = kafka
         yield kafka
@@ -201,7 +201,7 @@ def _owned(config: pytest.Config) -> set[object]:
 def _unowned(config: pytest.Config) -> set[object]:
     running = set[object]()
     for kafka in _in_use(config).values():
-        running.update(kafka._services, kafka._proxies, kafka._calls.observers.all)
+        running.update(kafka.hooks.services, kafka.hooks.proxies, kafka.hooks.calls.observers.all)
     return running - _owned(config)
 
 

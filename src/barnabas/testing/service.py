@@ -82,12 +82,12 @@ class Service:
         """Start a second instance. It is not restarted, and its start and exit are not in the history."""
         replica = copy.copy(self)
         replica._begin(is_replica=True)
-        self._kafka._services.append(replica)
+        self._kafka.hooks.services.append(replica)
         return replica
 
     def _note(self, event: Event) -> None:
         if not self._is_replica:
-            self._kafka._note(event)
+            self._kafka.hooks.note(event)
 
     @property
     def output(self) -> str:

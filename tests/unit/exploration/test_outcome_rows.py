@@ -14,12 +14,12 @@ from types import SimpleNamespace
 import pytest
 
 from barnabas.exploration.judging.norms import compare, norms_of
-from barnabas.exploration.observing import observers
 from barnabas.exploration.observing.commands import parse_output, read_command
 from barnabas.exploration.observing.letters import Letter, Original
 from barnabas.exploration.observing.marks import ALL_IDS, OWN_IDS, marked, marks_in
 from barnabas.exploration.observing.readings import Readings
-from barnabas.exploration.observing.rows import rows_of
+from barnabas.testing.outcome import observers
+from barnabas.testing.outcome.rows import rows_of
 from barnabas.testing.seed import Record
 
 NOW = datetime.now()

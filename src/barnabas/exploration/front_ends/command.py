@@ -26,8 +26,9 @@ from barnabas.exploration.reporting.findings import (
 from barnabas.exploration.running import shared_trial
 from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.search import IsCertain
-from barnabas.exploration.running.trial import Seen
+from barnabas.exploration.running.trial import Seen, Trial
 from barnabas.exploration.running.watching import watcher
+from barnabas.testing.hooks import add_rule
 from barnabas.testing.kafka import KafkaBase, KafkaCluster
 from barnabas.testing.kinds import DeliverOne
 from barnabas.testing.processes import StartupError
@@ -75,7 +76,7 @@ class Runs:
             nonlocal withholding
             # The command may empty its store first, and without a proxy no call shows when it has.
             if self.observers and self.wants_histories and not self.proxies:
-                withholding = started.faults._add(DeliverOne.action, count=0)
+                withholding = add_rule(started.faults, DeliverOne.action, count=0)
             self.trial = shared_trial.SharedTrial.create(
                 started.brokers[0].data_dir.parent,
                 fault,
@@ -89,7 +90,7 @@ class Runs:
         with self.starting, warnings.catch_warnings(record=True) as warned:
             try:
                 kafka = self.make()
-                kafka._trials.append(begin_trial)
+                kafka.hooks.trials.append(begin_trial)
                 kafka.start()
             except ImportError as error:
                 raise StartupError(str(error)) from None
@@ -101,15 +102,15 @@ class Runs:
             proxied = variables | {name: kafka.proxy(os.environ[name], name) for name in self.proxies}
             for number, words in enumerate(self.observers, 1):
                 kafka.observe(f"observer-{number}", partial(read_command, words, os.environ | variables))
-            if withholding and kafka._recording and kafka._recording._settling:
-                kafka._recording._settling.read_at_first_write(withholding)
+            if withholding and isinstance(trial := kafka.hooks.recording, Trial):
+                trial.read_at_first_write(withholding)
             for service in self.services:
                 kafka.service(service, proxied)
             yield kafka, (variables if self.services else proxied) | {shared_trial.VARIABLE: str(directory)}
 
     def collect(self, kafka: KafkaBase) -> None:
         """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
-        for service in kafka._services:
+        for service in kafka.hooks.services:
             service.stop()
         self.trial.finish(kafka)
         self.is_hit, self.seen = self.trial.collect()
@@ -118,7 +119,7 @@ class Runs:
     def report(self, kafka: KafkaBase) -> str:
         """Return the reports of the brokers that the command used, or else only the services' output."""
         if not self.wants_reports:
-            return "\n".join(service._report() for service in kafka._services)
+            return "\n".join(kafka.hooks.service_reports())
         reports = [kafka.report()] if self.trial.is_used or not self.trial.guests else []
         reports += [
             f"Of a broker that the command started:\n{text}" for text in self.trial.reports[-_REPORTS_MAX:]
@@ -132,7 +133,7 @@ class Runs:
     def _variables(self, kafka: KafkaBase) -> dict[str, str]:
         properties = kafka.brokers[0].data_dir.with_name("client.properties")
         properties.write_text(kafka.login().java_properties, "utf-8")
-        variables = kafka._variables() | {
+        variables = kafka.hooks.variables() | {
             "BARNABAS_BOOTSTRAP_SERVER": kafka.bootstrap_servers,
             "BARNABAS_COMMAND_CONFIG": str(properties),
             "BARNABAS_TESTING_DIRS": os.pathsep.join(str(node.data_dir) for node in kafka.brokers),

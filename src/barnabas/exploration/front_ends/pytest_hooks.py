@@ -162,8 +162,8 @@ class Rerunner(Injector):
             if directory and self._is_certain:
                 is_over = watcher(lambda: [(one, one.name) for one in directory.iterdir()], self._is_certain)
                 for kafka in fixtures.values():
-                    kafka._why_give_up = lambda: is_over() and ENDED_EARLY
-                    stack.callback(setattr, kafka, "_why_give_up", None)
+                    kafka.hooks.why_give_up = lambda: is_over() and ENDED_EARLY
+                    stack.callback(setattr, kafka.hooks, "why_give_up", None)
                 if "kafka_session_broker" not in fixtures:
                     stack.enter_context(interrupted_when(is_over, partial(pytest.fail, ENDED_EARLY, False)))
             yield

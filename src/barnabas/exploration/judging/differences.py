@@ -13,7 +13,7 @@ from barnabas.exploration.judging.properties import copies
 from barnabas.exploration.judging.properties.result import Difference, How
 from barnabas.exploration.judging.properties.tables import change_text, row_text
 from barnabas.exploration.observing.history import Record
-from barnabas.exploration.observing.tables import UNREADABLE
+from barnabas.testing.outcome.tables import UNREADABLE
 from barnabas.testing.value_hashes import field_hashes
 
 _Identity = Callable[[Record], object]

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from barnabas.exploration.observing.marks import ALL_IDS
 from barnabas.exploration.observing.readings import Readings, Table
-from barnabas.exploration.observing.rows import Scalar
+from barnabas.testing.outcome.rows import Scalar
 
 Row = dict[str, Scalar]
 

@@ -13,9 +13,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from barnabas.exploration.observing.history import Progress
-from barnabas.exploration.observing.marks import MARK_MIN, PROBES
+from barnabas.exploration.observing.marks import PROBES
 from barnabas.exploration.observing.readings import Readings, Tables
 from barnabas.testing.events import Event
+from barnabas.testing.outcome.tables import MARK_MIN
 
 
 class Measure(NamedTuple):

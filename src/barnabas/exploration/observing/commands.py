@@ -7,9 +7,9 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 
-from barnabas.exploration.observing.observers import READ_TIMEOUT_S
-from barnabas.exploration.observing.rows import BYTES_MAX
 from barnabas.system.processes import OWN_GROUP, killed_with_descendants, resolved
+from barnabas.testing.outcome.observers import READ_TIMEOUT_S
+from barnabas.testing.outcome.rows import BYTES_MAX
 
 
 def read_command(words: Sequence[str], variables: Mapping[str, str]) -> object:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Final
 
-from barnabas.exploration.observing.rows import NOW, columns_of, text_of
+from barnabas.testing.outcome.rows import NOW, columns_of, text_of
 
 _DISTINCTIVE_CHARS_MIN: Final = 3
 """A shorter key or value must be a whole field, since any text may have a 1 in it."""

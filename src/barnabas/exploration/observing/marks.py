@@ -14,9 +14,6 @@ from typing import Any, Final
 
 from barnabas.testing.seed import Record
 
-MARK_MIN: Final = 10**8
-MARK_MAX: Final = 10**9 - 1
-
 PROBES: Final = 3
 """Two rounds of so many marked copies show where marks appear, and what one copy adds to the outcome."""
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 from urllib.parse import quote, unquote
 
 from barnabas.testing.faults import Rule
+from barnabas.testing.hooks import add_rule, combined
 from barnabas.testing.kinds import (
     ACTIONS,
     ALL_KINDS,
@@ -273,9 +274,9 @@ class Fault:
             if issubclass(fault.spec, AddPartitions):  # its method also changes the topics that exist
                 rule = faults.add_partitions(**fault._fields)
             else:
-                rule = faults._add(fault.method, **fault._fields)
-            installed += rule._installed
-        return Rule(installed)
+                rule = add_rule(faults, fault.method, **fault._fields)
+            installed.append(rule)
+        return combined(installed)
 
 
 NO_FAULT: Final = Fault("", None, NoFault.action, (), 0)

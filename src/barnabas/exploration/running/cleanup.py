@@ -14,11 +14,11 @@ from typing import Final
 
 from barnabas.exploration.judging.roles import GivenRoles, roles_of
 from barnabas.exploration.observing.history import History
-from barnabas.exploration.observing.observers import Rows
 from barnabas.exploration.observing.readings import Reading, Readings, Table, Tables
-from barnabas.exploration.observing.tables import UnreadableError
 from barnabas.exploration.running.stage import Stage
 from barnabas.testing.events import Event
+from barnabas.testing.outcome.observers import Rows
+from barnabas.testing.outcome.tables import UnreadableError
 
 _COMMIT_WAIT_S: Final = 1
 _CLEANUP_MS: Final = 1_000

@@ -27,6 +27,7 @@ from barnabas.exploration.running.staging import SCRIPTS, Script
 from barnabas.exploration.running.waiting import LATE_EFFECT_MS, SHORT_WAIT_MS, Waiting
 from barnabas.net.local_client import NoBrokerError
 from barnabas.testing.events import Event
+from barnabas.testing.hooks import add_rule
 from barnabas.testing.recording import fingerprint
 
 if TYPE_CHECKING:
@@ -108,7 +109,7 @@ class Settling:
         if self._has_run:
             return
         self._has_run = True
-        has_process = any(not service._is_stopped.is_set() for service in stage.kafka._services)
+        has_process = bool(stage.kafka.hooks.running_services())
         is_declared = has_process or bool(stage.of("declared"))
         if is_declared:
             stage.note(Event(kind="test ended"))
@@ -134,7 +135,7 @@ class Settling:
             if stage.observers.is_recording and not self.has_backlog:
                 self._note_letters()
         if is_declared:
-            stage.kafka._calls.is_recording = False
+            stage.kafka.hooks.calls.is_recording = False
 
     def _ask_for_commit(self, rules: ExitStack) -> None:
         """Rebalance a group that has done all its work, and whose last commit failed.
@@ -148,7 +149,7 @@ class Settling:
             return
         stage.observers.read("after")
         if History(stage.events).end.written.total() >= self._expected.written and not self._patience_ms():
-            rules.enter_context(stage.kafka.faults._add("rebalance", only=steps[-1].group, times=1))
+            rules.enter_context(add_rule(stage.kafka.faults, "rebalance", only=steps[-1].group, times=1))
 
     def _patience_ms(self) -> int:
         readings = self._stage.readings

@@ -25,12 +25,13 @@ from barnabas.exploration.running.trial import Seen, Trial
 from barnabas.system.file_calls import open_for_append
 from barnabas.system.locks import lock_shared, try_exclusive_lock
 from barnabas.system.processes import leave_group
+from barnabas.testing.plugin import TRIAL_VARIABLE
 from barnabas.testing.processes import wait_while
 
 if TYPE_CHECKING:
     from barnabas.testing.kafka import KafkaBase
 
-VARIABLE: Final = "BARNABAS_TRIAL_DIR"
+VARIABLE: Final = TRIAL_VARIABLE
 
 _EXIT_WAIT_S: Final = 5
 
@@ -130,7 +131,7 @@ class SharedTrial:
         )
         self._note("started")
         if self._is_guest and (self._directory / "wants-reports").exists():
-            kafka._on_report = partial(self._note, "asked")
+            kafka.hooks.on_report = partial(self._note, "asked")
 
     @contextmanager
     def including(self, kafka: KafkaBase) -> Iterator[None]:
@@ -158,8 +159,8 @@ class SharedTrial:
         seen = [(broker, counts) for (_, broker), counts in trial.seen.items()]
         os.write(self._results, json.dumps([is_hit, seen]).encode() + b"\n")
         self._note("finished")
-        if kafka._on_report:
-            kafka._on_report = None
+        if kafka.hooks.on_report:
+            kafka.hooks.on_report = None
             with suppress(OSError):  # `shutdown` has removed its files
                 self._note("left open" if is_left_open else "closed", kafka.report())
 

@@ -28,7 +28,7 @@ class Stage:
     """
 
     def __init__(self, kafka: KafkaBase, history: Path) -> None:
-        self.kafka, self.observers = kafka, kafka._calls.observers
+        self.kafka, self.observers = kafka, kafka.hooks.calls.observers
         self.is_over = threading.Event()
         self._tail, self._lock = Tail(history), threading.Lock()
         self._events: list[Event] = []
@@ -52,7 +52,7 @@ class Stage:
         return [event for event in self.events if event.kind in kinds]
 
     def note(self, event: Event) -> None:
-        self.kafka._note(event)
+        self.kafka.hooks.note(event)
 
     def wait_for(self, condition: Callable[[], object], seconds: float = float("inf")) -> bool:
         """Return whether a condition came true in time."""
@@ -63,5 +63,5 @@ class Stage:
         return True
 
     def records(self, topic: str) -> list[ConsumedRecord]:
-        with self.kafka._client(outlasts_outage=False) as client:
+        with self.kafka.hooks.client() as client:
             return [] if inspection.missing_topic(topic, client) else list(inspection.read(client, topic, {}))

@@ -17,8 +17,6 @@ from barnabas.exploration.judging.proportions import disproportions
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.observing.marks import (
     ALL_IDS,
-    MARK_MAX,
-    MARK_MIN,
     OWN_IDS,
     PROBES,
     marked,
@@ -29,10 +27,11 @@ from barnabas.exploration.running.stage import Stage
 from barnabas.exploration.running.waiting import LATE_EFFECT_MS, SHORT_WAIT_MS, Waiting
 from barnabas.testing.events import HEARTBEATS, Event
 from barnabas.testing.faults import Rule
+from barnabas.testing.hooks import add_rule, mark_rule
 from barnabas.testing.kinds import ALL_KINDS, DeliverOne
+from barnabas.testing.outcome.tables import MARK_MAX, MARK_MIN
 from barnabas.testing.processes import now_s
 from barnabas.testing.seed import Record
-from barnabas.testing.service import Service
 
 _FIRST_CALL_S: Final = 3
 """A record that has caused no call by then is filtered, or waits for a batch."""
@@ -68,8 +67,7 @@ def _number(fault: Fault) -> float:
 def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Callable[[], None]:
     def run() -> None:
         if stage.wait_for(lambda: stage.of("fault")):
-            for service in list(stage.kafka._services):
-                service._interrupt(is_kill=fault.spec.signal == "SIGKILL")
+            stage.kafka.hooks.signal_services(is_kill=fault.spec.signal == "SIGKILL")
 
     return run
 
@@ -78,9 +76,9 @@ def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Cal
     """Read the outcome at the end of the hold, and again before further records are delivered."""
     if not stage.observers.is_recording:
         return None
-    rules.enter_context(hold)._mark("is_prolonged")
-    alone = Rule([]) if fault.after else rules.enter_context(stage.kafka.faults._add(DeliverOne.action))
-    alone._mark("is_kept")
+    mark_rule(rules.enter_context(hold), "is_prolonged")
+    alone = Rule([]) if fault.after else rules.enter_context(add_rule(stage.kafka.faults, DeliverOne.action))
+    mark_rule(alone, "is_kept")
 
     def has_changed() -> bool:
         stage.is_over.wait(0.1)
@@ -103,7 +101,7 @@ def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Cal
 
 def _outage(stage: Stage, fault: Fault, outage: Rule, rules: ExitStack) -> Callable[[], None]:
     """Read the outcome at the end of an outage, which keeps writes back as a hold does."""
-    rules.enter_context(outage)._mark("is_prolonged")
+    mark_rule(rules.enter_context(outage), "is_prolonged")
 
     def run() -> None:
         if stage.wait_for(lambda: outage.hits) and not stage.is_over.wait(_number(fault)):
@@ -117,7 +115,7 @@ def _rebalance_held(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) ->
         if not stage.wait_for(lambda: hold.hits):
             return
         rules.enter_context(hold)
-        rules.enter_context(stage.kafka.faults._add("rebalance", only=fault.group or None, times=1))
+        rules.enter_context(add_rule(stage.kafka.faults, "rebalance", only=fault.group or None, times=1))
         if stage.wait_for(lambda: any(hit.api in HEARTBEATS for hit in stage.of("fault")), _number(fault)):
             stage.is_over.wait(_REVOKING_S)
 
@@ -196,7 +194,7 @@ class _Copies:
         if self._offsets:
             self._write_marked(number)
         else:
-            self._stage.kafka._write(self._topic, list(islice(cycle(self._models), number)))
+            self._stage.kafka.hooks.write(self._topic, list(islice(cycle(self._models), number)))
 
     def write(self, when: str = "") -> None:
         if self.count:
@@ -214,7 +212,9 @@ class _Copies:
 
     def _write_marked(self, number: int) -> None:
         marks, start = list(islice(self._marks, number)), len(self._stage.events)
-        self._stage.kafka._write(self._topic, [marked(self._models[0], self._ids, mark) for mark in marks])
+        self._stage.kafka.hooks.write(
+            self._topic, [marked(self._models[0], self._ids, mark) for mark in marks]
+        )
         batches = (event for event in self._stage.events[start:] if event.kind == "seeded")
         offsets = (batch.offset + index for batch in batches for index in range(batch.count))
         self._offsets.update(zip(marks, offsets, strict=False))
@@ -273,13 +273,9 @@ def _marked_backlog(stage: Stage, fault: Fault, waiting: Waiting) -> None:
         copies.follow()
 
 
-def _running(stage: Stage) -> list[Service]:
-    return [service for service in stage.kafka._services if not service._is_stopped.is_set()]
-
-
 def _restart_waiting(stage: Stage, fault: Fault, waiting: Waiting) -> None:
     copies = _Copies(stage, fault, waiting)
-    services = _running(stage)
+    services = stage.kafka.hooks.running_services()
     if not (copies.probe() and services):
         return
     for service in services:
@@ -297,13 +293,13 @@ def _is_rebalancing(requests: list[Event]) -> bool:
 
 
 def _traffic(stage: Stage, fault: Fault, waiting: Waiting) -> None:
-    copies, services = _Copies(stage, fault, waiting), _running(stage)
+    copies, services = _Copies(stage, fault, waiting), stage.kafka.hooks.running_services()
     if not (services and copies.count and copies.probe()):
         return
     copies.begin("steady records for two instances", copies.count + _REBALANCE_COPIES_MAX)
     earlier = [request for request in stage.of("request") if request.is_service]
     startup_ms = earlier[0].time_ms - stage.of("started")[0].time_ms if earlier and stage.of("started") else 0
-    replicas = [service._replicate() for service in services]
+    replicas = stage.kafka.hooks.replicate_services()
 
     def requests() -> list[Event]:
         return [request for request in stage.of("request") if request.is_service][len(earlier) :]

@@ -15,6 +15,7 @@ from barnabas.exploration.running.expectation import Expectation
 from barnabas.exploration.running.settling import Settling
 from barnabas.net.local_client import NoBrokerError
 from barnabas.testing.events import Event
+from barnabas.testing.hooks import count_requests, end_count, end_rule, mark_rule, record_history
 from barnabas.testing.journal import Journal
 
 if TYPE_CHECKING:
@@ -53,16 +54,16 @@ class Trial:
         reads_outcome: bool = True,
         expectation: Expectation | None = None,
     ) -> None:
-        nodes = list(kafka._nodes)
+        nodes = kafka.hooks.nodes
         self._nodes: list[Node] = [node for node in nodes if node.is_running]
         self.left_out = [node.node_id for node in nodes if node not in self._nodes]
         self.seen: Seen = {
-            (fixture, nodes.index(node) if len(nodes) > 1 else None): node._count_requests()
+            (fixture, nodes.index(node) if len(nodes) > 1 else None): count_requests(node)
             for node in self._nodes
         }
         self._recording = nodes if history else []
         for position, node in enumerate(self._recording):
-            node._record({"path": str(history), "position": position, "has_records": has_records})
+            record_history(node, {"path": str(history), "position": position, "has_records": has_records})
         self._kafka, self._history, self._fault = kafka, history, fault
         self._rule: Rule | None = None
         self._settling: Settling | None = None
@@ -72,15 +73,15 @@ class Trial:
                 self._rule = fault.install(kafka)
                 self.keep_fault()
         if history and history.parent.exists():
-            kafka._recording = self
+            kafka.hooks.recording = self
             has_input = expectation.has_input if expectation else True
-            kafka._calls.record(Journal(history, has_input=has_input))
+            kafka.hooks.calls.record(Journal(history, has_input=has_input))
             if not has_input:
-                kafka._note(Event(kind="no input"))
+                kafka.hooks.note(Event(kind="no input"))
             if reads_outcome:
-                for proxy in kafka._proxies:
+                for proxy in kafka.hooks.proxies:
                     proxy.requests.clear()
-                kafka._calls.observers.record(kafka._calls.journal)
+                kafka.hooks.calls.observers.record(kafka.hooks.calls.journal)
             own = fault if self._rule else None
             self._settling = Settling(
                 kafka, history, own, self._rule, waits_for_lag=waits_for_lag, expectation=expectation
@@ -97,31 +98,31 @@ class Trial:
         if self._settling and self._settling.early_readings:
             self._settling.early_readings.read_when_settled()
 
+    def read_at_first_write(self, withholding: Rule) -> None:
+        """Read the outcome when the test has written its first record, and then end `withholding`."""
+        if self._settling:
+            self._settling.read_at_first_write(withholding)
+
     def keep_fault(self) -> None:
         """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""
         if self._rule:
-            self._rule._mark("is_kept")
+            mark_rule(self._rule, "is_kept")
 
     def finish(self) -> bool:
         """Complete the request counts in `seen`, remove the fault, and return whether it hit a request."""
-        states = [state for _, state in self._rule._installed] if self._rule else []
-        for state in states:
-            state["is_removed"] = True
         is_staged = self._settling is not None and self._settling.end()
-        self._kafka._calls._sync_rules()
-        if self._kafka._recording is self:
-            self._kafka._recording = None
-            self._kafka._calls.observers.record(None)
-            self._kafka._calls.record(None)
+        is_hit = self._rule is not None and end_rule(self._rule)
+        if self._kafka.hooks.recording is self:
+            self._kafka.hooks.recording = None
+            self._kafka.hooks.calls.observers.record(None)
+            self._kafka.hooks.calls.record(None)
         for node in self._nodes:
-            with suppress(NoBrokerError):
-                node._sync_rules()
-            node._requests = None
+            end_count(node)
         for node in self._recording:
             with suppress(NoBrokerError):
-                node._record(None)
+                record_history(node, None)
         if self._history and (folder := os.environ.get("BARNABAS_KEEP_HISTORIES")):
             name = quote(self._fault.option, safe=",=")[:150] if self._fault else "run"
             os.makedirs(folder, exist_ok=True)
             shutil.copy(self._history, Path(folder, f"{time.time_ns()}-{name}.jsonl"))
-        return any(state["hits"] for state in states) or is_staged
+        return is_hit or is_staged

@@ -162,7 +162,7 @@ class Waiting:
                 lagging.append(NO_GROUP)
         if not groups:
             return lagging
-        with self._stage.kafka._client(outlasts_outage=False) as client:
+        with self._stage.kafka.hooks.client() as client:
             existing = {topic.name for topic in client.topics()}
             for group in groups:
                 topics = self._topics[group] & existing
@@ -207,7 +207,7 @@ class Waiting:
             if self._hit_ms and is_fault_over and lagging and self._on_lag:
                 self._on_lag()
                 self._on_lag = None
-            is_idle = not (lagging or self._stage.kafka._calls.is_holding)
+            is_idle = not (lagging or self._stage.kafka.hooks.calls.is_holding)
             is_idle = is_idle and (is_quiet or (is_fault_over and waited_s > 1))
             idle_ms = now_ms - max(self._progress_ms, self._hit_ms + _FAULT_MS)
             is_stalled = idle_ms > (_PATIENCE_MS if self._hit_ms else _NO_FAULT_PATIENCE_MS)

@@ -26,8 +26,8 @@ from barnabas.exploration.judging.properties.result import (
     Verdict,
     violation,
 )
-from barnabas.exploration.observing.rows import Scalar
 from barnabas.testing.events import Event
+from barnabas.testing.outcome.rows import Scalar
 
 COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
 

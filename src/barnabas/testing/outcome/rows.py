@@ -19,8 +19,8 @@ from decimal import Decimal
 from itertools import islice
 from typing import Any, Final
 
-from barnabas.exploration.observing.tables import ROWS_MAX
 from barnabas.testing.name_patterns import pattern_of
+from barnabas.testing.outcome.tables import ROWS_MAX
 
 Scalar = str | int | float | bool | None
 

@@ -5,12 +5,14 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from barnabas.exploration.observing.marks import MARK_MAX, MARK_MIN
-
 Tables = dict[str, list[dict[str, object]]]
 Query = Callable[[str], Sequence[Sequence[Any]]]
 Column = tuple[str, str]
 """The names of a table and of one of its columns."""
+
+MARK_MIN: Final = 10**8
+MARK_MAX: Final = 10**9 - 1
+"""The range of the numbers with which exploration marks copies of a record."""
 
 ROWS_MAX: Final = 50_000
 TIMEOUT_S: Final = 5

@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from barnabas.exploration.observing.rows import rows_of
 from barnabas.testing.events import Event, Moment, Source
+from barnabas.testing.outcome.rows import rows_of
 from barnabas.testing.processes import now_s
 
 if TYPE_CHECKING:

@@ -16,9 +16,9 @@ from typing import Final
 
 import h11
 
-from barnabas.exploration.observing.bodies import elements
-from barnabas.exploration.observing.tables import ROWS_MAX, Tables, UnreadableError
 from barnabas.testing.name_patterns import pattern_of
+from barnabas.testing.outcome.bodies import elements
+from barnabas.testing.outcome.tables import ROWS_MAX, Tables, UnreadableError
 
 BYTES_MAX: Final = 8_000_000
 _HEAD_BYTES_MAX: Final = 128 * 1024

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Self
 from urllib.parse import parse_qsl, unquote
 
-from barnabas.exploration.observing.tables import UnreadableError
+from barnabas.testing.outcome.tables import UnreadableError
 from barnabas.testing.proxy import split_address
 
 

@@ -15,8 +15,8 @@ from typing import Final
 from pg8000.exceptions import DatabaseError, InterfaceError
 from pg8000.native import Connection
 
-from barnabas.exploration.observing.databases.login import Login
-from barnabas.exploration.observing.tables import TIMEOUT_S, Catalog, Query, Tables, UnreadableError
+from barnabas.testing.outcome.databases.login import Login
+from barnabas.testing.outcome.tables import TIMEOUT_S, Catalog, Query, Tables, UnreadableError
 from barnabas.testing.processes import sleep
 
 _SSL_REQUEST: Final = struct.pack(">ii", 8, 80877103)

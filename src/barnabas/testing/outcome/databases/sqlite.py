@@ -8,8 +8,8 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
-from barnabas.exploration.observing.databases import sqlite_copy
-from barnabas.exploration.observing.tables import TIMEOUT_S, Catalog, Tables, UnreadableError, quoted
+from barnabas.testing.outcome.databases import sqlite_copy
+from barnabas.testing.outcome.tables import TIMEOUT_S, Catalog, Tables, UnreadableError, quoted
 from barnabas.testing.processes import now_s
 
 

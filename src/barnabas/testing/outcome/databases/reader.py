@@ -14,9 +14,9 @@ from importlib import import_module
 from pathlib import Path
 from typing import Final
 
-from barnabas.exploration.observing.databases.login import Login
-from barnabas.exploration.observing.tables import TIMEOUT_S, Tables, UnreadableError
 from barnabas.system.extras import install_hint
+from barnabas.testing.outcome.databases.login import Login
+from barnabas.testing.outcome.tables import TIMEOUT_S, Tables, UnreadableError
 from barnabas.testing.processes import now_s
 from barnabas.testing.proxy import shut_down_socket
 
@@ -41,7 +41,7 @@ def reader_for(url: str) -> Callable[[], Tables] | None:
 
 def read_sqlite(path: str | os.PathLike[str]) -> Tables:
     """Return the tables of a SQLite file, or none if it is missing. Raises UnreadableError."""
-    from barnabas.exploration.observing.databases import sqlite  # noqa: PLC0415 - Python can be built without SQLite
+    from barnabas.testing.outcome.databases import sqlite  # noqa: PLC0415 - Python can be built without SQLite
 
     try:
         return sqlite.read(Path(path).resolve()) if Path(path).exists() else {}

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 import pymysql
 
-from barnabas.exploration.observing.databases.login import Login
-from barnabas.exploration.observing.tables import Catalog, Query, Tables, UnreadableError, quoted
+from barnabas.testing.outcome.databases.login import Login
+from barnabas.testing.outcome.tables import Catalog, Query, Tables, UnreadableError, quoted
 from barnabas.testing.processes import sleep
 
 _RETRIABLE: Final = (1205, 1213, 1146, 1054, 1412)

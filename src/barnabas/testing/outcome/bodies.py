@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import parse_qs
 
-from barnabas.exploration.observing.tables import ROWS_MAX
+from barnabas.testing.outcome.tables import ROWS_MAX
 
 _BINARY: Final = re.compile(r"[\x00-\x08\x0e-\x1a\udc80-\udcff]")
 

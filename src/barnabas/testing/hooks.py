@@ -1,0 +1,131 @@
+"""The hooks with which a tool that reruns tests records a test broker, and controls its services.
+
+They are apart from the API for tests, because the test server offers all of that to other languages.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import TYPE_CHECKING, Any, Literal, Protocol
+
+from barnabas.client.cluster import Cluster
+from barnabas.net.local_client import NoBrokerError
+from barnabas.testing.calls import Calls
+from barnabas.testing.events import Event
+from barnabas.testing.faults import Faults, Rule
+from barnabas.testing.node import Node
+from barnabas.testing.plugin import TRIAL_VARIABLE, load_plugin
+from barnabas.testing.proxy import Proxy
+from barnabas.testing.seed import Record
+from barnabas.testing.service import Service
+
+if TYPE_CHECKING:
+    from barnabas.testing.kafka import KafkaBase
+
+
+class Recording(Protocol):
+    """Is notified when one of the test's waits is over, and when its body ends."""
+
+    def read_early(self) -> None: ...
+    def settle(self) -> None: ...
+
+
+def _join_enclosing_run(kafka: KafkaBase) -> AbstractContextManager[object]:
+    return load_plugin().join_run(kafka) if os.environ.get(TRIAL_VARIABLE) else nullcontext()
+
+
+class Hooks:
+    """The `hooks` of one broker or cluster.
+
+    Attributes:
+        trials: entered once the brokers run, before the seed, so that they can change that input.
+        on_report: gets each report that the test asks for.
+        why_give_up: ends the test's waits by returning a reason.
+    """
+
+    def __init__(self, kafka: KafkaBase) -> None:
+        self._kafka = kafka
+        self.trials: list[Callable[[KafkaBase], AbstractContextManager[object]]] = [_join_enclosing_run]
+        self.on_report: Callable[[str], None] | None = None
+        self.why_give_up: Callable[[], object] | None = None
+        self.recording: Recording | None = None
+        self.calls = Calls()
+        self.proxies: list[Proxy] = []
+        self.services: list[Service] = []
+
+    @property
+    def nodes(self) -> list[Node]:
+        """The brokers, or none after `close`."""
+        return list(self._kafka._nodes)
+
+    def client(self) -> Cluster:
+        """Return a client that gets no faults, and fails if no broker is running."""
+        return self._kafka._client(outlasts_outage=False)
+
+    def write(self, topic: str, records: list[Record]) -> None:
+        self._kafka._write(topic, records)
+
+    def variables(self) -> dict[str, str]:
+        return self._kafka._variables()
+
+    def note(self, event: Event) -> None:
+        """Add an event to the history, if one is being recorded."""
+        if journal := self.calls.journal:
+            journal.write(event)
+
+    def running_services(self) -> list[Service]:
+        """Return those that the test has not stopped."""
+        return [service for service in self.services if not service._is_stopped.is_set()]
+
+    def signal_services(self, *, is_kill: bool) -> None:
+        """Send SIGKILL or SIGTERM to each service, which is then started again."""
+        for service in list(self.services):
+            service._interrupt(is_kill=is_kill)
+
+    def replicate_services(self) -> list[Service]:
+        return [service._replicate() for service in self.running_services()]
+
+    def service_reports(self) -> list[str]:
+        return [service._report() for service in self.services]
+
+
+def add_rule(faults: Faults, action: str, /, **fields: Any) -> Rule:
+    """Install any kind of fault, also one that has no method."""
+    return faults._add(action, **fields)
+
+
+def combined(rules: Iterable[Rule]) -> Rule:
+    return Rule([installed for rule in rules for installed in rule._installed])
+
+
+def mark_rule(rule: Rule, flag: Literal["is_kept", "is_prolonged"]) -> None:
+    """Make a rule outlast `faults.clear` and restarts, or its own duration."""
+    for _, state in rule._installed:
+        state[flag] = True
+
+
+def end_rule(rule: Rule) -> bool:
+    """Remove a rule, even if a broker has died, and return whether it hit a request."""
+    for owner, state in rule._installed:
+        state["is_removed"] = True
+        with suppress(NoBrokerError):
+            owner._sync_rules()
+    return any(state["hits"] for _, state in rule._installed)
+
+
+def count_requests(node: Node) -> dict[str, int]:
+    """Return the requests from now on by API. The counts are complete after `end_count`."""
+    return node._count_requests()
+
+
+def end_count(node: Node) -> None:
+    with suppress(NoBrokerError):
+        node._sync_rules()
+    node._requests = None
+
+
+def record_history(node: Node, recorder: Mapping[str, object] | None) -> None:
+    """Make a broker write a history across its restarts, given the arguments of a `Recorder`. None stops."""
+    node._record(recorder)

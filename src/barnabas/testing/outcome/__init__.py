@@ -1,0 +1,1 @@
+"""Reads what a service leaves outside Kafka, for `proxy` and `observe`, and writes it to the history."""
