@@ -30,6 +30,7 @@ AREAS = {
     "bugs": "bugs",
     "twins": "bugs/test_no_false_alarms.py",
     "java_twins": "bugs/test_no_false_alarms_java.py",
+    "pasting": "bugs/test_pasting.py",
     "databases": "bugs/databases",
     "outcomes": "bugs/outcomes",
     "interop": "interop oracle",

@@ -19,31 +19,6 @@ MISSED = {
 """A row of the guide's table -> the Python service with that bug, which exploration does not find."""
 
 
-REPEATS, DEAD_LETTERS = "repeated,topic=invoices", "extra,topic=dead-letters"
-LASTING_REFUSAL = "unjudged,kind=refuse_output,target=invoices,fault=refuse_output"
-OF_STREAMS = "differs,topic=latest", "unjudged,kind=refuse_output"
-"""An aggregate's updates depend on timing, and a replaced thread waits longer for its group than the test."""
-
-ACCEPTED = {
-    "python transactional": [],
-    "python deduplicating": [],
-    "python inbox": [],
-    "python publishing": [],
-    "python filtering": [LASTING_REFUSAL],
-    "python keyed_filter": [REPEATS, LASTING_REFUSAL],
-    "python live": [REPEATS, LASTING_REFUSAL],
-    "python keyed_aggregate": ["differs,topic=invoices"],
-    "python retrying": ["duplicates", "extra,topic=*-*"],
-    "node correct": [REPEATS, "unjudged,kind=requests,fault=drop_*"],
-    "python aggregating": [REPEATS, "changed,topic=invoices"],
-    "python dead_lettering": [REPEATS, DEAD_LETTERS],
-    "spring correct": [REPEATS, DEAD_LETTERS],
-    "streams exactly_once_v2": [*OF_STREAMS],
-    "streams at_least_once": [REPEATS, *OF_STREAMS],
-}
-"""A correct service -> the acceptances with which it passes strict mode, unless that is only REPEATS."""
-
-
 @dataclass(frozen=True)
 class Exploration:
     """The output of an exploration.
@@ -121,19 +96,6 @@ def check_quiet(request, directory, language, service):
     assert (found.code, found.findings) == (int(has_no_effect), []), found.output
     assert ("it judged no run" in found.output) == has_no_effect, found.output
     assert found.faults >= (10 if service.startswith("publishing") else 15), found.output
-
-
-def accepted(language, service):
-    return ACCEPTED.get(f"{language} {service.split()[0]}", [REPEATS])
-
-
-def check_strict(directory, language, service):
-    texts = accepted(language, service)
-    (directory / "barnabas.toml").write_text(f"[explore]\nstrict = true\naccept = {texts}")
-    found = explored(directory, language, service)
-    assert (found.code, found.findings) == (0, []), found.output
-    assert "strict mode; options from" in found.output, found.output
-    assert len(texts) <= 2
 
 
 def cases(rows, *marks, modes=MODES):

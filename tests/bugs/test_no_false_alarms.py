@@ -3,7 +3,7 @@
 import pytest
 
 from harness.bug_collection import KEYED
-from tests.bugs.programs import MISSED, cases, check_quiet, check_strict, explored, pytest_on
+from tests.bugs.programs import MISSED, cases, check_quiet, explored, pytest_on
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -53,11 +53,3 @@ def test_an_outbox_needs_only_the_acceptances_that_it_needed_before(tmp_path, ac
     options = ["--kafka-explore-budget=20", *(f"--kafka-explore-accept={one}" for one in accepted)]
     found = pytest_on(tmp_path, "outbox correct once", "--kafka-explore", *options)
     assert (found.code, "which is accepted" in found.output) == (0, True), found.output
-
-
-@pytest.mark.exhaustive
-@pytest.mark.parametrize(
-    ("language", "service"), cases([row for row in CORRECT if row[1] != "sink correct"], modes=["restarted"])
-)
-def test_a_correct_service_passes_strict_mode_with_at_most_two_acceptances(tmp_path, language, service):
-    check_strict(tmp_path, language, service)

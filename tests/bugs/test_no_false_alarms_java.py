@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.bugs.programs import cases, check_quiet, check_strict
+from tests.bugs.programs import cases, check_quiet
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -17,9 +17,3 @@ CORRECT = [
 @pytest.mark.parametrize(("language", "service"), cases(CORRECT))
 def test_nothing_is_reported_about_a_correct_service(request, tmp_path, language, service):
     check_quiet(request, tmp_path, language, service)
-
-
-@pytest.mark.exhaustive
-@pytest.mark.parametrize(("language", "service"), cases(CORRECT, modes=["restarted"]))
-def test_a_correct_service_passes_strict_mode_with_at_most_two_acceptances(tmp_path, language, service):
-    check_strict(tmp_path, language, service)

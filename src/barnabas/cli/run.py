@@ -4,6 +4,7 @@ import math
 import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -19,7 +20,7 @@ from barnabas.cli.serve_options import parse_topics
 from barnabas.exploration import driver
 from barnabas.exploration.front_ends.command import Reruns, Runs, explore_command
 from barnabas.exploration.judging.roles import GivenRoles
-from barnabas.exploration.options import COMMAND, Options, parse_options
+from barnabas.exploration.options import COMMAND, Options, options_of_command
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import KINDS
 from barnabas.exploration.reporting import page
@@ -206,8 +207,8 @@ _SPLIT_HINT = (
     "--explore-role",
     multiple=True,
     metavar="ROLE=PATTERN",
-    help="Say which groups or client ids are the service or the test, or which topics are input, output or "
-    "internal. May be repeated.",
+    help="Say which groups or client ids are the service or the test, which topics are input, output, "
+    "internal or a table_topic, or which table is a test_table. May be repeated.",
 )
 @click.option(
     "--explore-jobs",
@@ -266,7 +267,9 @@ def command(
         make = partial(KafkaBroker, **options) if brokers == 1 else partial(KafkaCluster, brokers, **options)
         make()
         injected = None if fault is None else Fault.parse(fault)
-        exploration = parse_options(COMMAND, **explored) if explore or fault else Options(spelling=COMMAND)
+        exploration = Options(spelling=COMMAND)
+        if explore or fault:
+            exploration = options_of_command(COMMAND, arguments, **explored)
         if explore and exploration.report_path:
             page.prepare(str(exploration.report_path))
         if (
@@ -400,7 +403,8 @@ def _replay(runs: Runs, arguments: Sequence[str], fault: Fault, roles: GivenRole
     if first_code := _in_foreground(runs, arguments, Expectation(), None)[0]:
         return first_code
     code = 0
-    test = Reruns(runs, arguments, math.inf).passed_test(print_notice)
+    reruns = Reruns(runs, arguments, math.inf)
+    test = reruns.passed_test(print_notice)
 
     def rerun(expectation: Expectation, injected: Fault | None, _: object) -> Outcome:
         nonlocal code
@@ -409,7 +413,8 @@ def _replay(runs: Runs, arguments: Sequence[str], fault: Fault, roles: GivenRole
         code, _ = _in_foreground(runs, arguments, expectation, injected)
         return Outcome(runs.is_hit, f"exit code {code}" if code else None, histories=runs.histories)
 
-    outcome, found = driver.replay(replace(test, rerun=rerun), fault, roles)
+    with closing(reruns):
+        outcome, found = driver.replay(replace(test, rerun=rerun), fault, roles)
     verdicts = [verdict for verdict in found.verdicts if verdict.sentence]
     for verdict in verdicts:
         click.echo(explain(verdict, outcome), err=True)

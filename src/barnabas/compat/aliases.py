@@ -473,6 +473,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.exploration": "comparison consumer_rules links logins output_rules safety",
     },
     "exploration.observing.history": {".testing.name_patterns": "matches", ".testing.events": "json"},
+    "exploration.judging.properties.progress": {".compat.exploration": "LIFTED"},
     "exploration.observing": {},
     "exploration.observing.marks": {".testing.outcome.tables": "MARK_MAX MARK_MIN"},
     "compat.links": {".compat.exploration": "keyed_output"},
@@ -628,7 +629,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     },
     "coordinator.transactions.markers": {"MarkerWriter": {"": "write_until_none_is_left=write_to_leaders"}},
     "exploration.reporting.findings": {
-        "Findings": {".compat.testing": "gaps", ".compat.exploration": "summary"}
+        "Findings": {".compat.testing": "gaps", ".compat.exploration": "summary unrelated"}
     },
     "exploration.observing.history": {
         "History": {
@@ -636,7 +637,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
             "seeds sources verifiers"
         }
     },
-    "exploration.judging.ledger": {"Account": {".compat.exploration": "shapes"}},
+    "exploration.judging.ledger": {"Account": {".compat.exploration": "is_linked shapes"}},
+    "testing.outcome.tables": {"Catalog": {".compat.exploration": "add_sequences"}},
     "exploration.judging.properties.result": {
         "Verdict": {".compat.verdicts": "broader calls is_from_test is_habit"}
     },
@@ -694,6 +696,7 @@ PARAMETERS: dict[str, dict[str, str]] = {
     "coordinator.streams.description": {"partitions_by_endpoint": "pacer"},
     "coordinator.streams.groups": {"StreamsGroups.layout": "pacer"},
     "coordinator.streams.heartbeat": {"heartbeat": "pacer"},
+    "exploration.reporting.findings": {"Findings.__init__": "unrelated"},
     "handlers.routes": {"Bound.__init__": "inline_entries_max"},
     "metadata.image_types": {"MetadataDelta.__init__": "topic_names_deleted"},
     "offline.doctor.cluster": {"Cluster.__init__": "deleted_topics"},

@@ -3,8 +3,9 @@
 Only the alias table leads here. A class with the name of one of today's has the members that it lost.
 """
 
+import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from typing import Any, Final, Literal, NamedTuple
@@ -86,13 +87,37 @@ def reaches_zero_lag(baselines: Any) -> bool:
     return not any(base.of("stalled", "still working") for base in baselines)
 
 
+LIFTED: Final = "the service went on only after the permanent refusal was lifted; waiting may be its design"
+
+
+class Catalog:
+    def add_sequences(self: Any, names: Iterable[str], integer_keys: Iterable[tuple[str, str]]) -> None:
+        own = {"sequence_name", "next_val", "sequence_next_hi_value"}
+        emulated = [table for table, columns in self.columns.items() if own.issuperset(columns)]
+        for table in emulated:
+            del self.sources[table]
+        fed = {re.sub(r"(_id)?_seq(uence)?s?$", "", name.lower()) for name in (*names, *emulated)}
+        for table, column in integer_keys:
+            if "hibernate" in fed or table.rpartition(".")[2].strip('"').lower() in fed:
+                self.generated.add((table, column))
+
+
 class Account:
+    @property
+    def is_linked(self: Any) -> bool:
+        return bool(self.rows) and all(row.due is not None for row in self.rows)
+
     @property
     def shapes(self: Any) -> Counter[int]:
         return Counter(call.count for call in self.effects)
 
 
 class Findings:
+    @property
+    def unrelated(self: Any) -> set[str]:
+        starved = (base for base in self.baselines if base.starved)
+        return {norm.name for base in starved for norm in base.norms if not norm.is_steady}
+
     def summary(self: Any, plan: Any, budget_option: str) -> list[str]:
         return Summary(self, plan, {}, Scope(), budget_option, "").notes(())
 

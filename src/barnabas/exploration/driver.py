@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from operator import attrgetter
 from typing import TextIO
@@ -17,7 +17,7 @@ from barnabas.exploration.judging.verdicts import Assessment
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.options import Options
 from barnabas.exploration.planning.fault import Fault
-from barnabas.exploration.planning.plan import Plan, choose
+from barnabas.exploration.planning.plan import Plan, choose, gaps_of
 from barnabas.exploration.reporting.findings import Findings, Outcome
 from barnabas.exploration.reporting.progress import ProgressLine
 from barnabas.exploration.reporting.summary import Summary
@@ -90,6 +90,7 @@ def explore(
                 jobs=options.jobs,
                 is_strict=options.is_strict,
             )
+            plan = replace(plan, gaps=gaps_of(findings.baselines, options.scope))
     return Summary(
         findings,
         plan,
@@ -100,6 +101,8 @@ def explore(
         options.is_strict,
         lines,
         options.mode,
+        options.file,
+        options.accepted_in_file,
     )
 
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import tomllib
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from difflib import get_close_matches
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from barnabas.config.sources import read_text_file
 from barnabas.exploration.judging.roles import parse_roles
 from barnabas.exploration.planning.plan import Scope, parse_kinds
 from barnabas.exploration.reporting.findings import check_acceptance
@@ -36,6 +40,7 @@ _DEFAULTS: Final = {
     "strict": False,
     "verbose": False,
 }
+_FOLDERS_MAX: Final = 5_000
 _FILES: Final = {"barnabas.toml": ("explore",), "pyproject.toml": ("tool", "barnabas", "explore")}
 
 
@@ -50,6 +55,7 @@ class Options:
         is_strict: any other difference or gap fails it.
         is_verbose: each run is shown.
         file: the configuration file that was read.
+        unread_files: others below the working directory, where the front end cannot locate its tests.
     """
 
     spelling: Spelling
@@ -62,6 +68,8 @@ class Options:
     is_strict: bool = False
     is_verbose: bool = False
     file: Path | None = None
+    accepted_in_file: Sequence[str] = ()
+    unread_files: Sequence[Path] = ()
 
     @property
     def mode(self) -> str:
@@ -70,18 +78,35 @@ class Options:
         mode = (
             "strict mode" if self.is_strict else f"not strict: differences and gaps fail only with {strict}"
         )
-        return f"{mode}; options from {self.file}" if self.file else mode
+        if self.file:
+            mode += f"; options from {self.file}"
+        if self.unread_files:
+            names = ", ".join(map(str, self.unread_files))
+            mode += f"; NOT READ, because it is below the working directory: {names}"
+        return mode
 
 
 def _texts(name: str, value: object) -> list[str]:
     return [arguments.text(f"each of {name}", text) for text in arguments.items(name, value)]
 
 
+def _check_spelling(project: Mapping[str, Any]) -> None:
+    """Refuse a table of pyproject.toml that is meant for us and would be ignored."""
+    tools = dict(arguments.pairs("tool", project.get("tool")))
+    arguments.fields("tool.barnabas", tools.pop("barnabas", None), ("explore",))
+    wrong = [name for name in project if name in ("barnabas", "explore")]
+    wrong += (f"tool.{name}" for name in get_close_matches("barnabas", tools, cutoff=0.85))
+    if wrong:
+        raise ValueError(f"[{wrong[0]}] is not read; use [tool.barnabas.explore]")
+
+
 def _table_of(path: Path) -> dict[str, Any] | None:
     """Return the checked options of a file, or None if it has none."""
-    table: Any = tomllib.loads(path.read_text("utf-8"))
+    table: Any = tomllib.loads(read_text_file(str(path)))
     if path.name == "barnabas.toml":
         arguments.fields("the file", table, _FILES[path.name])
+    else:
+        _check_spelling(table)
     for key in _FILES[path.name]:
         table = table.get(key) if isinstance(table, dict) else None
     if table is None:
@@ -90,7 +115,7 @@ def _table_of(path: Path) -> dict[str, Any] | None:
     _checked(COMMAND, {**_DEFAULTS, **options})
     if "report" in options:
         options["report"] = str(path.parent / options["report"])
-    return {**options, "file": path}
+    return {**options, "file": path, "accepted_in_file": options.get("accept", ())}
 
 
 def _project_options(start: Path) -> dict[str, Any]:
@@ -100,7 +125,7 @@ def _project_options(start: Path) -> dict[str, Any]:
             try:
                 if path.is_file() and (options := _table_of(path)) is not None:
                     return options
-            except (OSError, ValueError, TypeError) as error:
+            except (OSError, ValueError, TypeError, RecursionError) as error:
                 raise ValueError(f"{path}: {error}") from None
         if (folder / ".git").exists():
             break
@@ -127,15 +152,37 @@ def _checked(spelling: Spelling, given: Mapping[str, Any]) -> Options:
         is_strict=arguments.flag("strict", given["strict"]),
         is_verbose=arguments.flag("verbose", given["verbose"]),
         file=given.get("file"),
+        accepted_in_file=given.get("accepted_in_file", ()),
     )
 
 
-def parse_options(spelling: Spelling, **given: Any) -> Options:
+def _files_below(start: Path) -> Iterator[Path]:
+    for folder, folders, files in islice(os.walk(start), _FOLDERS_MAX):
+        folders[:] = sorted(name for name in folders if not name.startswith(".") and name != "node_modules")
+        if "barnabas.toml" in files and Path(folder) != start:
+            yield Path(folder, "barnabas.toml")
+
+
+def options_of_command(spelling: Spelling, words: Sequence[str], **given: Any) -> Options:
+    """As `parse_options`, where only a command's arguments can say which folder has the tests."""
+    below = list(_files_below(Path.cwd()))
+    paths = [Path(os.path.abspath(word)) for word in words]
+    named = [file.parent for file in below if any(path.is_relative_to(file.parent) for path in paths)]
+    is_one_place = named and all(map(named[-1].is_relative_to, named))
+    options = parse_options(spelling, named[-1] if is_one_place else None, **given)
+    return replace(options, unread_files=[] if is_one_place else below)
+
+
+def parse_options(spelling: Spelling, folder: Path | None = None, **given: Any) -> Options:
     """Check options by their names in the configuration file, or raise ValueError.
 
     A given list adds to that of the file. Any other value replaces the file's, unless it is None.
+
+    Args:
+        folder: of the test. The file is sought from there, and then from the working directory.
     """
-    merged: dict[str, Any] = {**_DEFAULTS, **_project_options(Path.cwd())}
+    in_file = (folder and _project_options(folder)) or _project_options(Path.cwd())
+    merged: dict[str, Any] = {**_DEFAULTS, **in_file}
     for name, value in given.items():
         if name in _LISTS:
             merged[name] = [*merged.get(name, ()), *_texts(name, value)]

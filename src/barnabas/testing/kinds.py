@@ -613,7 +613,7 @@ class Traffic(Backlog):
     """After the test's body, start a second instance of the service, and write marked copies steadily."""
 
     action = explored_as = "traffic"
-    arguments, file = (_TOPIC, Argument("records", int, 50, "At least how many.", (1, 10_000))), ""
+    arguments, file = (_TOPIC, Argument("records", int, 150, "At least how many.", (1, 10_000))), ""
 
 
 class NoFault(FaultKind):

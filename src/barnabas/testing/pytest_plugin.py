@@ -64,8 +64,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="append",
         default=[],
         metavar="ROLE=PATTERN",
-        help="say which groups or client ids are the service or the test, or which topics are input, output "
-        "or internal; may be repeated",
+        help="say which groups or client ids are the service or the test, which topics are input, output, "
+        "internal or a table_topic, or which table is a test_table; may be repeated",
     )
     add("--kafka-explore-report", metavar="FILE", help="write an HTML page with a timeline of each finding")
     add(

@@ -1,6 +1,7 @@
 """What exploration finds and misses in services with PostgreSQL or HTTP calls, as the manual says."""
 
 import re
+from functools import partial
 
 import psycopg2
 import pytest
@@ -9,6 +10,7 @@ from barnabas.exploration.planning.plan import DEFAULT_KINDS
 from harness.postgres import create_database, running_postgres
 from harness.toolchain import TESTS
 from tests.bugs.databases.services import ACCEPTED, BUGS, TWINS, run_test
+from tests.bugs.team import check_red, paste_until_green
 from tests.support.user_commands import run_pytest
 
 pytestmark = pytest.mark.timeout(1800)
@@ -39,9 +41,6 @@ MISSED_AT_FIRST = (
     "polls_too_much",
 )
 MISSED = [name for name in MISSED_AT_FIRST if name not in FOUND]
-
-TWIN_FAULTS = 8
-"""At least one of each kind that reaches the application."""
 
 
 @pytest.fixture(scope="session")
@@ -77,7 +76,7 @@ def test_the_manual_lists_every_report_with_its_result():
     assert claim in " ".join((TESTS.parent / "README.md").read_text().split())
 
 
-@each(FOUND, sample=["credits_again"])
+@each(["credits_again"], sample=["credits_again"])
 def test_a_bug_is_found_by_its_kind_with_its_cause(name, tmp_path, postgres):
     kind, cause, budget = FOUND[name]
     found = run_test(name, tmp_path, postgres, *exploring(kind, budget))
@@ -93,12 +92,15 @@ def test_a_missed_bug_is_real_and_its_twin_does_not_have_it(name, tmp_path, post
 
 
 @each(TWINS)
-def test_a_twin_gets_no_false_alarm(name, tmp_path, postgres):
-    kinds = ",".join(kind for kind in DEFAULT_KINDS if kind != "requests")
-    found = run_test(name, tmp_path, postgres, *exploring(kinds, TWIN_FAULTS))
-    assert (found.code, found.findings) == (0, []), found.output
-    has_input = TWINS[name][1] != "test_publishes"
-    assert len(re.findall(": (safe|differs): ", found.output)) >= (6 if has_input else 3), found.output
+def test_pasted_acceptances_hide_no_bug(name, request, tmp_path, postgres):
+    def explore(service, kinds, budget):
+        return run_test(service, tmp_path, postgres, *exploring(kinds, budget))
+
+    assert len(paste_until_green(request, tmp_path, partial(explore, name))) <= 2
+    for bug, (kind, cause, budget) in FOUND.items():
+        if BUGS[bug].twin == name:
+            check_red(tmp_path, bug, found := explore(bug, kind, budget), [cause])
+            assert {cause for _, cause in found.findings} == {cause}, found.output
 
 
 @pytest.mark.exhaustive

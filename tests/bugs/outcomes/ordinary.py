@@ -36,6 +36,7 @@ TABLES = {
     "inbox": "id text PRIMARY KEY, body jsonb, is_done bool DEFAULT false",
     "errors": "id serial, body text, reason text, failed_at timestamptz DEFAULT now()",
     "bookings": "id serial PRIMARY KEY, payment text",
+    "positions": "part int PRIMARY KEY, next int",
     "entries": "booking int REFERENCES bookings, amount int",
 }
 
@@ -182,6 +183,19 @@ def test_takes_payments_over_http(sql, kafka_broker, port):
     for payment in PAYMENTS:
         urlopen(f"http://127.0.0.1:{port}", json.dumps(payment).encode()).close()
     assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
+def test_relays_from_postgres(sql, kafka_broker, tmp_path):
+    for payment in PAYMENTS:
+        sql("INSERT INTO inbox VALUES (%s, %s)", payment["id"], json.dumps(payment))
+    start_with_database(kafka_broker, tmp_path)
+    assert paid(kafka_broker, "receipts") == {10, 20, 30}
+
+
+def test_stores_with_a_new_sequence(sql, kafka_broker, tmp_path):
+    sql("DROP TABLE IF EXISTS orders; DROP SEQUENCE IF EXISTS order_seq")
+    sql("CREATE TABLE orders (number int PRIMARY KEY, payment text UNIQUE); CREATE SEQUENCE order_seq")
+    test_stores(sql, kafka_broker, tmp_path)
 
 
 def test_sends_prices(kafka_broker):

@@ -23,7 +23,7 @@ RUNTIME = FOLDER.parent / "databases/python"
 class Case(NamedTuple):
     """A program, its test in ordinary.py, and a short exploration. A bug must get one of `causes` there.
 
-    `role` is the option that settles a role which the history leaves uncertain.
+    A twin has its `causes` by design. `role` is the option that settles an uncertain role.
     """
 
     program: str
@@ -53,14 +53,32 @@ BUGS = {
     "sqlite_again": Case("others.py", "test_credits_in_sqlite", "crash", 1, "duplicates"),
     "longer_repeat": Case("others.py", "test_charges", "calls", 6, "duplicates"),
     "sends_without_row": Case("unseen.py", "test_sends_receipts_and_cleans_up", "calls", 1, "lost"),
-    "keeps_buffer_full": Case("unseen.py", "test_stores", "backlog", 1, "duplicates"),
+    "keeps_buffer_full": Case("unseen.py", "test_stores", "backlog", 1, "multiplied"),
     "drops_rejected": Case("unseen.py", "test_stores", "backlog", 1, "lost"),
     "own_offsets": Case("unseen.py", "test_stores", "poison_progress", 1, "poison"),
-    "each_replica_reads_all": Case("unseen.py", "test_charges", "traffic", 1, "duplicates"),
+    "each_replica_reads_all": Case("unseen.py", "test_charges", "traffic", 1, "multiplied"),
     "stores_then_sends": Case("unseen.py", "test_takes_payments_over_http", "refuse_output,crash", 3, "lost"),
+    "resends_everything": Case("repeats.py", "test_sends_receipts", "deploy", 2, "replayed"),
+    "credits_each_attempt": Case("repeats.py", "test_credits", "crash", 1, "duplicates"),
+    "each_replica_books_all": Case("repeats.py", "test_credits", "traffic", 1, "multiplied"),
+    "seeks_to_checkpoint": Case("repeats.py", "test_credits", "traffic", 1, "replayed"),
+    "resumes_from_rare_commit": Case(
+        "repeats.py", "test_sends_receipts_with_a_database", "deploy", 3, "replayed"
+    ),
+    "crashes_at_position": Case(
+        "repeats.py", "test_sends_receipts_with_a_database", "poison_progress", 1, "poison"
+    ),
+    "marks_before_sending": Case("repeats.py", "test_relays_from_postgres", "crash", 2, "lost"),
 }
 
 TWINS = {
+    "sends_receipts": Case("repeats.py", "test_sends_receipts", "crash", 1),
+    "books_each_attempt": Case("repeats.py", "test_credits", "crash", 1, "duplicates"),
+    "stores_position": Case(
+        "repeats.py", "test_sends_receipts_with_a_database", "poison_progress,partitions_progress", 2
+    ),
+    "relays": Case("repeats.py", "test_relays_from_postgres", "crash", 2),
+    "takes_keys_from_sequence": Case("repeats.py", "test_stores_with_a_new_sequence", "crash", 1),
     "audited": Case("stores.py", "test_stores", "crash,take_partitions", 2),
     "filters": Case(
         "stores.py", "test_ignores_an_empty_payment", "calls,poison_progress,partitions_progress", 5
@@ -78,6 +96,24 @@ TWINS = {
     "idle_kafkajs": Case("node", "test_sends_receipts", "take_partitions,requests", 8),
     "only_produces": Case("none", "test_publishes", "default", 6, role="output=payments"),
 }
+
+BUGS_OF_TWINS = {
+    "sends_receipts": "resends_everything stops_at_refusal assigns_and_commits",
+    "books_each_attempt": "credits_each_attempt each_replica_books_all seeks_to_checkpoint",
+    "stores_position": "resumes_from_rare_commit crashes_at_position own_offsets",
+    "relays": "marks_before_sending stores_then_sends",
+    "audited": "skips_one seeks_to_end stale_lock",
+    "filters": "commits_first requeues_poison dies_at_poison",
+    "random_ids": "only_partition_0 drops_queue",
+    "whole_batches": "stores_first_100 keeps_buffer_full drops_rejected",
+    "serial_keys": "retries_statement repeats_batch",
+    "error_table": "sends_without_row",
+    "wrapped_dead_letter": "alerts_and_drops",
+    "redis_once": "redis_again",
+    "sqlite_once": "sqlite_again",
+    "same_repeat": "longer_repeat each_replica_reads_all",
+}
+"""A correct service -> the bugs of the services that are most like it."""
 
 OTHERS = {
     "resends_for_ever": Case("receipts.py", "test_sends_receipts", "refuse_output", 2),
@@ -104,11 +140,14 @@ MISJUDGED = {
 SERVICES = BUGS | TWINS | OTHERS | MISJUDGED
 
 ACCEPTED = {
+    "sends_receipts": ["repeated,topic=receipts"],
+    "books_each_attempt": ["duplicates,table=bookings"],
+    "stores_position": ["repeated,topic=receipts"],
+    "relays": ["repeated,topic=receipts"],
     "audited": ["changed,table=payments,column=attempts"],
     "error_table": ["extra,table=errors", "repeated,topic=receipts"],
     "wrapped_dead_letter": ["extra,topic=dead-letters", "repeated,topic=receipts"],
     "sqlite_once": [
-        "changed,table=seen,column=id,kind=partitions_progress",
         "unjudged,kind=calls,target=wallets",
     ],
     "same_repeat": ["repeated,table=POST /charges"],

@@ -2,12 +2,14 @@
 
 import os
 import re
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from harness.postgres import running_postgres
-from tests.bugs.outcomes.services import ACCEPTED, BUGS, MISJUDGED, SERVICES, TWINS, run_test
+from tests.bugs.outcomes.services import ACCEPTED, BUGS, BUGS_OF_TWINS, MISJUDGED, SERVICES, TWINS, run_test
+from tests.bugs.team import check_red, paste_until_green
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
 
@@ -46,18 +48,40 @@ def each(names):
     return pytest.mark.parametrize("name", cases)
 
 
-@each(BUGS)
+def test_each_bug_has_one_twin():
+    assert sorted(" ".join(BUGS_OF_TWINS.get(name, "") for name in TWINS).split()) == sorted(BUGS)
+
+
+@pytest.mark.slow
+@each(TWINS)
+def test_pasted_acceptances_hide_no_bug(name, request, tmp_path, postgres):
+    def explore(service, kinds, budget):
+        scope = f"--kafka-explore-kinds={kinds}", f"--kafka-explore-budget={budget}"
+        return run_test(service, tmp_path, postgres, "--kafka-explore", *scope)
+
+    accepted = paste_until_green(
+        request, tmp_path, partial(explore, name), by_design=TWINS[name].causes.split()
+    )
+    for bug in BUGS_OF_TWINS.get(name, "").split():
+        case = BUGS[bug]
+        check_red(tmp_path, bug, found := explore(bug, case.kinds, case.budget), case.causes.split())
+        assert {cause for _, cause in found.findings} <= set(case.causes.split()), found.output
+        assert case.kinds == "calls" or "a call fails" not in found.output, found.output
+    assert {text for text in accepted if "kind=" not in text} <= set(ACCEPTED.get(name, ()))
+
+
+@each(["commits_first"])
 def test_a_bug_is_found_by_its_kind_with_its_cause(name, found):
     causes = {cause for _, cause in found.findings}
     assert (found.code, bool(causes)) == (1, True), found.output
     assert causes <= set(BUGS[name].causes.split()), found.output
-    if BUGS[name].kinds != "calls":
-        assert "a call fails" not in found.output, found.output
 
 
-@each(TWINS)
+@each(["serial_keys", "only_produces", "stores_position"])
 def test_a_twin_is_judged_and_gets_no_finding(name, found):
     assert (found.code, found.findings) == (0, []), found.output
+    if name == "stores_position":
+        assert found.output.count(": safe: the service goes on") == 2, found.output
     if name == "only_produces":
         assert "output: payments, from a producer without input in Kafka" in found.output, found.output
         assert re.search(r"refuse_output,topic=payments\S*: safe", found.output), found.output
@@ -67,9 +91,9 @@ def test_a_twin_is_judged_and_gets_no_finding(name, found):
 
 
 @each(["resends_for_ever"])
-def test_waiting_at_a_permanent_refusal_is_not_called_going_on(name, found):
+def test_retrying_until_a_refusal_ends_is_safe(name, found):
     line = next(line for line in found.output.splitlines() if "times=all" in line)
-    assert ("the service goes on" in line, "lifted" in line) == (False, True), found.output
+    assert ": safe: nothing is lost" in line, found.output
 
 
 @each(["has_fixed_port"])
@@ -105,7 +129,7 @@ STRICT_RESULTS = {
     "alerts_at_gaps": (1, r"Accept: \S+ extra,table=errors,kind=gaps"),
     "commits_past_poison": (0, r"the service exited by itself, with .* at: poison_progress"),
     "loses_in_two_ways": (1, r"(?s)broke, by calls: bookings.*broke, by backlog: .*by backlog: payments"),
-    "empties_outbox": (1, r"\[lost]|Accept: \S+ missing,topic=receipts"),
+    "empties_outbox": (1, r"\[lost]"),
     "commits_before_sqlite": (1, r"Accept: \S+ unjudged,kind=calls,target=shop"),
     "limited_stock": (1, r"Accept: \S+ changed,table=till,column=balance,kind=backlog"),
     "dying_thread": (1, r"\[poison]|Accept: \S+ unjudged,kind=poison_progress"),

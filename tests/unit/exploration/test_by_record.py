@@ -178,24 +178,23 @@ LIFTED = f"{START}, fault, refuse a1, test_ended +15, lifted, store a1 b2 a3 +1,
 
 
 @pytest.mark.parametrize(
-    ("fault", "run", "is_harmless"),
+    ("fault", "run", "is_safe"),
     [
         ("drop_request:SyncGroup", LATE_WORK, True),
         ("drop_request:SyncGroup", f"{WAITS}, {SYNC} +30, {ENDS_MIDWAY}, commit 3, settled", True),
-        ("drop_request:SyncGroup", f"{WAITS}, {SYNC}, {ENDS_MIDWAY}, commit 3, settled", False),
+        ("drop_request:SyncGroup", f"{WAITS}, {SYNC}, {ENDS_MIDWAY}, commit 3, settled", True),
         ("drop_request:SyncGroup", LATE_WORK.replace("b2 a3 +1", "b2 a4 +1"), False),
         ("drop_request:SyncGroup", LATE_WORK.replace("commit 3, settled", "still_working"), False),
         (f"{REFUSE},times=all", LIFTED, True),
+        (f"{REFUSE},times=all", LIFTED.replace(" +1,", ","), True),
         (f"{REFUSE},times=all", LIFTED.replace("store a1 ", "store "), False),
         (HOLD, f"{START}, fault, store a1 b2 a3, commit 3, test_ended +1, settled", False),
     ],
 )
-def test_a_run_that_outlasts_its_test_is_harmless_if_it_settles_with_an_equal_outcome(
-    fault, run, is_harmless
-):
+def test_a_run_that_outlasts_its_test_is_safe_if_it_settles_with_an_equal_outcome(fault, run, is_safe):
     base = SERIAL.replace("left", "test_ended, settled")
     found = assessment(fault, run, base, has_failed=True).clearance
-    assert (found.is_safe, found.is_harmless) == (False, is_harmless), found
+    assert (found.is_safe, found.is_harmless) == (is_safe, False), found
 
 
 UNKNOWN_OWNER = "not judged: invoices has"

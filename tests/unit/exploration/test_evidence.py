@@ -36,7 +36,7 @@ def test_a_slow_service_is_judged_below_its_committed_offset(absent, committed, 
         ("update a9", "safe: nothing is lost, each effect happens once"),
         ("update a8", "differs: rows: after the copies, the sum of amount is 100 instead of 110"),
         ("update a9, insert x1 >alerts", "differs: alerts: after the copies, the count is 1 instead of 0"),
-        ("read 8 10, update a9, update b3", "duplicates"),
+        ("read 8 10, update a9, update b3", "multiplied"),
         ("update a9, no_replica detail=exited", "not judged: a second instance of the service exited. Let"),
     ],
 )
@@ -49,7 +49,7 @@ def test_a_sum_must_be_in_proportion_to_the_copies(work, expected):
     assert ending(TRAFFIC, f"{run}, commit 10, settled", SINK).startswith(expected)
 
 
-@pytest.mark.parametrize(("move", "expected"), [("ping", "duplicates"), ("joined", "differs: rows: 1 of 1")])
+@pytest.mark.parametrize(("move", "expected"), [("ping", "multiplied"), ("joined", "differs: rows: 1 of 1")])
 def test_requests_may_repeat_under_traffic_only_at_a_rebalance(move, expected):
     base = SINK.replace("observe", "observe source=requests")
     copies = f"fault @, backlog 1, {move}, seed f1, read 5 6, commit 6, traced 2 3 4 5 5 >rows, settled"
@@ -100,9 +100,9 @@ PAYS = f"{WITHOUT_INPUT}, {A}, store a1, {B}, store b2, settled"
 )
 def test_a_row_without_its_record_is_lost_in_a_service_without_input(run, expected):
     steps = f"{WITHOUT_INPUT}, fault @, {run}, settled"
-    assert ending("refuse_output,topic=invoices", steps, PAYS, has_failed=expected != "safe").startswith(
-        expected
-    )
+    assert ending("refuse_output,topic=invoices", steps, PAYS).startswith(expected)
+    if expected != "safe":
+        assert ending("refuse_output,topic=invoices", steps, PAYS, has_failed=True).startswith("lost")
 
 
 def test_a_service_without_input_gets_faults_in_its_calls_and_a_crash():

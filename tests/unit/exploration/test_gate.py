@@ -88,7 +88,7 @@ def test_strict_mode_fails_for_any_row_or_request_that_is_lost_repeated_or_chang
         return mutated(run, random.Random(seed)) if fault and fault == victim else run
 
     faults, victim = [], None
-    kinds = ("take_partitions", "rebalance_mid_batch", "calls", "backlog", "poison_progress")
+    kinds = ("take_partitions", "rebalance_mid_batch", "calls", "backlog", "gaps")
     summary, text = explored(run_of, kinds, is_strict=True)
     assert (summary.why_it_fails, set(summary.tally)) == ("", set(kinds)), text
     planned = summary.findings.safe
@@ -422,7 +422,7 @@ def test_what_the_copies_use_up_is_accepted_for_their_kind_alone():
 
     summary, text = explored(run_of, ["backlog"], is_strict=True)
     assert [str(item.name) for item in summary.gate.differences] == [f"{COLUMN},kind=backlog"]
-    assert "or accept changed,kind=backlog" in text
+    assert ("raise it in the test" in text, "changed,kind=backlog" in text) == (True, False)
     assert explored(CHANGED, is_strict=True, accepted=[f"{COLUMN},kind=backlog"])[0].why_it_fails
 
 

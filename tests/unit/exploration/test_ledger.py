@@ -88,8 +88,8 @@ def test_a_producer_is_not_taken_for_the_test_because_its_reader_has_a_fixed_gro
     ]
 
 
-@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "differs")])
-def test_a_live_producer_must_retry_a_send_or_report_its_error(wait, expected):
+@pytest.mark.parametrize(("wait", "expected"), [(10, "lost"), (0, "lost")])
+def test_a_missing_record_with_a_failed_test_is_lost_however_long_that_waited(wait, expected):
     run = f"declared @, fault, refuse a1, test_ended +{wait}, settled"
     assert ending(REFUSE, run, f"declared @, {PRODUCER}", has_failed=True).startswith(expected)
 
@@ -277,14 +277,14 @@ def test_the_consumer_of_a_service_that_only_produces_is_the_tests():
 
 
 @pytest.mark.parametrize("run", ["fault, refuse a1", "store a1, fault, refuse b2"])
-def test_a_producer_that_is_stuck_at_a_refusal_has_not_gone_on(run):
+def test_a_producer_that_is_stuck_at_a_refusal_and_fails_its_test_has_a_finding(run):
     steps = f"declared @, {run}, test_ended +10, settled"
-    assert ending(REFUSE, steps, "declared @, store a1, store b2", has_failed=True).startswith("differs")
+    assert ending(REFUSE, steps, "declared @, store a1, store b2", has_failed=True) == "lost"
 
 
-def test_a_service_that_waits_for_a_permanent_refusal_to_end_is_not_said_to_go_on():
+def test_a_service_that_waits_for_a_permanent_refusal_to_end_is_safe():
     run = f"{START}, fault, refuse a1, refuse a1, test_ended, lifted +6, store a1 b2, commit 2, settled"
-    assert "only after the permanent refusal was lifted" in ending(f"{REFUSE},times=all", run, SERIAL)
+    assert ending(f"{REFUSE},times=all", run, SERIAL).startswith("safe")
 
 
 def test_a_failed_last_commit_of_an_idle_consumer_is_no_failure():

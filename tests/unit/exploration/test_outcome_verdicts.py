@@ -37,7 +37,7 @@ CASES = {
     "a letter for another": ("fail_calls", f"fail a, store b2 >dead, {B}", True, MISSING),
     "unread alerts": ("fail_calls", "fail a, store y8 z9 >alerts, fail b", True, MISSING),
     "fixed alert": ("fail_calls", f"fail a, store -x >alerts, {B}, quoted >alerts", False, "lost"),
-    "outlasts the test": ("fail_calls", f"fail a, test_ended, call a +6, {A}, {B}", True, "not judged"),
+    "outlasts the test": ("fail_calls", f"fail a, test_ended, call a +6, {A}, {B}", True, "safe"),
     "a mock objects": ("fail_call", f"fail a, read 0 2, {A}, {B}", True, "not judged"),
     "retries half": ("fail_call", f"call a, fail C, call C, {B}", False, "lost"),
     "health check": ("fail_call", f"fail a, ping, {B}", False, "lost"),
@@ -152,7 +152,7 @@ def test_a_service_can_be_stuck_after_a_crash(run, expected):
         ("read 5 8, commit 8, traced 2 3 4 5 7 >rows, traced 6 >errors", "differs: rows: 1 of 3"),
         ("read 5 8, commit 8, traced 2 3 4 5 >rows", "differs: rows: 2 of 3 marked copies are missing"),
         ("read 5 8, commit 8, traced 7 >latest", "safe: the service goes on; only progress"),
-        ("read 5 8, commit 8, traced 2 3 4 5 5 6 7 >rows", "duplicates"),
+        ("read 5 8, commit 8, traced 2 3 4 5 5 6 7 >rows", "multiplied"),
         ("read 5 8, commit 8, traced 2 2 3 3 4 4 5 5 6 6 7 7 >rows", "safe: nothing is lost, each effect"),
         ("sought 6, read 6 8, commit 8", "skipped"),
     ],
@@ -194,9 +194,10 @@ def test_a_group_that_never_commits_does_not_turn_off_the_backlog():
     [
         ("exited, read 0 2, exited, stalled +22", "poison"),
         (", ".join(["store ax >orders, commit 2"] * 12 + ["still_working"]), "poison"),
-        (f"{A}, insert ax, {B}, commit 2, settled", "differs"),
+        (f"{A}, insert ax, {B}, commit 2, settled", "safe"),
+        (f"{B}, commit 2, settled", "lost"),
     ],
-    ids=["stuck", "grows", "only the test fails"],
+    ids=["stuck", "grows", "only the test fails", "drops its batch"],
 )
 def test_an_undecodable_record_is_judged_only_on_progress_by_default(run, expected):
     steps = f"fault @, inserted, {START}, {run}"

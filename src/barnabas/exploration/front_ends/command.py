@@ -3,12 +3,14 @@
 import os
 import shlex
 import sys
+import tempfile
 import threading
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from barnabas.exploration import driver
@@ -48,6 +50,7 @@ class Runs:
         trial: of the latest run. Runs on other threads use a copy of this object.
         is_hit: the fault affected a request.
         seen: the brokers' request counts by API.
+        spare: the one broker of all further runs, if the command uses only brokers that it starts itself.
     """
 
     make: Callable[[], KafkaBase]
@@ -64,12 +67,35 @@ class Runs:
     histories: list[History] = field(default_factory=list)
     warn: Callable[[str], None]
     starting: threading.Lock = field(default_factory=threading.Lock)
+    spare: KafkaBase | None = None
+
+    @property
+    def is_broker_idle(self) -> bool:
+        """Whether the latest run needed our broker for nothing but the variables that name it."""
+        has_other_use = self.services or self.proxies or self.observers or self.options.get("schema_registry")
+        return bool(self.trial.guests) and not (self.trial.is_used or has_other_use)
+
+    def _create_trial(self, directory: Path, expectation: Expectation, fault: Fault | None) -> None:
+        self.trial = shared_trial.SharedTrial.create(
+            directory,
+            fault,
+            wants_reports=self.wants_reports,
+            wants_histories=self.wants_histories,
+            expectation=expectation,
+            has_old_guest=self.has_old_guest,
+        )
 
     @contextmanager
     def one(
         self, expectation: Expectation, fault: Fault | None
     ) -> Iterator[tuple[KafkaBase, dict[str, str]]]:
         """Start a broker for one run of the command; yield it and the command's environment variables."""
+        if self.spare:
+            root = self.spare.brokers[0].data_dir.parent
+            with tempfile.TemporaryDirectory(dir=root, ignore_cleanup_errors=True) as folder:
+                self._create_trial(Path(folder), expectation, fault)
+                yield self.spare, self._variables(self.spare) | {shared_trial.VARIABLE: folder}
+            return
         withholding = None
 
         def begin_trial(started: Any) -> AbstractContextManager[None]:
@@ -77,14 +103,7 @@ class Runs:
             # The command may empty its store first, and without a proxy no call shows when it has.
             if self.observers and self.wants_histories and not self.proxies:
                 withholding = add_rule(started.faults, DeliverOne.action, count=0)
-            self.trial = shared_trial.SharedTrial.create(
-                started.brokers[0].data_dir.parent,
-                fault,
-                wants_reports=self.wants_reports,
-                wants_histories=self.wants_histories,
-                expectation=expectation,
-                has_old_guest=self.has_old_guest,
-            )
+            self._create_trial(started.brokers[0].data_dir.parent, expectation, fault)
             return self.trial.including(started)
 
         with self.starting, warnings.catch_warnings(record=True) as warned:
@@ -112,8 +131,11 @@ class Runs:
         """After the command has ended, set `is_hit`, `seen`, `histories` and the results in `trial`."""
         for service in kafka.hooks.services:
             service.stop()
+        own = kafka.hooks.recording
         self.trial.finish(kafka)
         self.is_hit, self.seen = self.trial.collect()
+        if self.is_broker_idle and isinstance(own, Trial):
+            own.discard_history()
         self.histories = self.trial.histories()
 
     def report(self, kafka: KafkaBase) -> str:
@@ -156,11 +178,16 @@ class Reruns:
 
     def close(self) -> None:
         self._is_closed = True
+        if self._runs.spare:
+            self._runs.spare.close()
 
     def passed_test(self, show: Callable[[str], None]) -> driver.PassedTest:
         """Describe the command, given that its latest run has passed without a fault."""
         runs = self._runs
         runs.has_old_guest = runs.trial.has_old_guest
+        if runs.is_broker_idle:
+            with warnings.catch_warnings(action="ignore"):  # the first run has shown them
+                runs.spare = runs.make().start()
         return driver.PassedTest(
             histories=runs.histories,
             seen=runs.seen,

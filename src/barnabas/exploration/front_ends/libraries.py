@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from barnabas.exploration import driver
 from barnabas.exploration.judging.roles import GivenRoles
-from barnabas.exploration.options import JUNIT, Options, parse_options
+from barnabas.exploration.options import JUNIT, Options, options_of_command
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.reporting import page
 from barnabas.exploration.reporting.findings import (
@@ -192,8 +192,9 @@ class Explorations:
         """Begin to explore a test that has passed, or to replay `fault`, and return the first step."""
         command = [arguments.text("each of replay", word) for word in arguments.items("replay", replay)]
         new = _Test(name=arguments.text("test", test), command=command or [""])
-        options = parse_options(
+        options = options_of_command(
             JUNIT,
+            (),
             kinds=kinds,
             topics=topics,
             clients=clients,

@@ -15,7 +15,7 @@ import textwrap
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -36,6 +36,7 @@ from barnabas.exploration.reporting.findings import (
     explain,
     uncompared,
 )
+from barnabas.exploration.reporting.offers import block
 from barnabas.exploration.reporting.summary import gaps
 from barnabas.exploration.reporting.tally import table_lines
 from barnabas.exploration.running.expectation import Expectation
@@ -142,7 +143,9 @@ class Rerunner(Injector):
 
     def __init__(self, fixtures_of: Callable[[pytest.Item], dict[str, Any]], timeout_s: float) -> None:
         super().__init__(fixtures_of, None)
-        self._timeout_s = timeout_s
+        self._options = Options(spelling=PYTEST, timeout_s=timeout_s)
+        self.options_in: Callable[[Path], Options] = lambda _: self._options
+        """Returns the options for the tests in a folder."""
         self._plugin_timeouts_s: dict[pytest.Item, float] = {}
         self._is_rerunning = False
         self._expectation = Expectation()
@@ -150,6 +153,17 @@ class Rerunner(Injector):
         self._whole_trials: dict[str, Trial] = {}
         self._histories: list[History] = []
         self._is_certain: IsCertain | None = None
+
+    def _options_of(self, item: pytest.Item) -> Options:
+        try:
+            return self.options_in(Path(getattr(item, "path", None) or item.fspath).parent)
+        except ValueError as error:
+            raise pytest.UsageError(str(error)) from None
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Refuse a wrong configuration file before any test runs."""
+        for item in session.items:
+            self._options_of(item)
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Item) -> Generator[None, Any, None]:
@@ -284,7 +298,7 @@ class Rerunner(Injector):
         reports = self._run(item, None)
         teardown_limit: AbstractContextManager[None] = nullcontext()
         if len(reports) == 3 and all(one.passed and not hasattr(one, "wasxfail") for one in reports):
-            timeout_s = self._timeout_s + 2 * (now_s() - began_s)
+            timeout_s = self._options_of(item).timeout_s + 2 * (now_s() - began_s)
             if hasattr(item.ihook, "pytest_timeout_cancel_timer"):
                 item.ihook.pytest_timeout_cancel_timer(item=item)
             self._is_rerunning = True
@@ -317,11 +331,11 @@ class Replayer(Rerunner):
         roles: GivenRoles = (),
     ) -> None:
         super().__init__(fixtures_of, timeout_s)
-        self._replayed, self._roles = fault, roles
+        self._replayed, self._options = fault, replace(self._options, scope=Scope(roles=roles))
 
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
         test = self._passed(item, timeout_s, lambda _: None)
-        outcome, found = driver.replay(test, self._replayed, self._roles)
+        outcome, found = driver.replay(test, self._replayed, self._options_of(item).scope.roles)
         vars(reports[1])["kafka_fault_hit"] = outcome.is_hit or not self._replayed.is_injected
         causes = ", ".join(verdict.cause for verdict in found.verdicts)
         vars(reports[1])["kafka_fault_verdict"] = f"a finding: {causes}" if causes else str(found.clearance)
@@ -357,6 +371,7 @@ class Explorer(Rerunner):
             spelling=PYTEST,
             scope=scope or Scope(),
             budget=budget,
+            timeout_s=timeout_s,
             accepted=accepted,
             report_path=report_path,
             is_strict=is_strict,
@@ -372,7 +387,7 @@ class Explorer(Rerunner):
     def _after_pass(self, item: pytest.Item, reports: list[pytest.TestReport], timeout_s: float) -> None:
         """Rerun a test with one fault at a time, within the budget, and fail it if one breaks it."""
         arguments, left_out, lead = self.arguments, self.left_out, ["\n"]
-        marked = _accepted_by_markers(item)
+        marked, options = _accepted_by_markers(item), self._options_of(item)
 
         def is_first_line(fault: Fault) -> bool:
             """Only exploration judges the history, so other faults need their replay command."""
@@ -385,7 +400,7 @@ class Explorer(Rerunner):
 
         summary = driver.explore(
             self._passed(item, timeout_s, show),
-            replace(self._options, accepted=[*self._options.accepted, *marked]),
+            replace(options, accepted=[*options.accepted, *marked]),
             partial(_command, item),
             lambda fault: str(fault) if is_first_line(fault) else fault.option,
         )
@@ -402,9 +417,7 @@ class Explorer(Rerunner):
             f"not explored: broker {one}, which was not running when the test began" for one in left_out
         )
         section = (
-            page.section_of(item.nodeid, summary, partial(_command, item))
-            if self._options.report_path
-            else None
+            page.section_of(item.nodeid, summary, partial(_command, item)) if options.report_path else None
         )
         vars(reports[1])["kafka_explore"] = {
             "html": section.html() if section else "",
@@ -414,7 +427,14 @@ class Explorer(Rerunner):
             "lines": [*notes, *summary.results(replay)],
             "why_it_fails": summary.why_it_fails,
             "unplanned": summary.unplanned,
-            "unneeded": summary.unneeded(self._options.accepted),
+            "accepted": list(options.accepted),
+            "unneeded": summary.unneeded(options.accepted),
+            "offered": summary.offered,
+            "mode": options.mode,
+            "kinds": list(options.scope.kinds),
+            "file": str(options.file or ""),
+            "accepted_in_file": list(options.accepted_in_file),
+            "report": str(options.report_path or ""),
         }
         if failure := summary.failure(replay):
             reports[1].outcome, reports[1].longrepr = "failed", failure
@@ -424,6 +444,24 @@ class Explorer(Rerunner):
         if result := getattr(report, "kafka_explore", None):
             self._results[report.nodeid] = result
 
+    def _results_by(self, field: str) -> dict[str, list[dict[str, Any]]]:
+        found: dict[str, list[dict[str, Any]]] = {}
+        for _, result in sorted(self._results.items()):
+            found.setdefault(result[field], []).append(result)
+        return found
+
+    def _unneeded(self) -> list[str]:
+        given, needed = list(self._options.accepted if not self._results else ()), set[str]()
+        for result in self._results.values():
+            given += result["accepted"]
+            needed |= set(result["accepted"]) - set(result["unneeded"])
+        return [text for text in dict.fromkeys(given) if text not in needed]
+
+    def _blocks(self) -> Iterator[str]:
+        for file, results in self._results_by("file").items():
+            if offered := [text for result in results for text in result["offered"]]:
+                yield block(offered, Path(file) if file else None, results[0]["accepted_in_file"])
+
     def _is_empty(self) -> bool:
         return bool(self._tests) and not any(
             result["tried"] or result["why_it_fails"] for result in self._results.values()
@@ -431,29 +469,28 @@ class Explorer(Rerunner):
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_xdist_worker = hasattr(session.config, "workerinput")
-        if self._options.report_path and not is_xdist_worker:
-            page.write(
-                self._options.report_path, [self._results[name]["html"] for name in sorted(self._results)]
-            )
+        for path, results in self._results_by("report").items():
+            if path and not is_xdist_worker:
+                page.write(Path(path), [result["html"] for result in results])
         if not (session.exitstatus or is_xdist_worker) and self._is_empty():
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
     def pytest_terminal_summary(self, terminalreporter: Any) -> None:
         terminalreporter.section("kafka-explore")
-        terminalreporter.line(self._options.mode)
+        terminalreporter.line("\n".join(self._results_by("mode")) or self._options.mode)
         results = self._results.values()
         for name, result in sorted(self._results.items()):
             if result["lines"]:
                 terminalreporter.line("\n".join([name, textwrap.indent("\n".join(result["lines"]), "  ")]))
-        for text in self._options.accepted:
-            if all(text in result["unneeded"] for result in self._results.values()):
-                terminalreporter.line(f"--kafka-explore-accept {text} matched no finding")
+        for text in self._unneeded():
+            terminalreporter.line(f"--kafka-explore-accept {text} matched no finding")
         if others := len(self._tests - self._results.keys()):
             terminalreporter.line(
                 f"not explored: {others} test(s) that did not pass, are exempt, or name no broker fixture"
             )
         apis = sorted({api for result in self._results.values() for api in result["unplanned"]})
-        for line in gaps(self._options.scope, apis, PYTEST.option):
+        kinds = [kind for result in results for kind in result["kinds"]] or self._options.scope.kinds
+        for line in gaps(Scope(kinds=kinds), apis, PYTEST.option):
             terminalreporter.line(line)
         for line in table_lines(result["tally"] for result in results):
             terminalreporter.line(line)
@@ -465,12 +502,14 @@ class Explorer(Rerunner):
                 terminalreporter.line(f"{name} fails because {result['why_it_fails']}", red=True)
         if self._is_empty():
             terminalreporter.line("the run fails because no fault hit a request", red=True)
+        for text in self._blocks():
+            terminalreporter.line(text)
 
 
-def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any) -> Injector:
-    """Return the plugin that pytest's parsed command line asks for, or raise ValueError."""
+def _given_options(given: Any, folder: Path | None) -> Options:
     options = parse_options(
         PYTEST,
+        folder,
         kinds=given.kafka_explore_kinds,
         topics=given.kafka_explore_topic,
         clients=given.kafka_explore_client,
@@ -482,20 +521,28 @@ def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any)
         strict=given.kafka_explore_strict or None,
         verbose=given.verbose > 0 or None,
     )
-    if given.kafka_fault:
-        fault = Fault.parse(given.kafka_fault)
-        if fault.needs_comparison:
-            return Replayer(fixtures_of, fault, options.timeout_s, options.scope.roles)
+    if options.report_path and not given.kafka_fault:
+        page.prepare(str(options.report_path))
+    return options
+
+
+def plugin_for(fixtures_of: Callable[[pytest.Item], dict[str, Any]], given: Any) -> Injector:
+    """Return the plugin that pytest's parsed command line asks for, or raise ValueError."""
+    options = _given_options(given, None)
+    plugin: Rerunner
+    if not given.kafka_fault:
+        plugin = Explorer(
+            fixtures_of,
+            options.budget,
+            options.timeout_s,
+            options.accepted,
+            options.scope,
+            is_strict=options.is_strict,
+            file=options.file,
+        )
+    elif (fault := Fault.parse(given.kafka_fault)).needs_comparison:
+        plugin = Replayer(fixtures_of, fault, options.timeout_s)
+    else:
         return Injector(fixtures_of, fault)
-    path = page.prepare(str(options.report_path)) if options.report_path else None
-    return Explorer(
-        fixtures_of,
-        options.budget,
-        options.timeout_s,
-        options.accepted,
-        options.scope,
-        report_path=path,
-        is_strict=options.is_strict,
-        is_verbose=options.is_verbose,
-        file=options.file,
-    )
+    plugin.options_in = cache(partial(_given_options, given))
+    return plugin

@@ -7,12 +7,14 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Final
 
+from barnabas.exploration.judging.entries import TopicEntry
 from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.norms import TableDifference
 from barnabas.exploration.judging.properties import copies
 from barnabas.exploration.judging.properties.result import Difference, How
-from barnabas.exploration.judging.properties.tables import change_text, row_text
+from barnabas.exploration.judging.properties.tables import change_text, keys_in, row_text
 from barnabas.exploration.observing.history import Record
+from barnabas.exploration.planning.fault import PROGRESS_KINDS
 from barnabas.testing.outcome.tables import UNREADABLE
 from barnabas.testing.value_hashes import field_hashes
 
@@ -31,6 +33,9 @@ def differences_of(run: Ledger, set_aside: str) -> list[Difference]:
     found = [difference for table in run.outcome.differences for difference in _of_table(run, table)]
     for topic in dict.fromkeys([*run.roles.outputs, *run.surplus]):
         found += _of_topic(run, topic)
+    if run.fault.kind in PROGRESS_KINDS:  # other input may leave more, or other offsets, but never less
+        shown = (How.MISSING, How.CHANGED) if run.has_failed else (How.MISSING,)
+        found = [difference for difference in found if difference.how in shown]
     if set_aside:
         found = [
             difference._replace(text=f"{difference.text}; {set_aside}")
@@ -46,15 +51,12 @@ def uncompared(run: Ledger) -> dict[tuple[str, str], str]:
     reasons = {}
     for norm in run.base.history.norms:
         if not norm.is_steady:
-            reasons["table", norm.name] = "its rows differ between two runs without a fault"
+            reasons["table", norm.name] = "its rows differ between runs without a fault, or need no input"
         elif UNREADABLE in norm.columns:
             reasons["table", norm.name] = "the database's user may write it, but cannot read all its rows"
     for topic in run.roles.outputs:
         if run.base.topic(topic).count and _identity(run, topic) in (None, _KEY):
-            reasons["topic", topic] = (
-                "its values differ between two runs without a fault, and no JSON field of them can be "
-                "compared. Return the decoded records from observe, and then accept this gap"
-            )
+            reasons["topic", topic] = "its values and their JSON fields differ between runs without a fault"
     return reasons
 
 
@@ -76,9 +78,10 @@ def _has_settled(run: Ledger, *, is_lacking: bool) -> bool:
 
 def _of_table(run: Ledger, found: TableDifference) -> Iterator[Difference]:
     norm = found.norm
+    repeat = How.REPLAYED if run.is_replay(keys_in(run, found.repeated)) else How.REPEATED
     for how, rows, words in (
         (How.MISSING, found.missing, "is missing"),
-        (How.REPEATED, found.repeated, "is repeated"),
+        (repeat, found.repeated, "is repeated"),
         (How.EXTRA, found.remaining, "is not deleted"),
         (How.EXTRA, found.new, "is unexpected"),
     ):
@@ -117,7 +120,8 @@ def _identity(run: Ledger, topic: str) -> _Identity | None:
     now, usual = run.topic(topic), run.base.topic(topic)
     if (len(now.records), len(usual.records)) != (now.count, usual.count):
         return None  # some were only counted
-    repeats = [history.records.get(topic, []) for history in run.base.history.repeats]
+    is_table = run.roles.is_table(topic)
+    repeats = [TopicEntry(history, topic, is_table=is_table).records for history in run.base.history.repeats]
     identities: list[_Identity] = [attrgetter("key", "value"), attrgetter("value")]
     identities += [*_by_steady_fields(usual.records, repeats), _KEY]
     for identity in identities:
@@ -144,12 +148,14 @@ def _of_topic(run: Ledger, topic: str) -> Iterator[Difference]:
         missing, changed = max(usual.count - now.count, sum(row.lacks_effect for row in consumed)), 0
         more = now.count + missing - usual.count
         repeated, extra = (more, 0) if usual.count else (0, more)
+    keys = Counter(map(_KEY, now.records)) - Counter(map(_KEY, usual.records))
     for how, count, words in (
         (How.MISSING, missing, "missing"),
-        (How.REPEATED, repeated, "repeated"),
+        (How.REPLAYED if run.is_replay(keys) else How.REPEATED, repeated, "repeated"),
         (How.EXTRA, extra, "unexpected"),
         (How.CHANGED, changed, "with another key or value"),
     ):
         if count:
             text = f"{name}: {count} record(s) {words} ({usual.count} without a fault)"
-            yield Difference(how, text, topic, is_lacking=how is How.MISSING)
+            is_stale = how is How.CHANGED and run.has_failed and run.roles.is_table(topic)
+            yield Difference(how, text, topic, is_lacking=how is How.MISSING or is_stale)

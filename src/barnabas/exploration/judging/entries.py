@@ -62,15 +62,20 @@ class TopicEntry:
 
     Attributes:
         count: of the visible records that clients stored, and `batches`, their batches.
+        updates: all its records. Of a table, `records` and `count` have only the last of each key.
         stored: those batches, with the aborted ones and the retries of idempotent producers.
         is_itemised: `records` has each record with its offset.
         is_joined_first: a group had it before its first record, and so may start at the end unnoticed.
     """
 
-    def __init__(self, history: History, name: str) -> None:
+    def __init__(self, history: History, name: str, *, is_table: bool = False) -> None:
         self.is_known = name in history.names
         self.count = history.end.visible[name]
         self.records: Sequence[Record] = history.records.get(name, [])
+        self.updates = self.records
+        if is_table and self.updates:
+            latest = {record.key: record for record in self.updates}
+            self.records, self.count = list(latest.values()), len(latest)
         self.batches = [batch for batch in history.end.batches if batch.topic == name]
         self.seeded = history.on_topic(name, "seeded")
         self.stored = history.on_topic(name, "stored")

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cache, cached_property, partial
-from itertools import accumulate
 from typing import Final
 
 from barnabas.exploration.judging import letters
@@ -24,9 +23,6 @@ _JOIN_MS: Final = 2_000
 
 _SESSION_MS_MIN: Final = 6_000
 """An ordinary rebalance only waits for a heartbeat, which comes sooner."""
-
-_LAST_EFFECT_MS: Final = 250
-"""A test that ends this close to an effect has reacted to that, and has not run out of time."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,10 +50,6 @@ class Account:
     @cached_property
     def count(self) -> int:
         return len(self.effects) if self.is_calls else sum(batch.count for batch in self.effects)
-
-    @cached_property
-    def is_linked(self) -> bool:
-        return bool(self.rows) and all(row.due is not None for row in self.rows)
 
     @cached_property
     def consumed(self) -> list[tuple[Row, Event]]:
@@ -89,7 +81,8 @@ class Ledger:
         self.base: Ledger = base or self
         self.hit = history.first("fault") if fault.is_injected else None
         self.disturbance = Disturbance.of(fault, PROGRESS_KINDS.get(fault.kind, fault.kind))
-        self.topic, self.group = cache(partial(TopicEntry, history)), cache(partial(GroupEntry, history))
+        self.topic = cache(lambda name: TopicEntry(history, name, is_table=roles.is_table(name)))
+        self.group = cache(partial(GroupEntry, history))
         self.service = ServiceEntry(history)
         self.outcome = OutcomeEntry(history, self.base.history, roles)
 
@@ -208,21 +201,21 @@ class Ledger:
     def has_fixed_ratio(self, account: Account) -> bool:
         """Whether each input seems to give the same output. An aggregate's count depends on timing."""
         inputs = self.base.input_count(account.groups)
-        return (
-            not account.is_calls and inputs > 0 and self.base.history.end.visible[account.sink] % inputs == 0
-        )
+        is_stream = not (account.is_calls or self.roles.is_table(account.sink))
+        return is_stream and inputs > 0 and self.base.topic(account.sink).count % inputs == 0
 
-    def _without_internal(self, counts: Counter[str]) -> dict[str, int]:
-        return {topic: count for topic, count in counts.items() if topic not in self.roles.internal}
+    def _counts(self) -> Counter[str]:
+        topics = (topic for topic in self.history.end.visible if topic not in self.roles.internal)
+        return Counter({topic: self.topic(topic).count for topic in topics})
 
     @cached_property
     def surplus(self) -> dict[str, int]:
         """The topics with more records than without the fault."""
-        return self._without_internal(self.history.end.visible - self.base.history.end.visible)
+        return dict(self._counts() - self.base._counts())
 
     @cached_property
     def missing(self) -> dict[str, int]:
-        return self._without_internal(self.base.history.end.visible - self.history.end.visible)
+        return dict(self.base._counts() - self._counts())
 
     @cached_property
     def dead_letters(self) -> dict[str, list[str]]:
@@ -270,6 +263,19 @@ class Ledger:
         later = [sent for sent in again if not self.hit or sent.number > self.hit.number]
         return min(later, key=lambda sent: sent.number, default=None)
 
+    def is_replay(self, keys: Collection[str] = ()) -> bool:
+        """Whether repeated effects with these keys are of input that the fault did not leave unfinished."""
+        if (self.service.backlog or self.fault.spec.changes_input) and not self.after_hit("commit refused"):
+            return True
+        if not (self.hit and self.redelivery):
+            return False
+        is_linked = bool(keys) and self.input_keys.issuperset(keys)
+        return any(
+            self.effective_at(row.commit) < self.hit.number < row.deliveries[-1].number
+            for row in self.inputs
+            if row.commit and row.deliveries and (row.record.key in keys or not is_linked)
+        )
+
     def after_hit(self, *kinds: Kind) -> list[Event]:
         return [event for event in self.history.of(*kinds) if not self.hit or event.number > self.hit.number]
 
@@ -312,34 +318,23 @@ class Ledger:
     @cached_property
     def test_gave_up(self) -> bool:
         """Whether the test failed while a service that outlives it still had effects to come."""
-        end = self.history.first("test ended")
-        if not (end and self.has_failed) or self._ended_at_full_count(end):
+        end, finish = self.service.test_end, self.last_commit(self.roles.groups)
+        if not (end and self.has_failed):
             return False
-        for sent in self.history.of("delivered"):
-            if sent.number > end.number and sent.topic in self.roles.readers and self.history.of("settled"):
-                return True
-        late_ms = end.time_ms + _LAST_EFFECT_MS
-        finish = self.last_commit(self.roles.groups)
-        calls = [call for call in self.service.calls if not finish or call.number < finish.number]
-        # A test that waits for a number of requests ends at a repeated one.
-        is_at_repeat = any(found.repeated for found in self.outcome.differences) and self._follows_call(end)
-        if not is_at_repeat and any(call.time_ms > late_ms for call in calls):
-            return True
-        return any(effect.time_ms > late_ms for account in self.outputs for effect in account.effects)
-
-    def _follows_call(self, end: Event) -> bool:
-        return any(0 <= end.time_ms - call.time_ms < _LAST_EFFECT_MS for call in self.service.calls)
-
-    def _ended_at_full_count(self, end: Event) -> bool:
-        """A test that waits for a number of effects ends at a duplicate, before the service is done."""
+        # A test that waits for a number of effects ends at a repeated one, before the service is done.
         for account, expected in self.beside_base():
-            seen = [effect for effect in account.effects if effect.number < end.number]
-            for effect, count in zip(seen, accumulate(batch.count for batch in seen), strict=True):
-                if count >= expected.count:
-                    if account.count > expected.count and end.time_ms - effect.time_ms < _LAST_EFFECT_MS:
-                        return True
-                    break
-        return False
+            seen = sum(batch.count for batch in account.effects if batch.number < end.number)
+            if seen >= expected.count and account.count > expected.count:
+                return False
+        calls = sum(call.number < end.number for call in self.service.calls)
+        for found in self.outcome.differences:
+            if found.norm.is_requests and (found.repeated or found.new) and calls >= found.norm.written_count:
+                return False
+        work = [call for call in self.service.calls if not finish or call.number < finish.number]
+        work += (batch for account in self.outputs for batch in account.effects)
+        if self.service.is_settled:
+            work += (sent for topic in self.roles.readers for sent in self.topic(topic).deliveries)
+        return any(event.number > end.number for event in work)
 
     def name(self, general: str) -> str:
         """Return the real name of a topic or group."""

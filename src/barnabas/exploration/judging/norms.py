@@ -146,6 +146,8 @@ def _norm_of(table: Table, runs: Sequence[Readings]) -> Norm:
     first, *others = (_decoded(norm.content(run).elements()) for run in runs)
     columns, gains = [], {}
     for column in dict.fromkeys(column for row in first for column in row):
+        if all((table, column) in run.numbered for run in runs):
+            continue
         values = Counter(row.get(column) for row in first)
         if all(Counter(row.get(column) for row in rows) == values for rows in others):
             columns.append(column)

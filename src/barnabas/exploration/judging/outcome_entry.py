@@ -132,6 +132,7 @@ class OutcomeEntry:
         found = None if self._run.of("stalled", "still working") else disproportions(self._run.events)
         left_out = {norm.table for norm in self._base.norms if not norm.is_steady}
         left_out.update((topic, "") for topic in self._roles.internal)
+        left_out.update((topic, "") for topic in filter(self._roles.is_table, self._roles.outputs))
         return found and [wrong for wrong in found if wrong.measure[:2] not in left_out]
 
     @cached_property

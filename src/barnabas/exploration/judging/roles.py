@@ -18,7 +18,8 @@ from typing import Final
 from barnabas.exploration.observing.history import NO_GROUP, History, Progress
 from barnabas.testing.events import HEARTBEATS, STREAMS_ASSIGNOR, Event
 
-SERVICE, TEST, INPUT, OUTPUT, INTERNAL = ROLES = ("service", "test", "input", "output", "internal")
+ROLES: Final = ("service", "test", "input", "output", "internal", "table_topic", "test_table")
+SERVICE, TEST, INPUT, OUTPUT, INTERNAL, TABLE_TOPIC, TEST_TABLE = ROLES
 
 GivenRoles = tuple[tuple[str, str], ...]
 """The user's options: each a role, and a pattern for the names that have it."""
@@ -88,6 +89,10 @@ class Roles:
     def only_reads(self, store: str) -> bool:
         """Whether the user says that a database or another server is input for the service."""
         return bool(_given_role(self.given, store, INPUT))
+
+    def is_table(self, topic: str) -> bool:
+        """Whether the user says that only the last value of each key counts in an output topic."""
+        return topic in self.outputs and bool(_given_role(self.given, topic, TABLE_TOPIC))
 
     def sender_of(self, event: Event) -> str:
         """Return SERVICE or TEST if the client id or the listener of a request says so."""

@@ -5,7 +5,7 @@ The ledger decides. The test's result only confirms what a correct service might
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -15,7 +15,7 @@ from barnabas.exploration.judging.ledger import Ledger
 from barnabas.exploration.judging.properties import NO_LOSS, ORDER, PROGRESS, PROPERTIES
 from barnabas.exploration.judging.properties.copies import ONLY_PROGRESS
 from barnabas.exploration.judging.properties.loss import NOT_COMMITTED, blind_spot
-from barnabas.exploration.judging.properties.progress import LIFTED, UNSETTLED
+from barnabas.exploration.judging.properties.progress import UNSETTLED
 from barnabas.exploration.judging.properties.result import (
     NO_EFFECT,
     Basis,
@@ -26,6 +26,7 @@ from barnabas.exploration.judging.properties.result import (
     Unknown,
     Verdict,
     Violated,
+    violation,
 )
 from barnabas.exploration.judging.roles import GivenRoles, roles_of
 from barnabas.exploration.observing.history import History
@@ -42,6 +43,7 @@ OF_AN_EARLY_COMMIT: Final = (*EARLY, "lost")
 
 _EXPLANATIONS: Final = (
     "expired_producer",
+    "replayed",
     "duplicates",
     "early_commit",
     "lost",
@@ -200,6 +202,10 @@ def _why_not_safe(run: Ledger) -> str:
         return ""
     if run.service.unsettled:
         return UNSETTLED
+    if run.fault.kind in PROGRESS_KINDS:
+        return ""
+    if (run.test_gave_up or run.waiting_group) and run.service.is_settled and run.has_all_effects:
+        return ""
     if run.fault.spec.changes_input and not run.has_all_effects:
         return "effects are missing with this input, and no commit shows that the service was done"
     if run.has_failed and not _is_spread(run):
@@ -257,9 +263,7 @@ def _has_stopped(run: Ledger) -> bool:
 def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | None:
     """Return why a run without a violation or a difference is not judged, if it is not."""
     placement, reason = PLACEMENTS[run.fault.method], _why_not_safe(run)
-    has_timed_out = run.test_gave_up or run.waiting_group is not None
-    has_finished_late = has_timed_out and run.service.is_settled and run.has_all_effects
-    is_equal = isinstance(results[NO_LOSS], Holds) and (not reason or has_finished_late)
+    is_equal = isinstance(results[NO_LOSS], Holds) and not reason
     for name in (ORDER,) if _is_spread(run) else placement.tests:
         if isinstance(doubt := results[name], Unknown) and doubt.applies:
             is_open = doubt.reason == NOT_COMMITTED
@@ -267,9 +271,7 @@ def _doubt(run: Ledger, results: Mapping[str, Holds | Unknown]) -> Clearance | N
             is_harmless = (is_open and run.fault.is_lasting) or (is_equal and name != PROGRESS)
             has_stopped = is_open and _has_stopped(run)
             return Clearance(False, doubt.reason, has_stopped, doubt.is_chance, is_harmless=is_harmless)
-    if results[PROGRESS] == Unknown(LIFTED):
-        reason = LIFTED
-    elif not reason and placement.redelivers:
+    if not reason and placement.redelivers:
         reason = _why_replay_shows_nothing(run)
     return Clearance(False, reason, is_harmless=is_equal) if reason else None
 
@@ -314,6 +316,21 @@ def _clearance(
     return Clearance(True, text + remark, uncompared=left_out)
 
 
+def _losses(run: Ledger, differences: Sequence[Difference], verdicts: Sequence[Verdict]) -> Iterator[Verdict]:
+    """Yield what is missing after a failed test, unless another finding of the run accounts for it."""
+    causes = {part.cause for verdict in verdicts for part in (verdict, *verdict.merged)}
+    if not run.has_failed or run.service.backlog or not causes <= {*EARLY, "duplicates", "replayed"}:
+        return
+    for found in differences:
+        may_be_set_aside = run.service.failures and run.detours - {found.subject}
+        if found.how is How.MISSING and not may_be_set_aside:
+            events = *run.service.failures[:1], *run.service.exits[:1], run.redelivery
+            words = {"harm": f"{found.text}.", "sentence": "The service had settled, and the test failed."}
+            lost = violation(run, "lost", found.subject, *events, table=found.table, **words)
+            if not _as_uncertain(run, lost := replace(lost, basis=Basis.FAILED_TEST)):
+                yield lost
+
+
 def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
     results = check_all(run)
     violations = [
@@ -326,6 +343,8 @@ def _assess_ledger(run: Ledger, established: Causes) -> Assessment:
         else:
             verdicts.append(verdict)
     clearance = _clearance(run, results, established, uncertain)
+    if losses := list(_losses(run, clearance.differences, verdicts)):
+        verdicts = _with_one_cause([*verdicts, *losses], established)
     has_differences = run.redelivery or run.has_difference or clearance.differences
     if not (
         run.accounts or run.base.history.readings.sources or clearance.has_stopped or clearance.differences
@@ -346,7 +365,9 @@ def counterparts(
         if not (run.of("fault") or (not fault.is_injected and run.general_name(fault.topic) in run.names)):
             continue
         found = [base for base in baselines if base.fixture == run.fixture]
-        found = [base for base in found if len(base.events) > len(base.of("ended", "test ended"))]
+        found = [base for base in found if base.of("request", "stored", "delivered")]
+        written = {batch.topic for batch in run.of("stored", "refused")}
+        found = [base for base in found if not written.isdisjoint(base.end.written)] or found
         found = [base for base in found if base.groups_by_topic == run.groups_by_topic] or found
         found = [base for base in found if base.end.received == run.end.received] or found
         is_whole = not any(history.of("truncated") for history in (run, *found))

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import json
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cached_property
 
+from barnabas.exploration.observing.sequences import Sequences
 from barnabas.testing.events import Event, Source
+from barnabas.testing.outcome.tables import SEQUENCES
 
 Table = tuple[str, str]
 """The name of an observer, and that of one of its tables."""
@@ -37,6 +41,7 @@ class Readings:
         self.sources: dict[str, Source] = {}
         self.before: Tables = {}
         self.unknown_before: dict[str, str] = {}
+        self._sequences: defaultdict[str, Sequences] = defaultdict(Sequences)
         for event in events:
             self.apply(event)
 
@@ -56,6 +61,9 @@ class Readings:
         for step, rows in (1, event.added), (-1, event.removed):
             for table, row in rows:
                 changes.setdefault(table, Counter())[row] += step
+        self._sequences[name].apply(
+            changes.pop(SEQUENCES, Counter()), is_before=reading.start.moment == "before"
+        )
         for table, change in changes.items():
             reading.tables[name, table] = reading.tables.get((name, table), Counter()) + change
         if reading.start.moment == "before" and event.kind == "observed":
@@ -74,3 +82,17 @@ class Readings:
     def written(self, table: Table) -> Counter[str]:
         """Return the rows that the run added or changed."""
         return self.after.get(table, Counter()) - self.before.get(table, Counter())
+
+    @cached_property
+    def numbered(self) -> set[tuple[Table, str]]:
+        """Once the run is over, each table and column whose values the service took from a sequence."""
+        found = set()
+        for observer, sequences in self._sequences.items():
+            for table, column, key_table, key in sequences.keys:
+                before, after = (
+                    {json.loads(row).get(key) for row in tables.get((observer, key_table), ())}
+                    for tables in (self.before, self.after)
+                )
+                if sequences.gave(after - before):
+                    found.add(((observer, table), column))
+        return found

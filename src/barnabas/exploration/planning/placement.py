@@ -334,7 +334,7 @@ def _add_partitions(sites: Sites, fault: Fault) -> Queues:
 
 _EARLY: Final = ("early_commit", "commit_ahead")
 _LOST: Final = (*_EARLY, "lost", "dropped_on_retry")
-_TWICE: Final = ("duplicates", "redelivery")
+_TWICE: Final = ("duplicates", "replayed", "redelivery")
 
 PLACEMENTS: Final[Mapping[str, Placement]] = {
     "none": Placement(_none, "If the first run already commits ahead of a record, a second confirms that."),
@@ -348,7 +348,7 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     "refuse_output": Placement(
         _refuse_output,
         "The first and the last record of each output topic is refused, and every record "
-        "if its input is committed.",
+        "if its input is committed. That lasts until the service has stopped twice, or the test's body ends.",
         aims_at=_LOST,
     ),
     "redeliver": Placement(
@@ -451,8 +451,8 @@ PLACEMENTS: Final[Mapping[str, Placement]] = {
     ),
     "traffic": Placement(
         _after_the_test_of_a_process,
-        "After the test's body, a declared service gets a second instance, and 25 marked copies a second "
-        "for two seconds or until its group has rebalanced.",
+        "After the test's body, a declared service gets a second instance, and 50 marked copies a second "
+        "for three seconds or until its group has rebalanced. It then gets 300 at once.",
         tests=(NO_LOSS, PROGRESS),
         checks=(NO_LOSS, ONCE, PROGRESS),
     ),

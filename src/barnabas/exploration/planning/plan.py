@@ -11,7 +11,7 @@ from typing import Final
 
 from barnabas.exploration.judging.differences import uncompared
 from barnabas.exploration.judging.ledger import Ledger
-from barnabas.exploration.judging.roles import TEST, GivenRoles, Roles, roles_of
+from barnabas.exploration.judging.roles import TEST, TEST_TABLE, GivenRoles, Roles, roles_of
 from barnabas.exploration.judging.verdicts import base_ledger
 from barnabas.exploration.observing.history import NO_GROUP, History
 from barnabas.exploration.planning import request_plan
@@ -258,6 +258,10 @@ def _role_lines(base: Ledger) -> Iterator[str]:
         yield f"calls: {target}, from {groups(callers) or 'a service without input in Kafka'}"
     if written := base.outcome.written:
         yield f"outcome: {', '.join(dict.fromkeys(norm.name for norm in written))}"
+    for topic in filter(roles.is_table, roles.outputs):
+        yield f"compared by the last value of each key: {base.name(topic)}"
+    if own := [pattern for role, pattern in roles.given if role == TEST_TABLE]:
+        yield f"the test's own tables: {', '.join(own)}"
     if roles.internal:
         yield f"internal: {', '.join(sorted(map(base.name, roles.internal)))}"
     for topic, readers in roles.test_readers.items():
@@ -301,8 +305,7 @@ def _gaps(base: Ledger, scope: Scope) -> Iterator[tuple[Place, str]]:
         for store in base.outcome.without_calls:
             yield (
                 (("kind", "calls"), ("target", store)),
-                "no call to this store can be held, so a commit that precedes its rows would not show. "
-                "Reach it through a proxy, or check that order in the code and accept this gap",
+                "no call to this store can be held, so a commit that precedes its rows would not show",
             )
 
 
@@ -326,6 +329,13 @@ def _spared_by_inference(base: Ledger, scope: Scope) -> Iterator[str]:
             yield f"unusual input for {base.name(topic)}, which only the test seems to read"
         if topic in roles.inputs and "refuse_output" in scope.kinds:
             yield f"the producer of {base.name(topic)} in full, because it may be the test"
+
+
+def gaps_of(bases: Sequence[History], scope: Scope) -> dict[Place, str]:
+    """Return what no run can judge, and why."""
+    complete = [base for base in bases if not base.of("truncated")]
+    gaps = (gap for base in complete for gap in _gaps(base_ledger(base, scope.roles), scope))
+    return dict([*gaps, *_idle_filters(complete, scope)])
 
 
 def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) -> Plan:
@@ -353,5 +363,5 @@ def choose(seen: request_plan.Counts, bases: Sequence[History], scope: Scope) ->
         list(dict.fromkeys(line for ledger in ledgers for line in _role_lines(ledger))),
         {topic: ledger.name(topic) for ledger in ledgers for topic in ledger.roles.outputs},
         min((ledger.roles.source for ledger in ledgers if any(_role_lines(ledger))), default=""),
-        dict([*(gap for ledger in ledgers for gap in _gaps(ledger, scope)), *_idle_filters(complete, scope)]),
+        gaps_of(bases, scope),
     )

@@ -1,4 +1,4 @@
-"""The acceptances of differences and gaps, such as `changed,table=payments,column=attempts`.
+"""The acceptances of findings, differences and gaps, such as `changed,table=payments,column=attempts`.
 
 An acceptance covers whatever has its label and agrees in all the qualifiers that it gives.
 """
@@ -11,7 +11,8 @@ from fnmatch import fnmatchcase
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
-from barnabas.exploration.judging.properties.result import Difference, How
+from barnabas.exploration.judging.properties.result import Difference, How, Verdict
+from barnabas.exploration.judging.verdicts import EARLY
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import KINDS
 from barnabas.exploration.reporting.advice import CAUSES
@@ -19,14 +20,16 @@ from barnabas.testing.kinds import REQUESTS, Backlog
 
 UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
+_REPEATS: Final = (How.REPEATED, How.REPLAYED)
 _QUALIFIERS: Final = {
+    **dict.fromkeys(CAUSES, ("topic", "table", "kind")),
     **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind")),
     UNJUDGED: ("kind", "target", "fault", "table", "topic"),
 }
 
 
 class Name(NamedTuple):
-    """Identifies a difference or a gap. Its text is the acceptance that covers just it."""
+    """Identifies a finding, a difference or a gap. Its text is the acceptance that covers just it."""
 
     label: str
     qualifiers: tuple[tuple[str, str], ...]
@@ -41,9 +44,9 @@ class Name(NamedTuple):
 
 
 def parse_acceptance(text: str) -> Name | None:
-    """Read the acceptance of a difference or gap. Return None for a cause or a fault, or raise ValueError."""
+    """Read an acceptance with qualifiers. Return None for a bare cause or a fault, or raise ValueError."""
     label, *qualifiers = text.split(",")
-    if label not in _QUALIFIERS or text == How.MISSING:  # that is a cause too
+    if label not in _QUALIFIERS or text in CAUSES:
         return None
     allowed = _QUALIFIERS[label]
     pairs = [re.fullmatch(rf"({'|'.join(allowed)})=([^=]+)", qualifier) for qualifier in qualifiers]
@@ -67,17 +70,18 @@ def _agrees(acceptance: Name, own: Mapping[str, str]) -> bool:
 
 def may_be_a_limit(fault: Fault, difference: Difference) -> bool:
     """Whether marked copies may have used something up, such as a stock."""
-    return issubclass(fault.spec, Backlog) and difference.how is not How.REPEATED
+    return issubclass(fault.spec, Backlog) and difference.how not in _REPEATS
 
 
 def difference_name(fault: Fault, difference: Difference) -> Name:
     """Name a difference. What other input than the test's leads to is a decision of its own, by its kind."""
+    has_other_input = fault.spec.changes_input or may_be_a_limit(fault, difference)
     return Name.of(
         difference.how,
         topic="" if difference.table else difference.subject,
         table=difference.table,
         column=difference.column,
-        kind=fault.kind if fault.spec.changes_input or may_be_a_limit(fault, difference) else "",
+        kind=fault.kind if has_other_input or difference.how is How.REPLAYED else "",
     )
 
 
@@ -85,10 +89,39 @@ def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
     """Whether a checked acceptance of any form covers a difference."""
     if acceptance := parse_acceptance(text):
         own = {**dict(difference_name(fault, difference).qualifiers), "kind": fault.kind}
-        return acceptance.label in (difference.how, _ANY_DIFFERENCE) and _agrees(acceptance, own)
+        label = How.REPEATED if acceptance.label == "duplicates" else acceptance.label
+        return label in (difference.how, _ANY_DIFFERENCE) and _agrees(acceptance, own)
     if text in CAUSES:
-        return text == "duplicates" and difference.how is How.REPEATED
+        return difference.how in _REPEATS and text in ("duplicates", difference.how)
     return fault.is_covered_by(text)
+
+
+def finding_name(fault: Fault, verdict: Verdict) -> Name:
+    """Name a finding by its cause and its table or topic. That of a group has the group's input."""
+    topic = ""
+    if not verdict.table and verdict.cause != "failure":  # the subject of that is an API
+        is_of_group = verdict.cause in ("never_returns", "stuck", "last_offset", "uncommitted")
+        inputs = verdict.roles.topics_of([verdict.subject]) if is_of_group and verdict.roles else []
+        topic = inputs[0] if inputs else verdict.subject
+    # With a qualifier, `missing` is the difference, which a failed test has not confirmed.
+    label = "lost" if verdict.cause == How.MISSING else verdict.cause
+    return Name.of(label, topic=topic, table=verdict.table, kind=fault.kind if label == How.REPLAYED else "")
+
+
+def covers_finding(acceptance: Name, fault: Fault, finding: Name) -> bool:
+    """Whether a cause with qualifiers covers a finding. A race decides between the two early commits."""
+    labels = EARLY if finding.label in EARLY else (finding.label,)
+    return acceptance.label in labels and _agrees(
+        acceptance, {**dict(finding.qualifiers), "kind": fault.kind}
+    )
+
+
+def is_wider(text: str, covered: Name) -> bool:
+    """Whether an acceptance goes beyond the place of something that it covers, or allows any harm there."""
+    places = {pair for pair in covered.qualifiers if pair[0] in ("topic", "table", "column", "target")}
+    if acceptance := parse_acceptance(text):
+        return acceptance.label == _ANY_DIFFERENCE or not places.issubset(acceptance.qualifiers)
+    return bool(places) and (text in CAUSES or text.endswith("*"))
 
 
 def gap_name(fault: Fault) -> Name:

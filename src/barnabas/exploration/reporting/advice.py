@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from barnabas.exploration.judging.properties.result import Verdict
-from barnabas.exploration.observing.history import History
+from barnabas.exploration.judging.properties.result import Basis, Verdict
+from barnabas.exploration.observing.history import History, Record
 
 CAUSES: Final = {
     "early_commit": "Commit an offset only after the output of its records is acknowledged.",
@@ -26,6 +26,10 @@ CAUSES: Final = {
     "last_offset": "Commit the offset of the next record: the last one plus 1.",
     "duplicates": "Turn on enable.idempotence against retries. Against redelivery, make the effect "
     "idempotent or use transactions. If duplicates are allowed, let the test allow them.",
+    "replayed": "Commit finished work before a shutdown or a rebalance, and go on from exactly there. Or "
+    "make the write idempotent.",
+    "multiplied": "Handle each record once: empty a buffer after its write, and share the partitions through "
+    "one group.",
     "redelivery": "Make each effect idempotent, and commit no input whose result is only in memory.",
     "expired_producer": "Give records current timestamps. These are over a day old, so the broker forgets "
     "their producer at a restart (producer.id.expiration.ms), and cannot recognise its retry.",
@@ -103,6 +107,44 @@ _SPRING_GIVES_UP: Final = (
     "Spring's default error handler gives up after ten attempts. Declare a `DefaultErrorHandler` with "
     "`new FixedBackOff(1000, FixedBackOff.UNLIMITED_ATTEMPTS)`, or with a `DeadLetterPublishingRecoverer`."
 )
+_REQUEST_ONCE: Final = (
+    "Make the request idempotent, as with an Idempotency-Key header that comes from the record."
+)
+_WRITE_ONCE: Final = (
+    "Make the write idempotent: use an upsert, or store the record's id under a unique key in the "
+    "same transaction."
+)
+_KEEP_UNTIL_STORED: Final = (
+    "Note a record as done only after its work succeeded, and resume that work after an error or a restart. "
+    "If the service reported the error to the test, let the test retry."
+)
+
+
+def _began_at_end(history: History, skipped: Record) -> bool:
+    """Whether a consumer without a committed offset looked one up, and then fetched from the end."""
+    end, looked_up = 0, set[int]()
+    for event in history.events:
+        if event.kind == "request" and event.api == "ListOffsets":
+            looked_up.add(end)
+        elif event.place != skipped.event.place:
+            continue
+        elif event.kind in ("seeded", "stored"):
+            end = max(end, event.offset) + event.count
+        elif event.kind == "committed":
+            return False
+        elif event.kind == "sought" and event.offset > skipped.offset:
+            return event.offset in looked_up
+    return False
+
+
+def _general_fix(verdict: Verdict, history: History) -> str:
+    if verdict.cause == "duplicates" and verdict.table:
+        return _REQUEST_ONCE if history.readings.sources.get(verdict.subject) == "requests" else _WRITE_ONCE
+    if verdict.cause == "skipped" and verdict.record and not _began_at_end(history, verdict.record):
+        return "Go on from exactly the committed offset, and seek past no record that is not done."
+    if verdict.cause == "lost" and verdict.basis is Basis.FAILED_TEST:
+        return _KEEP_UNTIL_STORED
+    return CAUSES[verdict.cause]
 
 
 def _library(verdict: Verdict, history: History) -> _Library | None:
@@ -116,10 +158,10 @@ def _library(verdict: Verdict, history: History) -> _Library | None:
 def fix(verdict: Verdict) -> str:
     """Return what the user should change."""
     cause = verdict.cause
-    text = verdict.advice or CAUSES[cause]
     if not verdict.histories:
-        return text
+        return verdict.advice or CAUSES[cause]
     history = verdict.histories[0]
+    text = verdict.advice or _general_fix(verdict, history)
     batches = history.on_topic(verdict.subject, "stored", "refused")
     if cause in ("early_commit", "lost", "missing") and any(batch.producer == "acks=0" for batch in batches):
         return "It sends with acks=0, so it learns of no failure. Use acks=all, and check each result."
@@ -133,7 +175,7 @@ def fix(verdict: Verdict) -> str:
         steps.append(library.wait)
     if cause == "early_commit":
         steps.append(library.commit)
-    if cause == "skipped" and library.earliest and not verdict.advice:
+    if cause == "skipped" and library.earliest and text == CAUSES[cause]:
         steps.append(library.earliest)
     return f"{text} With {library.name}, {'; '.join(steps)}." if steps else text
 
@@ -144,7 +186,4 @@ def assumption(verdict: Verdict) -> str:
         return ""
     names = verdict.histories[0].names if verdict.histories else {}
     sources = " or ".join(names.get(topic, topic) for topic in verdict.link[0].split("|"))
-    return (
-        f"This assumes that only {sources} can bring that effect back. "
-        f"If it is kept elsewhere, as in an outbox, accept {verdict.cause}."
-    )
+    return f"This assumes that only {sources} can bring that effect back: it is not kept, as in an outbox."

@@ -8,10 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from barnabas.exploration.judging.properties.result import Difference, Verdict
+from barnabas.exploration.judging.properties.result import Basis, Difference, Verdict
+from barnabas.exploration.judging.verdicts import EARLY
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import NO_FAULT, Fault
-from barnabas.exploration.reporting.acceptances import parse_acceptance
+from barnabas.exploration.reporting.acceptances import Name, covers_finding, finding_name, parse_acceptance
 from barnabas.exploration.reporting.advice import CAUSES, assumption, fix
 from barnabas.testing.events import Event
 
@@ -27,6 +28,8 @@ _OF_A_FAILED_TEST: Final = ("missing", "failure", "redelivery")
 _WIDER_CAUSES: Final = {
     "commit_ahead": ("early_commit",),
     "dropped_on_retry": ("lost", "redelivery"),
+    "replayed": ("duplicates", "redelivery"),
+    "multiplied": ("duplicates", "redelivery"),
     "resent": ("duplicates",),
     "reordered": ("failure",),
     "skipped": _OF_A_FAILED_TEST,
@@ -113,7 +116,8 @@ class Findings:
         partly_safe: the faults in `safe` whose run could not compare everything, each with what it left out.
         exits: how the service ended by itself, in each run in which it did.
         stop_reason: why it is not repeatable.
-        unrelated: the tables that are not compared, once a run without input has shown who writes them.
+        baselines: the runs without a fault, with what any run without input has shown.
+        covered: each acceptance in `used`, with each finding that it covered.
     """
 
     tried: int = 0
@@ -138,7 +142,8 @@ class Findings:
     stop_reason: str = ""
     harmless: list[Fault] = field(default_factory=list)
     partly_safe: dict[Fault, Sequence[str]] = field(default_factory=dict)
-    unrelated: set[str] = field(default_factory=set)
+    baselines: Sequence[History] = field(default=(), kw_only=True)
+    covered: list[tuple[str, Name]] = field(default_factory=list, kw_only=True)
 
     @property
     def judged(self) -> list[Fault]:
@@ -182,7 +187,8 @@ def accepted_as(verdict: Verdict) -> list[str]:
     """Return the causes whose acceptance covers a verdict: its own, and those with less evidence for it."""
     cause, kinds = verdict.cause, [event.kind for event in verdict.events]
     causes = [cause, *_WIDER_CAUSES.get(cause, ())]
-    if cause == "lost" and not {"refused", "call failed"}.intersection(kinds) and kinds:
+    is_only_missing = verdict.basis is Basis.FAILED_TEST and not verdict.table
+    if cause == "lost" and kinds and (is_only_missing or {"refused", "call failed"}.isdisjoint(kinds)):
         causes += ["missing", "redelivery"]
     attempts = [kind for kind in kinds if kind in ("call failed", "committed")]
     if cause == "lost" and attempts[-1:] == ["call failed"]:  # it was still trying after its last commit
@@ -196,8 +202,51 @@ def accepted_as(verdict: Verdict) -> list[str]:
     )
 
 
+def parts_of(verdict: Verdict) -> list[Verdict]:
+    """Return a verdict and all that are merged into it."""
+    return [verdict, *(part for other in verdict.merged for part in parts_of(other))]
+
+
+def named_parts(fault: Fault, verdict: Verdict) -> dict[Name, Verdict]:
+    """Return each harm of a finding, since one table's acceptance must not cover another's."""
+    # While all its output is refused, even an outbox has none.
+    is_refused = fault.is_lasting and not any(run.of("lifted") for run in verdict.histories)
+    parts: dict[Name, Verdict] = {}
+    for part in parts_of(verdict):
+        is_expected = is_refused and verdict.cause in EARLY and part.cause == "lost"
+        # These two only say that the test failed as well.
+        if part is verdict or not (is_expected or part.cause in ("failure", "redelivery")):
+            parts.setdefault(finding_name(fault, part), part)
+    return parts
+
+
+def apply_acceptances(
+    accepted: Sequence[str], fault: Fault, verdict: Verdict
+) -> tuple[list[tuple[str, Name]], Verdict | None]:
+    """Return each acceptance with each harm of a finding that it covers, and what is left of the finding."""
+    whole, uses, rest = _covering_all(accepted, fault, verdict), list[tuple[str, Name]](), []
+    for name, part in named_parts(fault, verdict).items():
+        own = [
+            text
+            for text in accepted
+            if (parsed := parse_acceptance(text)) and covers_finding(parsed, fault, name)
+        ]
+        uses += ((text, name) for text in (*sorted(whole), *own))
+        if not (whole or own):
+            rest.append(replace(part, merged=()))
+    if not uses:
+        return uses, verdict
+    return uses, replace(rest[0], merged=tuple(rest[1:])) if rest else None
+
+
 def covering(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
-    """Return the acceptances that cover a finding."""
+    """Return the acceptances that cover a finding, or none unless they cover all of it."""
+    uses, rest = apply_acceptances(accepted, fault, verdict)
+    return set() if rest else {text for text, _ in uses}
+
+
+def _covering_all(accepted: Sequence[str], fault: Fault, verdict: Verdict) -> set[str]:
+    """Return the bare causes and the faults that cover a finding, wherever its harm is."""
     causes = accepted_as(verdict)
     faults = [fault]
     if "early_commit" in causes and fault.method not in NO_FAULT.spec.variant_of and not verdict.table:

@@ -26,7 +26,7 @@ class Item:
     """A difference or a gap.
 
     Attributes:
-        faults: those whose runs have a difference.
+        faults: those whose runs show it.
         roles: the options that would settle it.
         may_be_a_limit: marked copies may have used something up.
     """
@@ -45,21 +45,22 @@ class Gate:
     Attributes:
         gaps: each kind of fault and target without a judged run, each other fault that was not judged, and
             what no run can judge. A harmless fault is none if others of its kind tested its properties.
-        used: the acceptances that cover one of those.
+        used: the acceptances that cover one of those, and `covered`, each with what it covers.
     """
 
     def __init__(self, findings: Findings, plan: Plan, accepted: Sequence[str]) -> None:
         self._findings, self._accepted = findings, accepted
-        self.used: set[str] = set()
+        self.covered: list[tuple[str, Name]] = []
         self.differences = self._differences()
         self.gaps = self._gaps(plan) if findings.is_repeatable else []
+        self.used = {text for text, _ in self.covered}
 
     def _differences(self) -> list[Item]:
         items: dict[tuple[Name, bool], Item] = {}
         for fault, difference in self._findings.differences:
             covering = [text for text in self._accepted if covers_difference(text, fault, difference)]
-            self.used.update(covering)
             name = difference_name(fault, difference)
+            self.covered += ((text, name) for text in covering)
             new = Item(name, difference.text, bool(covering), roles=difference.roles)
             new.may_be_a_limit = fault in self._findings.differing and may_be_a_limit(fault, difference)
             items.setdefault((name, new.is_accepted), new).faults.append(fault)
@@ -87,14 +88,13 @@ class Gate:
             )
             if fault.is_injected and tested and not is_made_up_for:
                 reasons.setdefault(run_name(fault), reason)
-        for table in sorted(findings.unrelated):
-            reasons[Name.of(UNJUDGED, table=table)] = "it gets its rows without any input too"
         reasons |= {Name(UNJUDGED, place): reason for place, reason in plan.gaps.items()}
         gaps = []
         for name, reason in reasons.items():
             covering = [text for text in self._accepted if covers_gap(text, name)]
-            self.used.update(covering)
-            gaps.append(Item(name, reason, bool(covering)))
+            self.covered += ((text, name) for text in covering)
+            faults = [fault for fault in unjudged if name in (gap_name(fault), run_name(fault))]
+            gaps.append(Item(name, reason, bool(covering), faults))
         return gaps
 
     def why_it_fails(self, *, is_strict: bool) -> str:

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
+from pathlib import Path
 
 from barnabas.exploration.judging.outcome_entry import NO_OUTCOME
-from barnabas.exploration.judging.properties.result import NO_EFFECT
+from barnabas.exploration.judging.properties.result import NO_EFFECT, Basis
 from barnabas.exploration.planning import request_plan
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.plan import Plan, Scope
-from barnabas.exploration.reporting.acceptances import Name
+from barnabas.exploration.reporting.acceptances import Name, is_wider
 from barnabas.exploration.reporting.advice import fix
-from barnabas.exploration.reporting.findings import Findings, explain, headline, options, printable
-from barnabas.exploration.reporting.gate import Gate, Item
+from barnabas.exploration.reporting.findings import (
+    Findings,
+    explain,
+    headline,
+    named_parts,
+    options,
+    printable,
+)
+from barnabas.exploration.reporting.gate import Gate
+from barnabas.exploration.reporting.offers import BY_DESIGN, block, gap_subject, meaning, with_remedy
 from barnabas.exploration.reporting.tally import Tally, table_lines, tally_of
 from barnabas.exploration.running.search import for_replay
 from barnabas.testing.kinds import REQUESTS
-
-_HOW_TO_OBSERVE: Final = "read what it stores with the broker's observe method or `barnabas run --observe`"
 
 
 def totals(findings: Findings, subject: str = "it") -> str:
@@ -35,14 +41,7 @@ def totals(findings: Findings, subject: str = "it") -> str:
 
 
 def _with_advice(reason: str) -> str:
-    if reason == NO_EFFECT:
-        return (
-            f"{reason}. Give it its database or HTTP server through the broker's proxy method or "
-            f"`barnabas run --proxy`, or {_HOW_TO_OBSERVE}"
-        )
-    if reason == NO_OUTCOME:
-        return f"{reason}. Give the proxy a PostgreSQL, MySQL or HTTP URL, or {_HOW_TO_OBSERVE}"
-    return reason
+    return ". ".join(with_remedy(reason)) if reason in (NO_EFFECT, NO_OUTCOME) else reason
 
 
 def _some(faults: Sequence[Fault]) -> str:
@@ -81,6 +80,8 @@ class Summary:
     is_strict: bool = False
     run_lines: Sequence[str] = ()
     mode: str = ""
+    file: Path | None = None
+    accepted_in_file: Sequence[str] = ()
 
     @property
     def gate(self) -> Gate:
@@ -139,11 +140,31 @@ class Summary:
         lines += [*table_lines([self.tally]), totals(self.findings)]
         if self.why_it_fails:
             lines.append(f"the exploration fails because {self.why_it_fails}")
-        return lines
+        return [*lines, *filter(None, [self.block])]
+
+    @property
+    def offered(self) -> list[str]:
+        """The acceptances of what is not yet accepted, except for findings that no design explains."""
+        names = [name for fault in self.findings.broken for name in self._offered_for(fault)]
+        names += (item.name for item in (*self.gate.differences, *self.gate.gaps) if not item.is_accepted)
+        return list(dict.fromkeys(map(str, names)))
+
+    @property
+    def block(self) -> str:
+        return block(self.offered, self.file, self.accepted_in_file)
+
+    def _offered_for(self, fault: Fault) -> list[Name]:
+        """If only a failed test shows a finding, the test has said that it is no design."""
+        parts = named_parts(fault, self.findings.verdicts[fault])
+        return [
+            name
+            for name, part in parts.items()
+            if name.label in BY_DESIGN and part.basis is not Basis.FAILED_TEST
+        ]
 
     def _finding_lines(self, replay: Callable[[Fault], str]) -> list[str]:
         """One cause can have several bugs behind it, so each kind of fault and each table gets a line."""
-        lines, shown = [], set[tuple[str, ...]]()
+        lines, shown, offered = [], set[tuple[str, ...]](), set[Name]()
         for fault in (fault for faults in self.findings.by_cause() for fault in faults):
             first, outcome = self.findings.verdicts[fault], self.findings.broken[fault]
             for verdict in (first, *first.merged):
@@ -154,10 +175,23 @@ class Summary:
                     if verdict.sentence:
                         lines.append(f"  Fix: {fix(verdict)}")
                     lines.append(f"  Replay: {replay(for_replay(fault, outcome))}")
+            for name in self._offered_for(fault):
+                if name not in offered:
+                    offered.add(name)
+                    lines += self._acceptance(name)
         return lines
 
-    def _acceptance(self, item: Item) -> str:
-        return f"  Accept: {self.accept_option}{shlex.quote(str(item.name))}"
+    def _acceptance(self, name: Name) -> list[str]:
+        return [f"  If accepted: {meaning(name)}", f"  Accept: {self.accept_option}{shlex.quote(str(name))}"]
+
+    def _wide_acceptances(self) -> Iterator[str]:
+        covered: dict[str, list[Name]] = {}
+        for text, name in dict.fromkeys([*self.findings.covered, *self.gate.covered]):
+            covered.setdefault(text, []).append(name)
+        for text, names in covered.items():
+            if any(is_wider(text, name) for name in names):
+                narrow = ", ".join(f'"{name}"' for name in names)
+                yield f"accepting {text} can hide other bugs; this test needs only {narrow}"
 
     def _open_items(self, replay: Callable[[Fault], str]) -> list[str]:
         lines = []
@@ -169,21 +203,20 @@ class Summary:
                     choices = " or ".join(self.role_option + shlex.quote(role) for role in item.roles)
                     lines.append(f"  Settle it: {choices}")
                 if item.may_be_a_limit:
-                    whole = Name.of(item.name.label, kind=fault.kind)
-                    lines.append(
-                        f"  If the copies used up a stock or a quota, raise it in the test, or accept {whole}"
-                    )
+                    lines.append("  If the copies used up a stock or a quota, raise it in the test.")
                 lines += [
-                    self._acceptance(item),
+                    *self._acceptance(item.name),
                     f"  Replay: {replay(replace(fault, is_compared=fault.spec.is_retried))}",
                 ]
-        by_reason: dict[str, list[Item]] = {}
         for item in self.gate.gaps:
             if not item.is_accepted:
-                by_reason.setdefault(item.text, []).append(item)
-        for reason, items in by_reason.items():
-            names = ", ".join(" at ".join(value for _, value in item.name.qualifiers) for item in items)
-            lines += [printable(f"gap, in {names}: {_with_advice(reason)}"), *map(self._acceptance, items)]
+                reason, remedy = with_remedy(item.text, item.name)
+                lines.append(printable(f"gap: {gap_subject(item.name)} is not judged, because {reason}."))
+                lines += [printable(f"  To close it: {remedy}."), *self._acceptance(item.name)]
+                lines += (
+                    f"  Replay: {replay(replace(one, is_compared=one.spec.is_retried))}"
+                    for one in item.faults[:1]
+                )
         return lines
 
     def notes(self, accepted: Sequence[str]) -> list[str]:
@@ -208,6 +241,7 @@ class Summary:
         if findings.repeats:
             lines.append(f"left out, because their cause is established: {_some(findings.repeats)}")
         lines += (f"accepting {text} matched no finding" for text in self.unneeded(accepted))
+        lines += self._wide_acceptances()
         lines += (f"not explored: {text}" for text in self._unexplored())
         return [printable(line) for line in lines]
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from barnabas.exploration.judging.roles import GivenRoles, roles_of
+from barnabas.exploration.judging.roles import TEST_TABLE, GivenRoles, roles_of
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.reporting.findings import Outcome, excerpt
 from barnabas.exploration.running.cleanup import emptied_tables
@@ -56,9 +56,11 @@ def baselines_of(
 
     A second run shows what varies. Only strict mode spends one on a test whose outcome is all in Kafka.
     """
-    if _problem(first):
-        first = _usable(run, Expectation.of(first), _TRIES - 1)
-    expectation, roles = Expectation.of(first), [roles_of(history, given) for history in first]
+    test_tables = [pattern for role, pattern in given if role == TEST_TABLE]
+    if _problem(first) or test_tables:  # the first run has recorded those too
+        first = _usable(run, replace(Expectation.of(first), test_tables=test_tables), _TRIES - 1)
+    expectation = replace(Expectation.of(first), test_tables=test_tables)
+    roles = [roles_of(history, given) for history in first]
     if any(each.outputs for each in roles) and not any(each.readers for each in roles):
         sent = min(history.end.written.total() for history in first if history.end.written)
         expectation = replace(expectation, has_input=False, sent=sent)

@@ -22,6 +22,7 @@ class Expectation:
         early_readings_s: the outcome is also read during the test's body, which may delay that this long.
         emptied: each observer and table that the test empties before its body ends.
         written: the most records that the clients of one broker stored.
+        test_tables: the patterns of the tables that the user says are the test's own.
     """
 
     lagging: Sequence[str] = ()
@@ -31,6 +32,7 @@ class Expectation:
     early_readings_s: float = 0
     emptied: Sequence[Sequence[str]] = ()
     written: int = 0
+    test_tables: Sequence[str] = ()
 
     @classmethod
     def of(cls, baselines: Sequence[History]) -> Expectation:

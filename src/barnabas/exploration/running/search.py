@@ -18,7 +18,14 @@ from typing import Final
 from barnabas.exploration.judging.properties import PROPERTIES
 from barnabas.exploration.judging.properties.result import Basis, Difference, How, Verdict
 from barnabas.exploration.judging.roles import GivenRoles
-from barnabas.exploration.judging.verdicts import OF_AN_EARLY_COMMIT, Assessment, Causes, Clearance, assess
+from barnabas.exploration.judging.verdicts import (
+    EARLY,
+    OF_AN_EARLY_COMMIT,
+    Assessment,
+    Causes,
+    Clearance,
+    assess,
+)
 from barnabas.exploration.observing.history import History
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.placement import PLACEMENTS
@@ -27,10 +34,12 @@ from barnabas.exploration.reporting.findings import (
     ENDED_EARLY,
     Findings,
     Outcome,
+    apply_acceptances,
     covering,
     excerpt,
     explain,
     headline,
+    parts_of,
 )
 from barnabas.exploration.running.expectation import with_repeats, with_starved
 from barnabas.testing.kinds import REQUESTS, RestartWaiting
@@ -40,6 +49,16 @@ IsCertain = Callable[[Sequence[History]], bool]
 
 _SHARED_FAILURES_MAX: Final = 2
 """After this many shared runs that were not clean although each fault's own run is, sharing saves no time."""
+
+_OF_A_REPEAT: Final = (
+    "duplicates",
+    "replayed",
+    "multiplied",
+    "resent",
+    "visible_twice",
+    "expired_producer",
+    "bypassed_transaction",
+)
 
 _CHANCES_MAX: Final = 3
 
@@ -225,10 +244,11 @@ class _Search:
         return results
 
     def _judged(self, result: _Result) -> _Result:
-        """In strict mode, try once more if a run was not judged."""
+        """In strict mode, try once more if a run was not judged. A lasting fault would end the same way."""
         clearance = result.clearance
         if (
             not self.is_strict
+            or result.fault.is_lasting
             or result.verdicts
             or not clearance
             or clearance.is_safe
@@ -357,9 +377,6 @@ class _Search:
             run = self.run(Fault(fault.fixture, None, "error", error, 0, sources, is_lasting=True))
             self.baselines = [with_starved(base, run.histories) for base in self.baselines]
             self.starved[sources] = run
-            self.findings.unrelated.update(
-                norm.name for base in self.baselines for norm in base.norms if not norm.is_steady
-            )
         return self.starved[sources].histories
 
     def record(self, result: _Result) -> str:
@@ -401,8 +418,11 @@ class _Search:
     def _report(self, fault: Fault, outcome: Outcome, verdicts: Sequence[Verdict]) -> str:
         findings, new = self.findings, []
         for verdict in verdicts:
-            findings.used |= (texts := covering(self.accepted, fault, verdict))
-            new += [] if texts else [verdict]
+            uses, rest = apply_acceptances(self.accepted, fault, verdict)
+            findings.used.update(text for text, _ in uses)
+            findings.covered += uses
+            if rest:
+                new.append(rest)
         if not new:
             findings.known.append(fault)
             return f"broke it, which is accepted: {headline(verdicts[0], outcome)}"
@@ -423,13 +443,15 @@ def _own_exits(fault: Fault, outcome: Outcome) -> list[str]:
 
 def _explains(verdict: Verdict, difference: Difference) -> bool:
     """Whether a finding accounts for a difference of its run, so that accepting the finding is enough."""
-    is_there = (difference.subject, difference.table) in {
-        (one.subject, one.table) for one in (verdict, *verdict.merged)
-    }
+    place = difference.subject, difference.table
+    there = {part.cause for part in parts_of(verdict) if (part.subject, part.table) == place}
+    is_repeat = difference.how in (How.REPEATED, How.REPLAYED)
     if verdict.cause in (*OF_AN_EARLY_COMMIT, "dropped_on_retry", "missing"):
-        return is_there and difference.how is not How.REPEATED
-    if verdict.cause in ("duplicates", "resent", "visible_twice", "expired_producer", "bypassed_transaction"):
-        return is_there and difference.how is not How.MISSING
+        return bool(there.difference(EARLY)) and not is_repeat
+    if verdict.cause == "duplicates" and difference.how is How.REPLAYED:
+        return False
+    if verdict.cause in _OF_A_REPEAT:
+        return bool(there) and not (difference.how is How.MISSING or difference.is_lacking)
     return verdict.cause not in ("last_offset", "uncommitted", "reordered", "split_key")
 
 
@@ -501,4 +523,5 @@ def search(
         state.findings.is_repeatable = False
         state.findings.stop_reason = f"the test fails without a fault too\n{excerpt(str(error))}"
         show(state.findings.stop_reason)
+    state.findings.baselines = state.baselines
     return state.findings

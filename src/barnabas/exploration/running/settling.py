@@ -113,7 +113,9 @@ class Settling:
         is_declared = has_process or bool(stage.of("declared"))
         if is_declared:
             stage.note(Event(kind="test ended"))
-        lasting = self._rule if is_declared and fault and fault.is_lasting else None
+        lasting = (
+            self._rule if is_declared and fault and fault.is_lasting and not stage.of("lifted") else None
+        )
         rules = ExitStack()
         # With pytest, another trial injects a fault in requests.
         on_lag = None if fault and not fault.spec.is_retried else partial(self._ask_for_commit, rules)

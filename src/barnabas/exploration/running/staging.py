@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
-from itertools import count, cycle, islice
+from itertools import count, cycle, islice, pairwise
 from typing import Final
 
 from barnabas.exploration.judging.proportions import disproportions
@@ -37,9 +37,9 @@ _FIRST_CALL_S: Final = 3
 """A record that has caused no call by then is filtered, or waits for a batch."""
 
 _REVOKING_S: Final = 1
-_TRAFFIC_STEP: Final = 5
+_TRAFFIC_STEP: Final = 10
 _TRAFFIC_STEP_S: Final = 0.2
-_REBALANCE_COPIES_MAX: Final = 300
+_REBALANCE_COPIES_MAX: Final = 600
 """Twelve seconds of traffic, which outlast any client's default interval between heartbeats."""
 
 _REPLICA_START_S_MIN: Final = 5
@@ -70,6 +70,23 @@ def _signal(stage: Stage, fault: Fault, _rule: Rule, _rules: ExitStack) -> Calla
             stage.kafka.hooks.signal_services(is_kill=fault.spec.signal == "SIGKILL")
 
     return run
+
+
+def _lasting_refusal(
+    stage: Stage, fault: Fault, refusal: Rule, _rules: ExitStack
+) -> Callable[[], None] | None:
+    """End the refusal once the service has stopped at it twice. One that retries may yet give a record up."""
+
+    def has_stopped_twice() -> bool:
+        kinds = (event.kind for event in stage.of("refused", "exited", "left"))
+        return sum(first == "refused" != second for first, second in pairwise(kinds)) >= 2
+
+    def run() -> None:
+        if stage.wait_for(has_stopped_twice):
+            refusal.remove()
+            stage.note(Event(kind="lifted"))
+
+    return run if fault.is_lasting else None
 
 
 def _hold_calls(stage: Stage, fault: Fault, hold: Rule, rules: ExitStack) -> Callable[[], None] | None:
@@ -296,7 +313,8 @@ def _traffic(stage: Stage, fault: Fault, waiting: Waiting) -> None:
     copies, services = _Copies(stage, fault, waiting), stage.kafka.hooks.running_services()
     if not (services and copies.count and copies.probe()):
         return
-    copies.begin("steady records for two instances", copies.count + _REBALANCE_COPIES_MAX)
+    burst = 2 * copies.count  # a poll then has a full batch
+    copies.begin("steady records for two instances", copies.count + burst + _REBALANCE_COPIES_MAX)
     earlier = [request for request in stage.of("request") if request.is_service]
     startup_ms = earlier[0].time_ms - stage.of("started")[0].time_ms if earlier and stage.of("started") else 0
     replicas = stage.kafka.hooks.replicate_services()
@@ -318,7 +336,8 @@ def _traffic(stage: Stage, fault: Fault, waiting: Waiting) -> None:
         sent += _TRAFFIC_STEP
         stage.is_over.wait(max(0, next_s - now_s()))
         if _is_rebalancing(requests()):  # the new assignment must get some too
-            due = max(due, sent + 4 * _TRAFFIC_STEP)
+            due = max(due, sent + 2 * _TRAFFIC_STEP)
+    copies.add(burst)
     for replica in replicas:
         if not replica.is_running:
             last_lines = " ".join(replica.output.strip().splitlines()[-2:])[-300:]
@@ -330,6 +349,7 @@ def _traffic(stage: Stage, fault: Fault, waiting: Waiting) -> None:
 
 SCRIPTS: Final[Mapping[str, Script]] = {
     **{action: Script(during=_signal) for action, kind in ALL_KINDS.items() if kind.signal},
+    "refuse_output": Script(during=_lasting_refusal),
     "hold_calls": Script(during=_hold_calls),
     "fail_calls": Script(during=_outage),
     "rebalance_held": Script(during=_rebalance_held),

@@ -81,6 +81,7 @@ class Trial:
             if reads_outcome:
                 for proxy in kafka.hooks.proxies:
                     proxy.requests.clear()
+                kafka.hooks.calls.observers.left_out = expectation.test_tables if expectation else ()
                 kafka.hooks.calls.observers.record(kafka.hooks.calls.journal)
             own = fault if self._rule else None
             self._settling = Settling(
@@ -102,6 +103,11 @@ class Trial:
         """Read the outcome when the test has written its first record, and then end `withholding`."""
         if self._settling:
             self._settling.read_at_first_write(withholding)
+
+    def discard_history(self) -> None:
+        """After `finish`, delete the history of a broker that was no part of the test."""
+        if self._history:
+            self._history.unlink()
 
     def keep_fault(self) -> None:
         """Exempt the fault from `faults.clear` and restarts, so that it lasts until `finish`."""

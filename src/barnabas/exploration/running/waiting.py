@@ -82,6 +82,7 @@ class Waiting:
         self._service_topics: set[str] = set()
         self._reads = Counter[tuple[object, ...]]()
         self._reread_ms = 0
+        self._exits_ms: list[int] = []
         # The time of events is the brokers', which a test that freezes this process's clock does not stop.
         self._epoch_ms = max((event.time_ms for event in stage.events), default=0) - 1000 * now_s()
 
@@ -136,6 +137,7 @@ class Waiting:
     def _follow_fetches(self, event: Event) -> None:
         if event.kind == "exited":
             self._is_restarting = True
+            self._exits_ms.append(event.time_ms)
         elif event.kind == "sought" and event.topic in self._service_topics:
             self._is_restarting = False
         elif event.kind == "delivered" and event.is_service:
@@ -144,6 +146,10 @@ class Waiting:
             self._reads[event.place, event.offset] += 1
             if self._reads[event.place, event.offset] >= _REREADS_MIN:
                 self._reread_ms = event.time_ms
+
+    @property
+    def _is_in_crash_loop(self) -> bool:
+        return len(self._exits_ms) >= _REREADS_MIN and self._now_ms < self._exits_ms[-1] + _REREADING_MS
 
     def _lagging(self) -> list[str]:
         """Return the groups that have lag, or still wait for their first assignment.
@@ -167,7 +173,7 @@ class Waiting:
             for group in groups:
                 topics = self._topics[group] & existing
                 if pattern_of(group) in self._may_lag:
-                    has_lag = not unread.isdisjoint(topics)
+                    has_lag = self._is_in_crash_loop or not unread.isdisjoint(topics)
                 else:
                     has_lag = bool(topics and inspection.unconsumed(client, group, topics))
                 if has_lag:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, field
 from datetime import datetime
+from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 from barnabas.testing.events import Event, Moment, Source
@@ -60,10 +61,12 @@ class Observers:
 
     Attributes:
         restore: if set, gets an observer's name and rows, and returns them with those that the test deleted.
+        left_out: patterns for the names of tables that are not recorded, in any case.
     """
 
     def __init__(self) -> None:
         self.restore: Callable[[str, Rows], Rows] | None = None
+        self.left_out: Sequence[str] = ()
         self._early_s = 0.0
         self.all: list[Observer] = []
         self._journal: Journal | None = None
@@ -148,6 +151,10 @@ class Observers:
             return Event(kind="unobserved", target=observer.name, source=observer.source, error=reason)
         if rows is None:
             return None
+        for pattern in map(str.lower, self.left_out):
+            rows = Counter(
+                {key: count for key, count in rows.items() if not fnmatchcase(key[0].lower(), pattern)}
+            )
         previous = self._rows.get(observer.name, Counter())
         self._rows[observer.name] = rows
         return Event(

@@ -1,6 +1,5 @@
 """What the readers share: the form of their result, their bounds, and the columns that they leave out."""
 
-import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -18,6 +17,13 @@ ROWS_MAX: Final = 50_000
 TIMEOUT_S: Final = 5
 UNREADABLE: Final = "(unreadable)"
 """The column of the one row that stands for a table which the user may write, but not read in full."""
+
+SEQUENCES: Final = "(sequences)"
+"""Stands for a table if a database has sequences that no column owns. JdbcSchema.java writes it too.
+
+A row has the `name`, `next` value and `block` size of one. Or it has a `table` and `column` that is, or
+refers to, the integer `key` of a `key_table`.
+"""
 
 _SEQUENCE_COLUMNS: Final = frozenset(("sequence_name", "next_val", "sequence_next_hi_value"))
 
@@ -44,6 +50,7 @@ class Catalog:
         generated: the keys that come from a counter. A rollback skips their values, so they are left out.
         references: each column of a foreign key, with the column that it refers to.
         unreadable: the other tables that the user may write.
+        sequence_queries: they return the name, next value and block size of sequences that no column owns.
     """
 
     sources: dict[str, str] = field(default_factory=dict)
@@ -51,6 +58,8 @@ class Catalog:
     generated: set[Column] = field(default_factory=set)
     references: list[tuple[Column, Column]] = field(default_factory=list)
     unreadable: set[str] = field(default_factory=set)
+    integer_keys: list[Column] = field(default_factory=list)
+    sequence_queries: list[str] = field(default_factory=list)
 
     def add_column(self, table: str, column: str, source: str) -> None:
         self.sources[table] = source
@@ -59,24 +68,26 @@ class Catalog:
     def add_references(self, rows: Iterable[Sequence[str]]) -> None:
         self.references += [((table, column), (parent, key)) for table, column, parent, key in rows]
 
-    def add_sequences(self, names: Iterable[str], integer_keys: Iterable[Column]) -> None:
-        """Note the keys that an application may take from sequences which no column owns.
+    def _with_references(self, keys: Iterable[Column]) -> set[Column]:
+        found = set(keys)
+        while referring := {column for column, key in self.references if key in found} - found:
+            found |= referring
+        return found
 
-        A table with only the columns of a sequence is one. Hibernate's feeds every table, and any other only
-        the table that it is named after. JdbcSchema.java has the same rules, and shares the tests of them.
-        """
-        emulated = [table for table, columns in self.columns.items() if _SEQUENCE_COLUMNS.issuperset(columns)]
-        for table in emulated:
-            del self.sources[table]
-        fed = {re.sub(r"(_id)?_seq(uence)?s?$", "", name.lower()) for name in (*names, *emulated)}
-        for table, column in integer_keys:
-            if "hibernate" in fed or table.rpartition(".")[2].strip('"').lower() in fed:
-                self.generated.add((table, column))
+    def _sequence_rows(self, query: Query, emulated: Tables) -> list[dict[str, object]]:
+        states = [state for statement in self.sequence_queries for state in query(statement)]
+        for table, entries in emulated.items():
+            states += ((row.get("sequence_name", table), row.get("next_val"), 1) for row in entries)
+        rows: list[dict[str, object]] = [
+            dict(zip(("name", "next", "block"), state, strict=True)) for state in states
+        ]
+        for key in sorted(set(self.integer_keys) - self._with_references(self.generated)) if rows else ():
+            for table, column in sorted(self._with_references([key])):
+                rows.append({"table": table, "column": column, "key_table": key[0], "key": key[1]})
+        return rows
 
     def read(self, query: Query) -> Tables:
-        left_out = set(self.generated)
-        while referring := {column for column, key in self.references if key in left_out} - left_out:
-            left_out |= referring
+        left_out = self._with_references(self.generated)
         tables: Tables = {table: [{UNREADABLE: True}] for table in sorted(self.unreadable)}
         rows_left = ROWS_MAX
         for table, source in self.sources.items():
@@ -94,4 +105,8 @@ class Catalog:
                 }
                 for row in rows
             ]
+        # A table with only the columns of a sequence is one.
+        emulated = [table for table in self.sources if _SEQUENCE_COLUMNS.issuperset(self.columns[table])]
+        if sequences := self._sequence_rows(query, {table: tables.pop(table) for table in emulated}):
+            tables[SEQUENCES] = sequences
         return tables

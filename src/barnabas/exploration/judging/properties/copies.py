@@ -28,19 +28,12 @@ _LATE_MS: Final = 3_000
 _OVERTAKEN_MIN: Final = 50
 """A service that is still working may owe a copy that is committed so lately, or overtaken by so few."""
 
-_WRITE_ONCE: Final = (
-    "Handle each record once: empty a buffer after its write, share the partitions through one group, and "
-    "make the write idempotent, since a rebalance delivers records again."
-)
-
 
 def _copies(run: Ledger) -> list[Row]:
     backlog = run.service.backlog
-    return (
-        [row for row in run.inputs if row.record.event.number > backlog.number][: backlog.count]
-        if backlog
-        else []
-    )
+    if not backlog:
+        return []
+    return [row for row in run.inputs if row.record.event.number > backlog.number][: backlog.count]
 
 
 def _showing(run: Ledger, copies: list[Row]) -> dict[Event, int]:
@@ -71,7 +64,7 @@ def _absent(run: Ledger, trace: Event, copies: list[Row]) -> list[Row]:
 
 def _repeated(run: Ledger, trace: Event, rows_each: int, copies: list[Row]) -> list[Row]:
     """Return the copies with more rows than a probe. A redelivery may have repeated the probes too."""
-    counts, earlier = Counter(trace.offsets), rows_each
+    counts, earlier = Counter(() if run.roles.is_table(trace.topic) else trace.offsets), rows_each
     for probes in run.outcome.probes:
         if (probes.topic, probes.target, probes.table) == (trace.topic, trace.target, trace.table):
             earlier = max(Counter(probes.offsets).values())
@@ -140,19 +133,19 @@ def repetition(run: Ledger, backlog: Event) -> Observation:
         move for group in run.roles.groups for move in run.group(group).moves if move.number > backlog.number
     ]
     trouble = [*run.service.exits, *moves][:1]
+    cause = "replayed" if run.is_replay() else "duplicates"
     for trace, rows_each in showing.items():
         repeated = _repeated(run, trace, rows_each, copies)
         if repeated and (run.outcome.has_rows(trace.target) or not trouble):
             row = repeated[0]
             return violation(
                 run,
-                "duplicates",
+                cause if trouble else "multiplied",
                 trace.target or trace.topic,
                 *trouble,
                 *row.deliveries[:2],
                 harm=f"{_text(run, trace, repeated, len(copies), 'took effect more than once')}.",
-                sentence=f"Nothing had failed, and that record was delivered {len(row.deliveries)} time(s).",
-                advice=_WRITE_ONCE,
+                sentence=f"That record was delivered {len(row.deliveries)} time(s).",
                 table=trace.table,
                 record=row.record,
             )
@@ -164,12 +157,11 @@ def repetition(run: Ledger, backlog: Event) -> Observation:
         if again and is_excess and not value and run.outcome.has_rows(subject):
             return violation(
                 run,
-                "duplicates",
+                cause if trouble else "multiplied",
                 subject,
                 again[0],
                 harm=f"{_wrong_measure_text(run, wrong)}.",
                 sentence=f"Each copy adds {wrong.each:.12g}, and some were delivered again.",
-                advice=_WRITE_ONCE,
                 table=table,
             )
     is_shown = showing or run.outcome.disproportions is not None
@@ -181,13 +173,14 @@ def differences(run: Ledger) -> Iterator[Difference]:
         return
     copies = _copies(run)
     showing = _showing(run, copies)
+    repeat = How.REPLAYED if run.is_replay() else How.REPEATED
     for probe in _erased(run):
         text = f"{probe.table or run.name(probe.topic)} no longer has rows that it had before the fault"
         yield Difference(How.MISSING, text, probe.target or probe.topic, probe.table)
     for trace, rows_each in showing.items():
         for how, rows in (
             (How.MISSING, _absent(run, trace, copies)),
-            (How.REPEATED, _repeated(run, trace, rows_each, copies)),
+            (repeat, _repeated(run, trace, rows_each, copies)),
         ):
             if rows:
                 text = _text(run, trace, rows, len(copies), f"are {how}")
@@ -198,7 +191,7 @@ def differences(run: Ledger) -> Iterator[Difference]:
         elif wrong.actual < wrong.expected:
             how = How.MISSING
         else:
-            how = How.REPEATED if wrong.each else How.EXTRA
+            how = repeat if wrong.each else How.EXTRA
         yield Difference(how, _wrong_measure_text(run, wrong), *wrong.measure[:3])
 
 

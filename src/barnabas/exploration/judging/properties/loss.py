@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import replace
 from fractions import Fraction
 from typing import Final
 
@@ -29,9 +28,6 @@ from barnabas.exploration.judging.rows import Row
 from barnabas.testing.events import Event
 
 NOT_COMMITTED: Final = "the input of the missing output is not committed"
-
-_PATIENT_MS: Final = 2_500
-"""A test that waits this long for a refused record has not been told of the error."""
 
 
 def check(run: Ledger, base: Ledger) -> Result:
@@ -66,10 +62,13 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
         for topic in run.roles.topics_of([group]):
             yield _skipped(run, base, group, topic)
     for account, expected in run.beside_base():
+        if run.roles.is_table(account.sink) and account.sink not in run.missing:
+            yield Holds()  # a last value that is stale differs
+            continue
         yield _lost(run, base, account, expected)
         yield _changed_output(run, base, account)
         yield _whereabouts(run, account, expected)
-    for topic in run.missing:
+    for topic in run.missing if run.disturbance.nature is Nature.RETRIED else ():
         yield _fewer_records(run, base, topic)
     if run.is_unread(run.roles.groups) and all(now.count >= due.count for now, due in run.beside_base()):
         yield Unknown("some input was not read, and no output shows what became of the rest")
@@ -103,10 +102,6 @@ def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | Non
     if not unsent:
         return None
     position = positions[unsent[0].event.place]
-    has_offset = any(
-        commit.place == position.place and commit.offset <= unsent[0].offset
-        for commit in run.group(group).commits
-    )
     moved = f"{run.group_text(group)} went on from {run.partition_text(position)} at {position.offset}"
     return violation(
         run,
@@ -118,7 +113,6 @@ def _skipped(run: Ledger, base: Ledger, group: str, topic: str) -> Verdict | Non
         sentence=f"{run.commit_text(position) if position.group else moved}, "
         f"but was never sent {len(unsent)} earlier record(s).",
         record=unsent[0],
-        advice="Go on from exactly the committed offset." if has_offset else "",
     )
 
 
@@ -224,17 +218,10 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
         return None  # the client has given up, or a restart reads the input again
     if run.outcome.differences:
         return None  # it has not noted the record as sent
-    if run.has_failed:
-        end = run.service.test_end
-        has_waited = end is not None and end.time_ms - refusal.time_ms > _PATIENT_MS
-        # A producer that is stuck or keeps a position may still send the record after a restart.
-        has_sent_all = len(account.rows) >= expected.count and not account.effects
-        is_done = run.outcome.is_complete or (has_sent_all and not run.service.makes_calls)
-        # A producer that sends a batch and then reports its errors also seems to go on.
-        is_one_by_one = all(batch.count == 1 for batch in expected.effects)
-        is_unreported = (later and is_one_by_one) or (has_waited and is_done and not run.service.exits)
-        if not (row and is_unreported) or account.sink in run.roles.unsure:
-            return None
+    # A producer that sends a batch and then reports its errors also seems to go on.
+    goes_on = row and later and all(batch.count == 1 for batch in expected.effects)
+    if run.has_failed and (not goes_on or account.sink in run.roles.unsure):
+        return None
     key = f" with key {row.record.key}" if row and row.record.key else ""
     return violation(
         run,
@@ -252,29 +239,19 @@ def _dropped_send(run: Ledger, account: Account, expected: Account) -> Verdict |
 
 def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
     """Fewer records may be an aggregate's, or wait for a restart, so only a failed test makes it a loss."""
-    account = next((account for account in run.accounts if account.sink == topic), None)
-    groups = account.groups if account else frozenset[str]()
+    groups = run.roles.outputs.get(topic, frozenset())
     entry = run.topic(topic)
     if not (entry.stored or entry.refusals) and not all(base.topic(other).is_known for other in run.surplus):
         return None  # its name may be new in each run
-    if run.disturbance.nature is not Nature.RETRIED:
-        if not account or not account.has_commits or run.may_be_diverted(account):
-            return None
-        if run.redelivery and not run.has_fixed_ratio(account):
-            return None
     refusal = next(reversed(entry.refusals), None)
     if groups and not run.is_finished(groups):
         advice = "The consumer stopped or got stuck. Retry, or restart the client, after a retriable error."
-    elif refusal and run.redelivery:
-        advice = (
-            "Its input came again and gave no output. Note a record as done only after its work succeeded."
-        )
     elif refusal:
         advice = "Check the result of each send, and keep the client's retries."
     else:
         advice = "The rest was never sent. Retry, or restart the client, after a retriable error."
     stored, due, name = run.topic(topic).count, base.topic(topic).count, run.name(topic)
-    found = violation(
+    return violation(
         run,
         "missing",
         topic,
@@ -286,11 +263,6 @@ def _fewer_records(run: Ledger, base: Ledger, topic: str) -> Verdict | None:
         sentence=f"Only {stored} of {due} records of {name} were stored.",
         advice=advice,
         basis=Basis.FAILED_TEST,
-    )
-    return (
-        replace(found, link=link_of(run, account))
-        if account and run.disturbance.nature is not Nature.RETRIED
-        else found
     )
 
 

@@ -154,7 +154,8 @@ def _redelivered(run: Ledger) -> Verdict | None:
     if not again or run.disturbance.nature is Nature.RETRIED or again.topic not in run.roles.readers:
         return None
     is_retry = run.service.failures and run.service.failures[0].number < again.number
-    if is_retry and (run.roles.targets or run.detours):
+    is_loss = any(account.sink in run.missing and run.has_fixed_ratio(account) for account in run.outputs)
+    if is_loss or (is_retry and (run.roles.targets or run.detours)):
         return None
     if not (run.has_difference or any(_has_other_values(run, account) for account in run.outputs)):
         return None

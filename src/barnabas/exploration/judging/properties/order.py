@@ -43,7 +43,7 @@ def _check_account(run: Ledger, base: Ledger, account: Account) -> Observation:
 
 
 def _within_keys(run: Ledger, base: Ledger, account: Account) -> Observation:
-    records = run.topic(account.sink).records
+    records = run.topic(account.sink).updates
     last_stored = {(record.key, record.value): _position(record) for record in records}
     for key, rows in rows_by_key(row for row in account.rows if row.effects).items():
         for earlier, later in pairwise(rows):
@@ -69,7 +69,7 @@ def _within_keys(run: Ledger, base: Ledger, account: Account) -> Observation:
                 f"offset {later.record.offset}.",
                 record=earlier.record,
             )
-    known = {record.value for record in (*records, *base.topic(account.sink).records)}
+    known = {record.value for record in (*records, *base.topic(account.sink).updates)}
     if any(failure.value not in known for row in account.rows for failure in row.failures):
         return Unknown("the values differ at each attempt, so their order is unknown")
     return Holds()
@@ -81,10 +81,10 @@ def _position(record: Record) -> tuple[int, int]:
 
 def keyed_output(run: Ledger, topic: str) -> dict[str, list[Record]]:
     """Return a topic's records by key. One without a key has that of the input in the same position."""
-    outputs = run.topic(topic).records
+    outputs = run.topic(topic).updates
     sources = run.roles.topics_of(run.roles.outputs.get(topic, ()))
-    inputs = [record for source in sources for record in run.topic(source).records]
-    expected = [record.value for record in run.base.topic(topic).records]
+    inputs = [record for source in sources for record in run.topic(source).updates]
+    expected = [record.value for record in run.base.topic(topic).updates]
     if len({record.event.place for record in inputs}) == 1 and len(inputs) == len(outputs) == len(expected):
         if {record.value for record in outputs} == set(
             expected
@@ -116,6 +116,6 @@ def _across_partitions(run: Ledger, base: Ledger, topic: str) -> Observation:
             )
     if all(len(records) == 1 for records in keyed.values()):
         return Unknown(f"no key is known to be in {name} twice")
-    if not all(record.key for record in run.topic(topic).records):
+    if not all(record.key for record in run.topic(topic).updates):
         return Unknown(f"{name} has records without a key, which may be together by chance", is_chance=True)
     return Holds()

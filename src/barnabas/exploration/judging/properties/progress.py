@@ -30,7 +30,6 @@ _REREADS_MIN: Final = 3
 _REREADING_MS: Final = 15_000
 
 UNSETTLED: Final = "the service still had lag when the run ended"
-LIFTED: Final = "the service went on only after the permanent refusal was lifted; waiting may be its design"
 
 
 def check(run: Ledger, base: Ledger) -> Result:
@@ -42,11 +41,10 @@ def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     for group in run.roles.groups:
         if nature is not Nature.INPUT:
             yield _never_returns(run, base, group) or _stuck(run, base, group)
+        has_read_all = nature is Nature.INPUT and run.service.is_settled and not run.is_unread([group])
         if run.service.unsettled:
             yield Holds() if _is_working_off(run, group, run.service.unsettled) else Unknown(UNSETTLED)
-        elif _has_waited_for_lift(run, group):
-            yield Unknown(LIFTED)
-        elif run.is_finished([group]) or (run.has_all_effects and not run.service.backlog):
+        elif has_read_all or run.is_finished([group]) or (run.has_all_effects and not run.service.backlog):
             yield Holds()
         elif group in run.committers or not run.committers:
             yield Unknown("the run ended before all input was committed")
@@ -67,13 +65,6 @@ def _is_working_off(run: Ledger, group: str, end: Event) -> bool:
     return bool(run.outcome.traces) and not any(
         backlog.number < move.number < end.number for move in own.moves
     )
-
-
-def _has_waited_for_lift(run: Ledger, group: str) -> bool:
-    """Whether the output that was refused for good is stored, once we had ended that."""
-    lifted, batches = run.service.lifted, run.topic(run.disturbance.topic).batches
-    commit = run.last_commit([group])
-    return bool(lifted and batches and commit and commit.number > lifted.number)
 
 
 def _without_new_partition(run: Ledger, base: Ledger) -> Unknown | None:

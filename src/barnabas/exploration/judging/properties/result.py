@@ -64,6 +64,8 @@ class How(StrEnum):
 
     MISSING = auto()
     REPEATED = auto()
+    REPLAYED = auto()
+    """Repeated, although the fault did not leave its input unfinished."""
     EXTRA = auto()
     CHANGED = auto()
     UNCERTAIN = auto()

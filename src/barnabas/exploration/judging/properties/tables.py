@@ -31,13 +31,6 @@ from barnabas.testing.outcome.rows import Scalar
 
 COMMIT_LAST: Final = "Commit an offset only after the calls for its records have succeeded."
 
-_REQUEST_ONCE: Final = (
-    "Make the request idempotent, as with an Idempotency-Key header that comes from the record."
-)
-_WRITE_ONCE: Final = (
-    "Make the write idempotent: use an upsert, or store the record's id under a unique key in the "
-    "same transaction. If at-least-once delivery is enough, accept duplicates."
-)
 _COLUMNS_MAX: Final = 5
 _VALUE_CHARS_MAX: Final = 40
 
@@ -253,5 +246,5 @@ def repetition(run: Ledger) -> Iterator[Observation]:
     else:
         return
     for harm in harms if run.disturbance.nature is not Nature.INPUT and run.roles.groups else ():
-        advice = _REQUEST_ONCE if harm.norm.is_requests else _WRITE_ONCE
-        yield _verdict(run, "duplicates", harm, f"{why}, and the work took effect again.", advice)
+        cause = "replayed" if run.is_replay(keys_in(run, [harm.row])) else "duplicates"
+        yield _verdict(run, cause, harm, f"{why}, and the work took effect again.", "")

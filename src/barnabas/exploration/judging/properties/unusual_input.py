@@ -63,7 +63,9 @@ def _at_record(run: Ledger, base: Ledger) -> Verdict | None:
         if any(commit.place == odd.place and commit.offset > odd.offset for commit in own.commits):
             continue
         left = run.departure(group)
-        if group not in run.committers:  # only its fetches show where it is
+        if run.service.unsettled and sent[1:] and run.service.exits[1:]:  # a crash loop
+            has_stopped = True
+        elif group not in run.committers:  # only its fetches show where it is
             has_stopped = run.service.unsettled is not None and len(sent) >= _REREADS_MIN
         elif run.service.is_awaited:
             has_stopped = bool(own.lag and own.lag.kind == "stalled" and not base.group(group).lag)

@@ -101,14 +101,16 @@ def _catalog(query: Query) -> Catalog | None:
     catalog = Catalog(unreadable={table for table in tables if not _is_readable(query, table)})
     if tables - catalog.unreadable - widths.keys():
         return None
-    integer_keys = []
     for table, column, is_key, is_integer, is_serial in columns:
         if table in tables and table not in catalog.unreadable:
             catalog.add_column(table, column, quoted(table))
         if is_serial:
             catalog.generated.add((table, column))
         if is_key and is_integer and key_widths[table] == 1:
-            integer_keys.append((table, column))
-    catalog.add_sequences([name for name, kind in types.items() if kind == "SEQUENCE"], integer_keys)
+            catalog.integer_keys.append((table, column))
+    for number, name in enumerate(sorted(name for name, kind in types.items() if kind == "SEQUENCE")):
+        if _is_readable(query, name):
+            state = "next_not_cached_value, increment * greatest(cache_size, 1)"
+            catalog.sequence_queries.append(f"SELECT '{number}', {state} FROM {quoted(name)}")
     catalog.add_references(query(_REFERENCES))
     return catalog

@@ -20,8 +20,8 @@ from barnabas.testing.outcome.tables import TIMEOUT_S, Catalog, Query, Tables, U
 from barnabas.testing.processes import sleep
 
 _SSL_REQUEST: Final = struct.pack(">ii", 8, 80877103)
-_ADDRESS_TYPES: Final = (650, 651, 869, 1041)
-"""cidr, inet and their arrays stay text. The driver would turn a host with a prefix into its network."""
+_DECODED_TYPES: Final = (16, 17, 20, 21, 23, 114, 700, 701, 1700, 3802)
+"""Booleans, bytes, numbers and JSON. Others stay text: the driver misreads some intervals and arrays."""
 
 _RETRIABLE: Final = ("55P03", "42P01", "42703", "3F000")
 """A table is locked, or a table, column or schema was dropped."""
@@ -29,7 +29,8 @@ _RETRIABLE: Final = ("55P03", "42P01", "42703", "3F000")
 # Without row_security, a new policy that would hide rows causes an error.
 _BEGIN: Final = f"""
     BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL statement_timeout = '{TIMEOUT_S}s';
-    SET LOCAL lock_timeout = '50ms'; SET LOCAL row_security = off
+    SET LOCAL lock_timeout = '50ms'; SET LOCAL row_security = off;
+    SET LOCAL bytea_output = hex; SET LOCAL datestyle = ISO
 """
 _COLUMNS: Final = """
     SELECT c.oid::regclass::text, a.attname,
@@ -57,7 +58,9 @@ _COLUMNS: Final = """
     ORDER BY 1, a.attnum
 """
 _FREE_SEQUENCES: Final = """
-    SELECT relname FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid WHERE NOT EXISTS (
+    SELECT seqrelid::regclass::text, coalesce(last_value::numeric + increment_by, start_value), increment_by
+    FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid JOIN pg_namespace n ON n.oid = relnamespace
+    JOIN pg_sequences ON (schemaname, sequencename) = (nspname, relname) WHERE NOT EXISTS (
         SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = seqrelid AND deptype <> 'n'
     ) AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND refobjid = seqrelid)
 """
@@ -84,7 +87,7 @@ def read(login: Login, server: socket.socket) -> Tables:
             ssl_context=tls,
             application_name="barnabas",
         )
-        for type_id in _ADDRESS_TYPES:
+        for type_id in connection.pg_types.keys() - _DECODED_TYPES:
             connection.register_in_adapter(type_id, str)
         try:
             while (tables := _snapshot(connection.run)) is None:
@@ -125,7 +128,7 @@ def _snapshot(query: Query) -> Tables | None:
 
 def _catalog(query: Query) -> Catalog:
     """Leave out the tables that the user can neither read nor write, since they have no outcome."""
-    catalog, integer_keys = Catalog(), []
+    catalog = Catalog(sequence_queries=[_FREE_SEQUENCES])
     for table, column, source, is_readable, is_writable, is_serial, is_integer_key in query(_COLUMNS):
         if is_readable:
             catalog.add_column(table, column, source)
@@ -134,7 +137,6 @@ def _catalog(query: Query) -> Catalog:
         if is_serial:
             catalog.generated.add((table, column))
         if is_integer_key:
-            integer_keys.append((table, column))
-    catalog.add_sequences([name for (name,) in query(_FREE_SEQUENCES)], integer_keys)
+            catalog.integer_keys.append((table, column))
     catalog.add_references(sorted(map(tuple, query(_REFERENCES))))
     return catalog

@@ -10,10 +10,12 @@ import java.sql.Types;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 
 /** Finds a database's user tables and their columns, without generated keys, whose values a rollback skips. */
 final class JdbcSchema {
@@ -28,19 +30,36 @@ final class JdbcSchema {
       from pg_class c join pg_namespace n on n.oid = c.relnamespace where n.nspname = ? and c.relname = ?
       """;
 
+  private static final String POSTGRES_SEQUENCES =
+      """
+      select sequencename, coalesce(last_value + increment_by, start_value), increment_by from pg_sequences
+      where (schemaname, sequencename) in (select sequence_schema, sequence_name from information_schema.sequences)
+      """;
+  private static final String H2_SEQUENCES = "select sequence_name, base_value, increment from information_schema.sequences";
+
   record Table(String schema, String name) {}
 
-  /** The columns to compare, and the other tables that the user may write. */
-  record Tables(Map<Table, List<String>> columns, Set<Table> unreadable) {}
+  /**
+   * The columns to compare, and the other tables that the user may write.
+   *
+   * @param sequences the state of each that no column owns, as SEQUENCES in Python's tables.py describes it
+   * @param keys each integer key that may come from one of those, with itself and the columns that refer to it
+   */
+  record Tables(
+      Map<Table, List<String>> columns,
+      Set<Table> unreadable,
+      List<Map<String, Object>> sequences,
+      Map<Column, Set<Column>> keys) {}
 
-  private record Column(Table table, String name) {}
+  record Column(Table table, String name) {}
 
   private record Reference(Column from, Column to) {}
 
   private final DatabaseMetaData metadata;
   private final String catalog;
   private final Map<Table, List<String>> tables = new LinkedHashMap<>();
-  private final Set<String> freeSequences = new HashSet<>();
+  private final Map<String, Map<String, Object>> freeSequences = new TreeMap<>();
+  private final List<Reference> references = new ArrayList<>();
   private final Set<Table> unreadable = new HashSet<>();
   private final Set<Column> integers = new HashSet<>();
   private final Set<Column> generated = new HashSet<>();
@@ -53,17 +72,17 @@ final class JdbcSchema {
   /** The connection must be in auto-commit mode, because a query may fail. */
   static Tables comparable(Connection connection) throws SQLException {
     JdbcSchema schema = new JdbcSchema(connection);
-    schema.findSequences(connection);
+    schema.findSequences();
     for (Table table : schema.list("TABLE")) {
       schema.addTable(table);
     }
-    schema.findSequenceKeys();
-    schema.followForeignKeys();
+    schema.findReferences();
+    schema.addReferring(schema.generated);
     schema.generated.forEach(column -> schema.tables.get(column.table).remove(column.name));
     for (Table table : List.copyOf(schema.tables.keySet())) {
       schema.checkAccess(connection, table);
     }
-    return new Tables(schema.tables, schema.unreadable);
+    return new Tables(schema.tables, schema.unreadable, List.copyOf(schema.freeSequences.values()), schema.integerKeys());
   }
 
   static String qualifiedName(DatabaseMetaData metadata, Table table) throws SQLException {
@@ -116,14 +135,28 @@ final class JdbcSchema {
     return found;
   }
 
-  private void findSequences(Connection connection) throws SQLException {
-    try (Statement statement = connection.createStatement();
-        ResultSet rows = statement.executeQuery("select sequence_name from information_schema.sequences")) {
-      while (rows.next()) {
-        freeSequences.add(lower(rows.getString(1)));
+  private void findSequences() throws SQLException {
+    switch (metadata.getDatabaseProductName()) {
+      case "PostgreSQL" -> addSequences("", POSTGRES_SEQUENCES);
+      case "H2" -> addSequences("", H2_SEQUENCES);
+      default -> {
+        for (Table sequence : list("SEQUENCE")) { // as in MariaDB
+          String state = "select '', next_not_cached_value, increment * greatest(cache_size, 1) from ";
+          addSequences(sequence.name, state + qualifiedName(metadata, sequence));
+        }
       }
-    } catch (SQLException e) { // not every database has that view
-      list("SEQUENCE").forEach(sequence -> freeSequences.add(lower(sequence.name)));
+    }
+  }
+
+  private void addSequences(String prefix, String query) {
+    try (Statement statement = metadata.getConnection().createStatement();
+        ResultSet rows = statement.executeQuery(query)) {
+      while (rows.next()) {
+        String name = lower(prefix + rows.getString(1));
+        freeSequences.put(name, Map.of("name", name, "next", rows.getLong(2), "block", rows.getLong(3)));
+      }
+    } catch (SQLException e) {
+      // The keys from a sequence that cannot be read are compared, as any other column is.
     }
   }
 
@@ -137,7 +170,9 @@ final class JdbcSchema {
       }
     }
     if (!names.isEmpty() && names.stream().map(JdbcSchema::lower).allMatch(SEQUENCE_TABLE_COLUMNS::contains)) {
-      freeSequences.add(lower(table.name));
+      boolean hasNames = names.size() > 1;
+      String state = "select " + (hasNames ? "sequence_name" : "''") + ", next_val, 1 from ";
+      addSequences(hasNames ? "" : table.name, state + qualifiedName(metadata, table));
       generated.removeIf(column -> column.table.equals(table));
     } else {
       tables.put(table, names);
@@ -163,28 +198,23 @@ final class JdbcSchema {
     return column.name;
   }
 
-  /** Hibernate's sequence feeds every table, and any other only the one that it is named after, as in Python. */
-  private void findSequenceKeys() throws SQLException {
-    List<String> fed = freeSequences.stream().map(name -> name.replaceFirst("(_id)?_seq(uence)?s?$", "")).toList();
-    boolean mayFeedAll = fed.contains("hibernate");
-    for (Table table : tables.keySet()) {
-      if (!mayFeedAll && !fed.contains(lower(table.name))) {
-        continue;
-      }
+  private Map<Column, Set<Column>> integerKeys() throws SQLException {
+    Map<Column, Set<Column>> keys = new LinkedHashMap<>();
+    for (Table table : freeSequences.isEmpty() ? Set.<Table>of() : tables.keySet()) {
       List<Column> key = new ArrayList<>();
       try (ResultSet rows = metadata.getPrimaryKeys(catalog, table.schema, table.name)) {
         while (rows.next()) {
           key.add(new Column(table, rows.getString("COLUMN_NAME")));
         }
       }
-      if (key.size() == 1 && integers.containsAll(key)) {
-        generated.addAll(key);
+      if (key.size() == 1 && integers.containsAll(key) && !generated.containsAll(key)) {
+        keys.put(key.get(0), addReferring(new LinkedHashSet<>(key)));
       }
     }
+    return keys;
   }
 
-  private void followForeignKeys() throws SQLException {
-    List<Reference> references = new ArrayList<>();
+  private void findReferences() throws SQLException {
     for (Table table : tables.keySet()) {
       try (ResultSet rows = metadata.getImportedKeys(catalog, table.schema, table.name)) {
         while (rows.next()) {
@@ -193,10 +223,14 @@ final class JdbcSchema {
         }
       }
     }
+  }
+
+  private Set<Column> addReferring(Set<Column> columns) {
     List<Column> referring;
     do {
-      referring = references.stream().filter(key -> generated.contains(key.to)).map(Reference::from).toList();
-    } while (generated.addAll(referring));
+      referring = references.stream().filter(key -> columns.contains(key.to)).map(Reference::from).toList();
+    } while (columns.addAll(referring));
+    return columns;
   }
 
   private static Table table(ResultSet row, String prefix) throws SQLException {

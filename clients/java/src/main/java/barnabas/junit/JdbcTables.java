@@ -47,6 +47,9 @@ final class JdbcTables {
         tables.put(name(table, ownSchema), reader.rows(table, schema.columns().get(table)));
       }
       schema.unreadable().forEach(table -> tables.put(name(table, ownSchema), List.of(Map.of("(unreadable)", true))));
+      if (!schema.sequences().isEmpty()) {
+        tables.put("(sequences)", sequenceRows(schema, ownSchema));
+      }
       return tables;
     } catch (SQLException e) {
       reader.secondsLeft(); // a driver's own message for a timeout names no limit
@@ -57,6 +60,17 @@ final class JdbcTables {
       connection.setReadOnly(wasReadOnly);
       connection.setTransactionIsolation(isolation);
     }
+  }
+
+  private static List<Map<String, Object>> sequenceRows(JdbcSchema.Tables schema, String ownSchema) {
+    List<Map<String, Object>> rows = new ArrayList<>(schema.sequences());
+    for (JdbcSchema.Column key : schema.keys().keySet()) {
+      for (JdbcSchema.Column column : schema.keys().get(key)) {
+        String table = name(column.table(), ownSchema);
+        rows.add(Map.of("table", table, "column", column.name(), "key_table", name(key.table(), ownSchema), "key", key.name()));
+      }
+    }
+    return rows;
   }
 
   private static String name(JdbcSchema.Table table, String ownSchema) {

@@ -1,0 +1,42 @@
+"""Follows the sequences of a database that no column owns, to see which keys a service takes from them."""
+
+import json
+from collections import Counter
+from collections.abc import Collection
+from typing import Any
+
+from barnabas.testing.name_patterns import pattern_of
+
+
+class Sequences:
+    """The rows of one observer's `tables.SEQUENCES` during a run."""
+
+    def __init__(self) -> None:
+        self._rows = Counter[str]()
+        self._starts: dict[str, int] = {}
+
+    def _with(self, field: str) -> list[dict[str, Any]]:
+        return [row for row in map(json.loads, self._rows) if row.get(field) is not None]
+
+    def apply(self, change: Counter[str], *, is_before: bool) -> None:
+        self._rows += change
+        if is_before:
+            self._starts = {row["name"]: row["next"] for row in self._with("next")}
+
+    @property
+    def keys(self) -> list[tuple[str, str, str, str]]:
+        """Each table and column that may have such values, with the table and key that it is or refers to."""
+        return [
+            (pattern_of(row["table"]), row["column"], pattern_of(row["key_table"]), row["key"])
+            for row in self._with("key")
+        ]
+
+    def gave(self, values: Collection[object]) -> bool:
+        """Whether one sequence advanced past all of these values during the run."""
+        for row in self._with("next"):
+            # A client may have reserved the block on either side of its last value.
+            reserved = 2 * row["block"] if row["block"] > 1 else 0
+            given = range(self._starts.get(row["name"], 1) - reserved, row["next"])
+            if values and all(isinstance(value, int) and value in given for value in values):
+                return True
+        return False
