@@ -3,7 +3,8 @@
     python -m benchmarks.exploration_releases [--release COMMIT] [--jobs 4] [--mode restarted] [LANGUAGE ...]
 
 Each language has a correct service and one with a bug. An exploration mostly waits, so several run at once.
-`postgres` is Python with a database. Neither side uses the C extension.
+`postgres` is Python with a database, and `tutorial` is the strict run of the tutorial's fixed service.
+Neither side uses the C extension.
 """
 
 import argparse
@@ -31,6 +32,7 @@ SERVICES = {
     "python": ("plain correct", "plain ignores_delivery"),
     "go": ("correct", "commits_first"),
     "postgres": ("upsert", "credits_again"),
+    "tutorial": ("fixed",),
 }
 DATABASE_TESTS = {"upsert": "test_stores", "credits_again": "test_credits"}
 TARGET = 1.2
@@ -42,12 +44,22 @@ class Result(NamedTuple):
     causes: str
 
 
+def write_tutorial(folder: Path) -> None:
+    page = (toolchain.TESTS.parent / "docs/guides/testing-exploration.md").read_text()
+    service, test, fix = re.findall(r"(?s)```python\n(.*?)```", page)
+    (folder / "billing.py").write_text(re.sub(r"def send_invoice.*\n.*\n", fix, service))
+    (folder / "test_billing.py").write_text(test)
+
+
 def explore(source: Path, language: str, service: str) -> Result:
     variables = {"PYTHONPATH": str(source), "BARNABAS_PURE": "1", "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     command = ["pytest", "-p", "barnabas.testing.pytest_plugin", "--basetemp=tmp", "--kafka-explore"]
     with tempfile.TemporaryDirectory() as folder, ExitStack() as servers:
         if language == "python":
             bug_collection.write_python_test(Path(folder), service)
+        elif language == "tutorial":
+            write_tutorial(Path(folder))
+            command.append("--kafka-explore-strict")
         elif language == "postgres":
             name, collection = service.split(maxsplit=1)[0], bug_collection.FOLDER / "databases"
             shutil.copy(collection / "ordinary.py", Path(folder, "test_payments.py"))
@@ -72,13 +84,13 @@ def explore(source: Path, language: str, service: str) -> Result:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--release", default="36c4382e")
+    parser.add_argument("--release", default="464e570d")
     parser.add_argument("--jobs", type=int, default=4)
     parser.add_argument("--mode", choices=bug_collection.MODES, default="restarted")
     parser.add_argument("languages", nargs="*", default=list(SERVICES))
     given = parser.parse_args()
     cases = [(one, f"{service} {given.mode}") for one in given.languages for service in SERVICES[one]]
-    for language in set(given.languages) - {"python", "postgres"}:
+    for language in set(given.languages) - {"python", "postgres", "tutorial"}:
         bug_collection.command(language)
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor(given.jobs) as pool:
         release_program(given.release, Path(folder))

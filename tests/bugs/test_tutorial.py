@@ -47,6 +47,10 @@ def test_the_fix_passes_strict_mode_once_its_difference_is_accepted(tmp_path):
     (tmp_path / "barnabas.toml").write_text(re.search(r"(?s)```toml\n(.*?)```", PAGE)[1])
     done = explore(tmp_path, FIXED, "--explore-strict")
     assert done.returncode == 0, done.stdout
+    rewind = "lambda _, parts: consumer.assign([type(one)(one.topic, one.partition, 0) for one in parts])"
+    resends = FIXED.replace('["orders"])', f'["orders"], on_assign={rewind})')
+    done = explore(tmp_path, resends, "--kafka-explore-kinds=deploy")
+    assert (done.returncode, "replayed,topic=invoices,kind=deploy" in done.stdout) == (1, True), done.stdout
 
 
 @pytest.mark.slow

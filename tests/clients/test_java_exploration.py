@@ -133,7 +133,7 @@ def test_a_database_outage_loses_a_record_unless_the_error_handler_is_patient(cl
     output = clone.shell(f"{command} -Dtest=HastyTest", project, code=1)
     assert ("[lost]" in output, "fail_calls" in replay_command(output)) == (True, True), output
     kept = tmp_path / "histories"
-    options = "-Dtest=PatientTest -Dbarnabas.explore.roles=input=payments"
+    options = "-Dtest=PatientTest -Dbarnabas.explore.roles=input=payments,test_table=notes"
     output = clone.shell(f"BARNABAS_KEEP_HISTORIES='{kept}' {command} {options}", project)
     assert re.search(r"fail_calls\S*: safe", output), output
     assert "new JVM" not in output

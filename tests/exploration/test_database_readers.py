@@ -20,9 +20,13 @@ import pymysql
 import pytest
 import trustme
 
+from barnabas.exploration.judging.norms import norms_of
+from barnabas.exploration.observing.history import History
+from barnabas.testing.journal import Journal
 from barnabas.testing.outcome import tables
 from barnabas.testing.outcome.databases import reader as databases
 from barnabas.testing.outcome.databases.reader import read_sqlite, reader_for
+from barnabas.testing.outcome.observers import Observer, Observers
 from barnabas.testing.outcome.rows import rows_of
 from barnabas.testing.outcome.tables import UnreadableError
 from harness.mariadb import running_mariadb
@@ -113,10 +117,36 @@ def test_generated_keys_and_references_to_them_are_left_out(database):
     assert database.read() == {}
     database.run(KEYS.format(generated="serial" if database.is_postgres else "int AUTO_INCREMENT"))
     assert database.read() == WITHOUT_KEYS
-    database.run(
-        "CREATE SEQUENCE items_seq" if database.is_postgres else "CREATE TABLE items_seq (next_val bigint)"
-    )
-    assert database.read() == WITHOUT_KEYS | {"items": [{}]}
+
+
+def test_keys_are_left_out_if_a_sequence_of_any_name_advanced_past_them(database, tmp_path):
+    database.run("""
+        CREATE SEQUENCE order_seq; CREATE SEQUENCE parked_seq; CREATE TABLE parked (id int PRIMARY KEY);
+        CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE notes (n int);
+        CREATE TABLE items (parent int, amount int, FOREIGN KEY (parent) REFERENCES orders (id))
+    """)
+    observers = Observers()
+    observers.left_out = ["NOTE*"]
+    with closing(Journal(tmp_path / "history")) as journal:
+        observers.record(journal)
+        observers.add(Observer("db", database.read, "tables"))
+        key = "nextval('order_seq')" if database.is_postgres else "nextval(order_seq)"
+        database.run(f"INSERT INTO orders VALUES ({key}); INSERT INTO items VALUES (1, 1)")
+        database.run("INSERT INTO parked VALUES (7000); INSERT INTO notes VALUES (1)")
+        observers.read("after")
+    norms = norms_of([History.parse((tmp_path / "history").read_text()).readings] * 2)
+    assert {norm.name: norm.columns for norm in norms} == {
+        "orders": [],
+        "items": ["amount"],
+        "parked": ["id"],
+    }
+
+
+@pytest.mark.parametrize("database", [POSTGRES], indirect=True)
+def test_values_that_the_driver_would_misread_stay_text(database):
+    database.run(f"ALTER DATABASE {urlsplit(database.url).path[1:]} SET bytea_output = escape")
+    database.run("CREATE TABLE t AS SELECT '-30 min'::interval i, 'hi'::bytea b, '[0:1]={1,2}'::int[] a")
+    assert database.read() == {"t": [{"i": "-00:30:00", "b": b"hi", "a": "[0:1]={1,2}"}]}
 
 
 @pytest.mark.parametrize("database", [POSTGRES], indirect=True)

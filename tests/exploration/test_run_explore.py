@@ -293,6 +293,39 @@ call("wait_for_records", broker=1, topic="orders", timeout=1)
     assert shell(tmp_path, f"{way_out} python app.py").returncode == 0
 
 
+RELAY = """
+import os, threading, urllib.request, http.server, confluent_kafka as ck
+
+def test_relay(kafka_broker):
+    print(os.environ.get("BARNABAS_TESTING_DIRS"), file=open("brokers", "a"))
+    server = http.server.HTTPServer(("127.0.0.1", 0), http.server.SimpleHTTPRequestHandler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    urllib.request.urlopen(kafka_broker.proxy(f"http://127.0.0.1:{server.server_port}")).read()
+    producer = ck.Producer(kafka_broker.confluent_config)
+    for key in "ab":
+        producer.produce("events", key, key)
+        producer.flush()
+    assert len(kafka_broker.records("events")) == 2
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    "command", ["pytest --kafka-explore tests", "barnabas run --explore -- pytest tests"]
+)
+def test_a_relay_and_the_file_beside_its_test_get_one_verdict_from_each_front_end(tmp_path, command):
+    (tmp_path / "tests").mkdir()
+    (tmp_path / "tests/test_relay.py").write_text(RELAY)
+    (tmp_path / "tests/barnabas.toml").write_text(
+        '[explore]\nstrict = true\nkinds = "refuse_output"\nbudget = 1'
+    )
+    done = shell(tmp_path, command)
+    for text in ("A record of events with key a is lost. [lost]", "strict mode; options from"):
+        assert (done.returncode, text in done.stdout) == (1, True), done.stdout
+    assert len(set((tmp_path / "brokers").read_text().splitlines()[1:])) == 1
+
+
 APPENDS = """
 import os, confluent_kafka as ck
 group = {"group.id": "shop", "auto.offset.reset": "earliest", "enable.auto.commit": False}

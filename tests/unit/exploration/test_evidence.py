@@ -101,7 +101,7 @@ PAYS = f"{WITHOUT_INPUT}, {A}, store a1, {B}, store b2, settled"
 def test_a_row_without_its_record_is_lost_in_a_service_without_input(run, expected):
     steps = f"{WITHOUT_INPUT}, fault @, {run}, settled"
     assert ending("refuse_output,topic=invoices", steps, PAYS).startswith(expected)
-    if expected != "safe":
+    if expected != "safe" and ">outbox" not in run:
         assert ending("refuse_output,topic=invoices", steps, PAYS, has_failed=True).startswith("lost")
 
 

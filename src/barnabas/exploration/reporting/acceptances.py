@@ -21,6 +21,9 @@ from barnabas.testing.kinds import REQUESTS, Backlog
 UNJUDGED: Final = "unjudged"
 _ANY_DIFFERENCE: Final = "differs"
 _REPEATS: Final = (How.REPEATED, How.REPLAYED)
+_VALID_INPUT: Final = ("aborted", "gaps", "partitions")
+"""Nothing fails under these kinds, so what is accepted for a failure says nothing about them."""
+
 _QUALIFIERS: Final = {
     **dict.fromkeys(CAUSES, ("topic", "table", "kind")),
     **dict.fromkeys((*How, _ANY_DIFFERENCE), ("topic", "table", "column", "kind")),
@@ -89,6 +92,9 @@ def covers_difference(text: str, fault: Fault, difference: Difference) -> bool:
     """Whether a checked acceptance of any form covers a difference."""
     if acceptance := parse_acceptance(text):
         own = {**dict(difference_name(fault, difference).qualifiers), "kind": fault.kind}
+        is_for_kind = "kind" in dict(acceptance.qualifiers) or acceptance.label == _ANY_DIFFERENCE
+        if fault.kind in _VALID_INPUT and not is_for_kind:
+            return False
         label = How.REPEATED if acceptance.label == "duplicates" else acceptance.label
         return label in (difference.how, _ANY_DIFFERENCE) and _agrees(acceptance, own)
     if text in CAUSES:

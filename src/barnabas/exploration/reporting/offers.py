@@ -101,7 +101,10 @@ def meaning(name: Name) -> str:
     place = given.get("table") or given.get("topic", "any output")
     if "column" in given:
         place = f"the column {given['column']} of {place}"
-    when = _OCCASIONS.get(given.get("kind", ""), "after a failure")
+    is_any_time = name.label in ("extra", "changed", "missing") and "kind" not in given
+    when = _OCCASIONS.get(
+        given.get("kind", ""), "after a failure or under load" if is_any_time else "after a failure"
+    )
     return printable(_MEANINGS.get(name.label, "").format(place=place, when=when, When=when.capitalize()))
 
 
