@@ -93,6 +93,14 @@ PROGRAMS = {
         " `kill -9`, timed until every partition has a leader; the controller's 9-second session timeout is"
         " most of it. All processes share the CPUs, which favors the single-threaded broker.",
     ),
+    "bulk-reads": Program(
+        title="The limits of catching up",
+        module="benchmarks.bulk_reads",
+        quick_options="--rounds 1",
+        method="Four connections repeat the fetch of 12 partitions of 170 KB. The bare server parses nothing,"
+        " and sends a stored response with one `sendfile` call on a thread for each connection. The small"
+        " fetches come at 1,000 a second in plaintext. Figures are medians of seven 1-second rounds.",
+    ),
     "links": Program(
         title="Far and slow links",
         module="benchmarks.links",

@@ -50,6 +50,7 @@ TARGETS = {
         ("requests", f"Produce, batches of 500, {codec}", "requests_per_s"): Target(1.5, at_least=True)
         for codec in ("gzip", "lz4")
     },
+    ("fetch-path", "TLS, catching up: 12 partitions of 170 KB", "requests_per_s"): Target(1.3, at_least=True),
     ("features", raw.SMALL_BATCHES_CASE, "requests_per_s"): Target(1.0, at_least=True),
     **{("coordinators", case, "unit_cpu_ms"): Target(1.0) for case in coordinators.WORKLOAD.cases},
     ("requests", "OffsetCommit, 1 partition, one group", "requests_per_s"): Target(1.1, at_least=True),

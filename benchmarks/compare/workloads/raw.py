@@ -217,5 +217,5 @@ FETCH_PATH = Workload(
         "500 idle partitions, no session": partial(fetch, IDLE),
         "500 idle partitions, fetch session": partial(fetch_in_session, IDLE),
     },
-    warm_up_s=20,
+    warm_up_s=120,
 )

@@ -222,6 +222,7 @@ class Connection:
         size_bytes = self._input.heap_bytes
         if (queue := self._output.queue) is not None:
             size_bytes += queue.heap_bytes + len(queue) * FRAME_OVERHEAD_BYTES
+            size_bytes += getattr(self.transport, "retry_bytes", 0)  # only TLS keeps any
         return size_bytes
 
     def statistics(self) -> ConnectionStatistics:

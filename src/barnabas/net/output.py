@@ -3,7 +3,8 @@
 Consecutive heap parts are sent with one sendmsg. A large slice is sent with sendfile, after a header with
 MSG_MORE; from THREAD_BYTES_MIN, such slices go to a sender thread (`bulk_send`). A small slice is copied
 through the loop's staging buffer. What the socket does not accept of it is read again later, which is cheaper
-than a buffer per connection.
+than a buffer per connection. Under TLS all slices are copied, from the same size on a sender thread too
+(`copied_send`).
 
 A slice that is not in the page cache is first read by `ColdReads`, while the loop continues (F44).
 
@@ -19,6 +20,7 @@ from itertools import islice
 
 from barnabas.net.bulk_send import BulkSend
 from barnabas.net.contracts import Part, Transport
+from barnabas.net.copied_send import CopiedSend
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice, LeasedFile
 from barnabas.system.worker import RunBlocking
@@ -171,7 +173,7 @@ class OutputQueue:
         self._cold_reads = cold_reads
         self._resume = resume
         self._run_sender = run_sender
-        self._bulk: BulkSend | None = None  # given to a sender thread, and not yet counted
+        self._bulk: BulkSend | CopiedSend | None = None  # given to a sender thread, and not yet counted
         self.is_sending = False
         self._reading: FileSlice | None = None  # being read from disk
         self._read_error: OSError | None = None
@@ -236,6 +238,8 @@ class OutputQueue:
             return Progress.SENDING, 0
         sent_bytes = 0
         if (bulk := self._bulk) is not None:
+            if isinstance(bulk, CopiedSend) and bulk.error is not None:
+                raise bulk.error
             sent_bytes = self.end_bulk()
             if bulk.is_blocked:
                 self._counters.partial_sends += 1
@@ -244,6 +248,12 @@ class OutputQueue:
                 return Progress.BLOCKED, sent_bytes
         if self._transport.zero_copy:
             return self._send_from_loop(sent_bytes, share_bytes)
+        if not self._parts:
+            return Progress.DONE, sent_bytes
+        if bulk is not None and not sent_bytes:
+            self._run_sender = None  # it cannot read these slices, so it would only delay each piece
+        elif sent_bytes and self._start_bulk(is_shared=False):
+            return Progress.SENDING, sent_bytes
         self._transport.cork(True)  # TLS writes record by record, and each would be sent on its own
         try:
             return self._send_from_loop(sent_bytes, share_bytes)
@@ -274,7 +284,9 @@ class OutputQueue:
                 self._advance(sent)
                 self._counters.partial_sends += 1
                 return Progress.BLOCKED, sent_bytes
-            self._advance(sent)
+            self._advance(wanted)
+            if sent > wanted:  # TLS has finished a longer write of a sender thread
+                self._count_and_advance(sent - wanted, is_copied=True)
         if self._corked:
             self._corked = False
             self._transport.cork(False)
@@ -282,16 +294,21 @@ class OutputQueue:
 
     def _start_bulk(self, is_shared: bool) -> bool:
         """Give the first parts to a sender thread if their large slices justify it. Return whether it did."""
-        if self._run_sender is None or not self._transport.zero_copy:
+        if self._run_sender is None:
             return False
         if self._read_error is not None or self._warm_end > self._offset:
             return False  # the outcome of a cold read comes first
         parts = list(islice(self._parts, _GATHER_PARTS_MAX))
-        minimum = self._zero_copy_min_bytes
+        minimum = self._zero_copy_min_bytes if self._transport.zero_copy else 0
         large = [part.length for part in parts if part.__class__ is FileSlice and part.length >= minimum]
         if sum(large) - self._offset < THREAD_BYTES_MIN:
             return False
-        self._bulk = BulkSend(self._transport.fileno(), parts, self._offset, THREAD_TURN_BYTES, is_shared)
+        if self._transport.zero_copy:
+            self._bulk = BulkSend(self._transport.fileno(), parts, self._offset, THREAD_TURN_BYTES, is_shared)
+        else:
+            self._bulk = CopiedSend(
+                self._transport, parts, self._offset, THREAD_TURN_BYTES, len(self._staging)
+            )
         self.is_sending = True
         self._run_sender(self._bulk.run, self._bulk_done)
         return True
@@ -307,15 +324,21 @@ class OutputQueue:
         if bulk is None:
             return 0
         bulk.cancel()
-        sent = bulk.sent_bytes
+        self._count_and_advance(bulk.sent_bytes, is_copied=isinstance(bulk, CopiedSend))
+        return bulk.sent_bytes
+
+    def _count_and_advance(self, sent: int, *, is_copied: bool) -> None:
         counters, offset, left = self._counters, self._offset, sent
         for part in self._parts:
             if left <= 0:
                 break
             if part.__class__ is FileSlice:
                 length = min(part.length - offset, left)
-                counters.send_files += 1
-                counters.zero_copy_bytes += length
+                if is_copied:
+                    counters.staged_bytes += length
+                else:
+                    counters.send_files += 1
+                    counters.zero_copy_bytes += length
                 if self._cold_reads is not None:
                     self._cold_reads.was_ready(part.leased, part.position + offset, length)
             else:
@@ -323,7 +346,6 @@ class OutputQueue:
                 counters.sends += 1
             offset, left = 0, left - length
         self._advance(sent)
-        return sent
 
     def _join_head(self) -> None:
         """Replace the leading small slices, and the parts between them, with one copy in memory."""
@@ -411,7 +433,7 @@ class OutputQueue:
         last = len(self._parts) == 1 and self._offset + wanted == part.length
         self._counters.sends += 1
         sent = self._transport.send_parts([staging[:wanted]], not last)
-        self._counters.staged_bytes += sent
+        self._counters.staged_bytes += min(sent, wanted)
         return wanted, sent
 
     def _is_cold(self, part: FileSlice, offset: int, wanted: int) -> bool:

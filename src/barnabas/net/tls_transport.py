@@ -2,8 +2,8 @@
 
 OpenSSL works directly on the socket. The differences from plaintext are:
 
-- A partly written record must be retried with the same bytes. The transport keeps that one record; by the
-  contract, the next send starts with the same bytes.
+- An unfinished write must be retried with the same bytes. The transport keeps them, and counts them as sent
+  only then. By the contract, the next send starts with the same bytes.
 - OpenSSL may buffer received bytes that the poller cannot see: `has_unread`.
 - A read may need to write, for a TLS 1.3 key update: `wants_room`.
 - `zero_copy` is False. With kernel TLS, a transport could set it after the handshake.
@@ -26,6 +26,9 @@ Buffer = bytes | bytearray | memoryview
 
 RECORD_BYTES_MAX = 16 * 1024
 """Plaintext of one TLS record."""
+
+WRITE_BYTES_MAX = 128 * 1024
+"""Of one write, whose records OpenSSL encrypts and sends without taking the GIL in between."""
 
 _LINGER_READS_MAX = 16
 _LINGER_READ_BYTES = 16 * 1024
@@ -98,6 +101,10 @@ class TlsTransport:
         self.has_unread = self._socket.pending() > 0
         return HandshakeProgress.DONE
 
+    @property
+    def retry_bytes(self) -> int:
+        return len(self._retry or b"")
+
     def fileno(self) -> int:
         return self._fd
 
@@ -140,13 +147,9 @@ class TlsTransport:
                 sent = self._write(self._retry)
                 self._retry = None
             while sent < len(view):
-                record = view[sent : sent + RECORD_BYTES_MAX]
-                try:
-                    sent += self._write(record)
-                except ssl.SSLWantWriteError:
-                    self._retry = bytes(record)
-                    raise
+                sent += self._write(view[sent : sent + WRITE_BYTES_MAX])
         except ssl.SSLWantWriteError:
+            self._retry = self._retry or bytes(view[sent : sent + WRITE_BYTES_MAX])
             if not sent:
                 raise BlockingIOError from None
         except ssl.SSLWantReadError:
