@@ -162,7 +162,7 @@ TOOLCHAINS = (
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
     Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
     Toolchain("systemd-analyze", ("server/test_single_node.py",), ("systemd-analyze",)),
-    Toolchain("network namespaces and their clients", ("network",), ("ss", "nft", "javac", "mvn", "go", "npm")),
+    Toolchain("namespaces and their clients", ("network",), ("ss", "nft", "javac", "mvn", "go", "npm")),
     Toolchain("kcat", ("interop",), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip

@@ -60,6 +60,8 @@ def test_a_late_lookup_serves_the_next_connection_and_ends_one_to_an_old_address
             reactor.run_turn()
         run_inline(*jobs.pop())
     assert lost == ["the host name has a new address"]
+    OutboundConnection(reactor, NODE, Mock(), lost.append).close()
+    assert not jobs, "rotating answers would end this one too"
 
 
 def test_a_late_token_serves_the_next_login(reactor, barnabas):

@@ -17,7 +17,7 @@ from typing import Final
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.net.log_throttle import LogThrottle
-from barnabas.net.transfer import SentRecords, Transfer
+from barnabas.net.transfer import SentRecords, Transfer, TransferState
 from barnabas.replica.fetch import FetchPartition
 
 _log = logging.getLogger(__name__)
@@ -32,7 +32,7 @@ RETURN_MS: Final = 120_000
 """A client that does not fetch again within this time had closed for good."""
 
 KEEP_MS: Final = 3_600_000
-"""After the last fetch of a connection that is still slow."""
+"""After the last response that was full and slow."""
 
 LIMIT_BYTES_MIN: Final = 64 * 1024
 """Half a second at 1 Mbit/s."""
@@ -89,6 +89,7 @@ class LinkLimits:
         if (
             not self._is_enabled
             or abandoned.moving_ms < MOVING_MS_MIN
+            or abandoned.state is TransferState.UNACKNOWLEDGED
             or abandoned.size_bytes <= LIMIT_BYTES_MIN
         ):
             return
@@ -142,13 +143,14 @@ class LinkLimits:
             return None
         if not client.has_returned:
             self._report(host, client, now_ms)
-        if limit_bytes < client.limit_bytes * _MARGIN:  # or else the link is no longer slow
-            client.expires_ms = now_ms + KEEP_MS
+        # A full response that has not raised the limit shows that the link is still slow.
+        if last is not None and limit_bytes < min(2 * last[2], client.limit_bytes * _MARGIN):
+            client.expires_ms = max(client.expires_ms, last[0] + KEEP_MS)
             self.clients.move_to_end((host, client.abandoned.client_id))
         return limit_bytes
 
     def _report(self, host: str, client: ClientLimit, now_ms: int) -> None:
-        client.has_returned = True
+        client.has_returned, client.expires_ms = True, now_ms + KEEP_MS
         self.applied += 1
         self._now_ms, abandoned = now_ms, client.abandoned
         self._throttle.warning(

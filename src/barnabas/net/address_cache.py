@@ -4,6 +4,7 @@ Every connection asks for a lookup, because a restarted node may have moved. The
 that gives up on it, and its result serves the next one.
 """
 
+import math
 import socket
 from collections.abc import Callable
 from typing import Any, Final
@@ -17,6 +18,8 @@ OnLookup = Callable[[OSError | None], None]
 
 NODES_MAX: Final = 4096
 """More than a cluster has. Without a limit, the names of replaced nodes would pile up."""
+
+_FRESH_MS: Final = 10_000
 
 
 def look_up(address: Address) -> list[Candidate]:
@@ -37,9 +40,21 @@ class AddressCache:
         self._resolve = resolve
         self._known: dict[Address, list[Candidate]] = {}
         self._waiting: dict[Address, list[OnLookup]] = {}
+        self._moved_ms: dict[Address, int] = {}
 
     def known(self, address: Address) -> list[Candidate]:
         return list(self._known.get(address, ()))
+
+    def note_move(self, address: Address, now_ms: int) -> None:
+        """Note that a lookup has ended a connection to an old address."""
+        self._moved_ms = {
+            other: at_ms for other, at_ms in self._moved_ms.items() if now_ms - at_ms < _FRESH_MS
+        }
+        self._moved_ms[address] = now_ms
+
+    def has_just_moved(self, address: Address, now_ms: int) -> bool:
+        """If so, connect without a lookup. A name whose answers rotate would end each connection."""
+        return address in self._known and now_ms - self._moved_ms.get(address, -math.inf) < _FRESH_MS
 
     def refresh(self, address: Address, done: OnLookup) -> None:
         """Start a lookup, or join the one that is under way."""

@@ -62,7 +62,8 @@ class OutboundConnection:
         self._reader = FrameReader(_RESPONSE_BYTES_MAX, reactor.frame_memory)
         self._is_closed = False
         self._lookup_timer = reactor.call_later(_LOOKUP_WAIT_MS, self._use_known_addresses)
-        reactor.addresses.refresh(address, self._looked_up)
+        if not reactor.addresses.has_just_moved(address, reactor.now_ms):
+            reactor.addresses.refresh(address, self._looked_up)
 
     def send(self, frame: bytes) -> None:
         """Send a request that already has its length prefix, now or once connected."""
@@ -113,6 +114,7 @@ class OutboundConnection:
         elif self._chosen in known:
             self._candidates = [candidate for candidate in self._candidates if candidate in known]
         else:  # another node may have the old address by now
+            self._reactor.addresses.note_move(self._address, self._reactor.now_ms)
             self._fail(error or OSError("the host name has a new address"))
 
     def _connect(self, error: OSError | None) -> None:

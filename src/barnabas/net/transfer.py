@@ -56,6 +56,8 @@ class Transfer:
             return TransferState.UNACKNOWLEDGED
         if self.tcp is not None and not self.tcp.unacknowledged_bytes:
             return TransferState.STOPPED
+        if self.tcp is not None and self.tcp.is_reader_slow:
+            return TransferState.NOT_READ
         if self.age_ms - self.moving_ms < LATE_MS:
             return TransferState.SLOW
         if self.tcp is None or self.tcp.packets_in_flight:

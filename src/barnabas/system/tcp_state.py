@@ -12,8 +12,11 @@ if sys.platform == "linux":
     import fcntl
     import termios
 
-_TCP_INFO: Final = Struct("=2xB21xI16xI8xI8xI28xI")
-"""Of struct tcp_info: retransmits, unacked, last_data_sent, last_ack_recv, rtt and total_retrans."""
+_TCP_INFO: Final = Struct("=2xB13xI4xI16xI8xI8xI28xI44xI76xI")
+"""Of struct tcp_info: retransmits, snd_mss, unacked, last_data_sent, last_ack_recv, rtt, total_retrans,
+min_rtt and snd_wnd. Linux has the last since 5.4."""
+
+_NEAR_US: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -27,6 +30,7 @@ class TcpState:
         sent_ago_ms: since the last packet with data, which may be a retransmission.
         acknowledged_ago_ms: since the last acknowledgement, which need not be of new data.
         retransmissions: packets, since the connection opened.
+        is_reader_slow: the peer's window is closed, although it is too near for its distance to explain that.
     """
 
     unacknowledged_bytes: int
@@ -36,6 +40,7 @@ class TcpState:
     acknowledged_ago_ms: int
     round_trip_us: int
     retransmissions: int
+    is_reader_slow: bool = False
 
 
 def read_tcp_state(connected: socket.socket) -> TcpState | None:
@@ -47,9 +52,17 @@ def read_tcp_state(connected: socket.socket) -> TcpState | None:
         queued = fcntl.ioctl(connected, termios.TIOCOUTQ, bytes(4))
     except OSError:
         return None
-    if len(info) < _TCP_INFO.size:
-        return None
-    timeouts, in_flight, sent_ago_ms, acknowledged_ago_ms, round_trip_us, resent = _TCP_INFO.unpack(info)
+    (
+        timeouts,
+        packet_bytes,
+        in_flight,
+        sent_ago_ms,
+        acknowledged_ago_ms,
+        round_trip_us,
+        resent,
+        fastest_us,
+        window,
+    ) = _TCP_INFO.unpack(info.ljust(_TCP_INFO.size, b"\xff"))
     return TcpState(
         unacknowledged_bytes=int.from_bytes(queued, sys.byteorder),
         packets_in_flight=in_flight,
@@ -58,4 +71,5 @@ def read_tcp_state(connected: socket.socket) -> TcpState | None:
         acknowledged_ago_ms=acknowledged_ago_ms,
         round_trip_us=round_trip_us,
         retransmissions=resent,
+        is_reader_slow=window < packet_bytes and fastest_us < _NEAR_US,
     )

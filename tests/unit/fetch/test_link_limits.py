@@ -105,6 +105,16 @@ def test_f47_no_limit_without_evidence(is_enabled, fields, returns_ms):
     assert (limits.applied, len(limits.clients)) == (0, 0)
 
 
+def test_f47_the_limit_of_a_consumer_that_has_caught_up_expires():
+    limits, last = LinkLimits(), None
+    limits.gave_up("h", abandoned())
+    for now_ms in range(30_000, KEEP_MS + 100_000, 10_000):
+        limit = limits.limit_of("1", "h", "c", last=last, max_bytes=FULL, now_ms=now_ms)
+        assert limit == (500_000 if now_ms < KEEP_MS + 30_000 else None)
+        last = now_ms, 0, 100_000, "c"
+    assert not limits.clients
+
+
 def test_f47_the_table_is_bounded(monkeypatch):
     monkeypatch.setattr(link_limits, "CLIENTS_MAX", 3)
     limits = LinkLimits()

@@ -93,7 +93,7 @@ class ClassicGroups:
 
     def sync(
         self,
-        client: GroupClient,  # noqa: ARG002 - all requests of members have the same signature
+        client: GroupClient,
         request: messages.SyncGroupRequest,
         api_version: int,
         now_ms: int,  # noqa: ARG002
@@ -107,6 +107,8 @@ class ClassicGroups:
             return classic_requests.sync_refused(ErrorCode.INCONSISTENT_GROUP_PROTOCOL)
         if not isinstance(group, ClassicGroup) or group.is_empty:
             return classic_requests.sync_refused(ErrorCode.UNKNOWN_MEMBER_ID)
+        if member := group.members.get(request.member_id):
+            member.transfer = client.transfer
         return classic_requests.sync(group, self._rebalances, request, api_version, reply)
 
     def heartbeat(

@@ -95,19 +95,22 @@ class ClassicSessions:
             member.session_deadline_ms = max(member.session_deadline_ms, now_ms + STALL_GRACE_MS)
         due_ms = member.session_deadline_ms
         if now_ms >= due_ms:
-            due_ms = _deadline_behind_response(member)
+            due_ms = _deadline_behind_response(member, timer_ms)
         if now_ms < due_ms:
             self._arm(group, member, now_ms, due_ms)
             return NOTHING
         return self._expired(group, member, wall_ms)
 
 
-def _deadline_behind_response(member: ClassicMember) -> int:
+def _deadline_behind_response(member: ClassicMember, timer_ms: int) -> int:
     """Return a later deadline if a response from before the present one holds up the member's heartbeats."""
     transfer = member.transfer() if member.transfer else None
-    if transfer is None or transfer.began_ms > member.session_deadline_ms - STALL_MIN_MS:
-        return member.session_deadline_ms
-    return transfer.received_ms + member.session_timeout_ms
+    if transfer is not None and transfer.began_ms <= member.session_deadline_ms - STALL_MIN_MS:
+        return transfer.received_ms + member.session_timeout_ms
+    if member.transfer and timer_ms > member.session_deadline_ms:  # that response may only just have arrived
+        member.transfer = None
+        return timer_ms + STALL_GRACE_MS
+    return member.session_deadline_ms
 
 
 def _key(group_id: str, member_id: str) -> tuple[str, str, str]:

@@ -70,7 +70,7 @@ def with_transfer(case: Case, finding: Finding) -> Finding:
     _, reader, transfer = found
     evidence = [*finding.evidence, _described(reader, transfer)]
     if transfer.state is TransferState.NOT_READ:
-        evidence.append("Its receive buffer is full: the client, or a proxy before it, does not read.")
+        evidence.append("Its receive buffer is full: the client, or a proxy, does not read fast enough.")
         return replace(finding, evidence=evidence)
     return replace(finding, evidence=evidence, also_fits=[*finding.also_fits, Cause.NETWORK])
 
