@@ -69,7 +69,7 @@ SERVICES = {name: TWINS[bug.twin] for name, bug in BUGS.items()} | TWINS
 ACCEPTED = {
     "retry_topic": ["extra,topic=payments-retry"],
     "retries": ["unjudged,kind=take_partitions,target=accounts,fault=take_partitions"],
-    "times_out": ["repeated,table=POST /payments"],
+    "times_out": ["repeated,table=POST /payments", "replayed,table=POST /payments,kind=traffic"],
     "keeps_buffer": ["repeated,table=POST /payments"],
     "outbox": ["repeated,topic=payments"],
     "skips_too_large": ["repeated,topic=payments"],

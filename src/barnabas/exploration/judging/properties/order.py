@@ -86,9 +86,8 @@ def keyed_output(run: Ledger, topic: str) -> dict[str, list[Record]]:
     inputs = [record for source in sources for record in run.topic(source).updates]
     expected = [record.value for record in run.base.topic(topic).updates]
     if len({record.event.place for record in inputs}) == 1 and len(inputs) == len(outputs) == len(expected):
-        if {record.value for record in outputs} == set(
-            expected
-        ):  # one request writes partitions in any order
+        # One request writes partitions in any order.
+        if {record.value for record in outputs} == set(expected):
             rank = {value: index for index, value in enumerate(expected)}
             outputs = sorted(outputs, key=lambda record: rank[record.value])
         pairs = zip(inputs, outputs, strict=True)
@@ -114,8 +113,9 @@ def _across_partitions(run: Ledger, base: Ledger, topic: str) -> Observation:
                 harm=f"Consumers of {name} get the records for key {key} in any order.",
                 sentence=f"They are in partitions {' and '.join(map(str, numbers))}.",
             )
+    lacks_keys = not all(record.key for record in run.topic(topic).updates)
     if all(len(records) == 1 for records in keyed.values()):
-        return Unknown(f"no key is known to be in {name} twice")
-    if not all(record.key for record in run.topic(topic).updates):
+        return Unknown(f"no key is known to be in {name} twice", applies=lacks_keys and bool(run.input_keys))
+    if lacks_keys:
         return Unknown(f"{name} has records without a key, which may be together by chance", is_chance=True)
     return Holds()
