@@ -1,5 +1,6 @@
 """Large TLS responses on sender threads, and what can happen in the middle of one."""
 
+import errno
 import os
 import random
 import shutil
@@ -7,13 +8,17 @@ import subprocess
 import threading
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from barnabas.base.clock import SystemClock
 from barnabas.net import bulk_send
 from barnabas.system import features
-from barnabas.system.disk import OsDisk
+from barnabas.system.cold_reads import ColdReads
+from barnabas.system.disk import OsDisk, OsFile
 from barnabas.system.region import FileSlice, LeasedFile
+from barnabas.system.worker import run_inline
 from harness.certificates import Certificates
 from harness.waiting import wait_until
 from tests.net.running import TIMEOUT_S, Handler, Running, client_of
@@ -82,7 +87,7 @@ def gate(monkeypatch):
             gate.opened.wait(TIMEOUT_S)
         return os.preadv(fd, [buffer], position)
 
-    monkeypatch.setattr(features, "read_nowait", held)
+    monkeypatch.setattr("barnabas.system.disk.read_nowait", held)
     return gate
 
 
@@ -97,7 +102,7 @@ def test_responses_arrive_whole_although_the_socket_fills_and_pages_are_missing(
             raise BlockingIOError
         return read_nowait(fd, buffer[:100] if position % 5 == 0 else buffer, position)
 
-    monkeypatch.setattr(features, "read_nowait", sometimes_cold)
+    monkeypatch.setattr("barnabas.system.disk.read_nowait", sometimes_cold)
     for request in b"a", b"b", b"c":
         layout = server.layouts[request] = []
         for length in chance.choices([0, 1, 2000, 170_000, MIB], k=chance.randrange(10, 50)):
@@ -153,6 +158,22 @@ def test_a_connection_that_ends_keeps_its_socket_and_file_until_the_thread_is_do
         gate.opened.set()
         server.handler.wait(lambda seen: seen.closed)
     assert connection.bytes_sent < len(CONTENT)
+
+
+def test_a_failed_read_of_uncached_pages_closes_the_connection(server, monkeypatch):
+    monkeypatch.setattr(OsFile, "try_read_into", lambda *_: None)
+    monkeypatch.setattr(OsFile, "bring_in", Mock(side_effect=OSError(errno.EIO, "a bad sector")))
+    reactor = server.running.reactor
+    reactor.cold_reads = ColdReads(
+        lambda *job: reactor.call_soon(lambda: run_inline(*job)),
+        clock=SystemClock(),
+        threads=1,
+        ahead_bytes_max=0,
+    )
+    with server.connect() as client:
+        client.send(b"large")
+        server.handler.wait(lambda seen: seen.closed)
+    assert OsFile.bring_in.call_count == 1
 
 
 def test_a_shutdown_finishes_the_response(server, gate):

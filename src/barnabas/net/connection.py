@@ -446,6 +446,7 @@ class Connection:
                 self.receive()  # its last requests are still served
         elif mask & EPOLLOUT:
             self._process()
+            self.active_ms = self._loop.now_ms  # the peer has read, even if a long TLS write is unfinished
         elif self.requests_in_flight and self.outlives_peer:
             self._defer_end_of_stream()
         elif mask & EPOLLIN:

@@ -210,7 +210,8 @@ class Transport(Protocol):
     """A plaintext or TLS socket.
 
     No call blocks: it raises BlockingIOError instead, or another OSError if the peer is gone. After a partial
-    send, the next one must offer at least the bytes that were left, starting with them.
+    send, the next one must offer at least the bytes that were left, starting with them. TLS may then
+    return the size of the earlier, longer send.
     """
 
     @property

@@ -11,8 +11,6 @@ from collections.abc import Iterator, Sequence
 from threading import Lock
 
 from barnabas.net.contracts import Part, Transport
-from barnabas.system import features
-from barnabas.system.disk import open_descriptor
 from barnabas.system.region import FileSlice
 
 
@@ -51,7 +49,7 @@ class CopiedSend:
         """Wait for the piece that is being sent, and let no other follow."""
         self._bytes_max = 0
         with self._lock:
-            self._parts = ()
+            self._parts, self.error = (), None  # its traceback refers to this object
 
     def _send(self) -> None:
         for piece in self._pieces():
@@ -88,10 +86,9 @@ def _copy(part: Part, offset: int, into: memoryview) -> int:
     if not isinstance(part, FileSlice):
         into[:] = memoryview(part)[offset : offset + len(into)]
         return len(into)
-    descriptor = open_descriptor(part.leased.file)
-    if descriptor is None or part.guard is not None:
+    if not part.leased.is_plain or part.guard is not None:
         return 0
     try:
-        return features.read_nowait(descriptor.fd, into, part.position + offset)
+        return part.try_read_into(offset, into) or 0
     except OSError:
         return 0

@@ -250,9 +250,7 @@ class OutputQueue:
             return self._send_from_loop(sent_bytes, share_bytes)
         if not self._parts:
             return Progress.DONE, sent_bytes
-        if bulk is not None and not sent_bytes:
-            self._run_sender = None  # it cannot read these slices, so it would only delay each piece
-        elif sent_bytes and self._start_bulk(is_shared=False):
+        if sent_bytes >= THREAD_BYTES_MIN and self._start_bulk(is_shared=False):
             return Progress.SENDING, sent_bytes
         self._transport.cork(True)  # TLS writes record by record, and each would be sent on its own
         try:
@@ -300,7 +298,11 @@ class OutputQueue:
             return False  # the outcome of a cold read comes first
         parts = list(islice(self._parts, _GATHER_PARTS_MAX))
         minimum = self._zero_copy_min_bytes if self._transport.zero_copy else 0
-        large = [part.length for part in parts if part.__class__ is FileSlice and part.length >= minimum]
+        large = [
+            part.length
+            for part in parts
+            if part.__class__ is FileSlice and part.length >= minimum and part.guard is None
+        ]
         if sum(large) - self._offset < THREAD_BYTES_MIN:
             return False
         if self._transport.zero_copy:
@@ -415,8 +417,8 @@ class OutputQueue:
             # Checksums cover whole pieces, so a read across a boundary would read one twice.
             wanted = min(wanted, GUARD_PIECE_BYTES - self._offset % GUARD_PIECE_BYTES)
         try:
+            self._raise_read_error()
             if self._cold_reads is None or self._warm_end >= self._offset + wanted:
-                self._raise_read_error()
                 got = part.read_into(self._offset, staging[:wanted])
             else:
                 tried = part.try_read_into(self._offset, staging[:wanted])

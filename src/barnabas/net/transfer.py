@@ -35,7 +35,8 @@ class Transfer:
 
     Attributes:
         size_bytes: of its records.
-        delivered_bytes: what the peer has acknowledged or, without `tcp`, what the socket has accepted.
+        delivered_bytes: what the peer has acknowledged or, without `tcp`, what the socket has accepted. Under
+            TLS it can be too low by one write.
         age_ms: from `began_ms` until now, or until the connection closed.
         moving_ms: from `began_ms` until bytes were last sent. It stays short if the client does not read.
     """
