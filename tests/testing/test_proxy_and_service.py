@@ -161,7 +161,7 @@ def test_health_checks_and_logins_are_background_and_a_commit_after_a_write_is_n
 
     trial, address = Trial("", broker, None, tmp_path / "history"), broker.proxy(echo.address)
     converse(b"hello", b"nonce 1", b"SELECT 1", b"COMMIT")
-    broker._note(Event(kind="delivered"))
+    broker.hooks.note(Event(kind="delivered"))
     converse(b"hello", b"nonce 2", b"INSERT ann", b"COMMIT", b"SELECT 1", b"COMMIT")
     trial.finish()
     calls = History.parse((tmp_path / "history").read_text()).of("called")

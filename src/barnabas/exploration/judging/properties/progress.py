@@ -38,10 +38,11 @@ def check(run: Ledger, base: Ledger) -> Result:
 
 def _observations(run: Ledger, base: Ledger) -> Iterator[Observation]:
     nature = run.disturbance.nature
+    has_other_input = nature is Nature.INPUT or bool(run.outcome.traces)
     for group in run.roles.groups:
         if nature is not Nature.INPUT:
             yield _never_returns(run, base, group) or _stuck(run, base, group)
-        has_read_all = nature is Nature.INPUT and run.service.is_settled and not run.is_unread([group])
+        has_read_all = has_other_input and run.service.is_settled and not run.is_unread([group])
         if run.service.unsettled:
             yield Holds() if _is_working_off(run, group, run.service.unsettled) else Unknown(UNSETTLED)
         elif has_read_all or run.is_finished([group]) or (run.has_all_effects and not run.service.backlog):
