@@ -38,9 +38,15 @@ _OUTCOME_MODULES = """
 
 _LONG = ".compat.long_work"
 
+
+def _api_keys(names: str) -> dict[str, str]:
+    return {".protocol.api_keys": " ".join(f"{name}=ApiKey.{name}" for name in names.split())}
+
+
 MODULES: dict[str, str] = {
     **{f"handlers.{name}": f".handlers.api.{name}" for name in _API_MODULES.split()},
     **{f"diagnostics.{name}": f".admin_socket.{name}" for name in _ADMIN_SOCKET_MODULES.split()},
+    "_image.links": ".image.links",  # the Containerfile of 0.9.0 runs it
     "base.dataclass": "dataclasses",
     "base.enums": "enum",
     "base.hints": "typing",
@@ -212,6 +218,7 @@ MODULES: dict[str, str] = {
 """Old module -> the module that replaces it. Both paths import the same object."""
 
 NAMES: dict[str, dict[str, str]] = {
+    "_image": {},
     "base.logger": {".compat.adapters": "Logger before_first_line"},
     "cli.client": {},
     "client.diagnosis": {},
@@ -404,11 +411,29 @@ NAMES: dict[str, dict[str, str]] = {
     "coordinator.transactions.state": {"": "LAST_EPOCH_GIVEN=ISSUED_EPOCH_MAX"},
     "handlers.api.transaction_requests": {"": "told_error=client_error"},
     "cli.explain.output": {"": "answer_lines=response_lines"},
-    "client.cluster": {"": "Answer=Result Patience=Backoff"},
-    "client.groups": {"": "Answer=Result"},
+    "client.cluster": {"": "Answer=Result Patience=Backoff", **_api_keys("METADATA")},
+    "client.groups": {
+        "": "Answer=Result",
+        **_api_keys(
+            "OFFSET_COMMIT OFFSET_FETCH FIND_COORDINATOR DESCRIBE_GROUPS LIST_GROUPS DELETE_GROUPS "
+            "OFFSET_DELETE CONSUMER_GROUP_DESCRIBE SHARE_GROUP_DESCRIBE STREAMS_GROUP_DESCRIBE"
+        ),
+    },
+    "client.admin": _api_keys("METADATA LIST_OFFSETS CREATE_TOPICS DELETE_TOPICS CREATE_PARTITIONS"),
+    "client.configs": _api_keys("DESCRIBE_CONFIGS INCREMENTAL_ALTER_CONFIGS LIST_CONFIG_RESOURCES"),
+    "client.connection": _api_keys("API_VERSIONS"),
+    "client.consumer": _api_keys("FETCH"),
+    "client.log_dirs": _api_keys("ALTER_REPLICA_LOG_DIRS DESCRIBE_LOG_DIRS"),
+    "client.producer": _api_keys("PRODUCE INIT_PRODUCER_ID"),
+    "image.cluster": _api_keys("API_VERSIONS METADATA"),
     "redrive.origins": {".redrive.decision": "CLOCK_SKEW_MS", ".compat.redrive": "SentRecords"},
     "redrive.run": {".redrive.decision": "RECORD_HEADER"},
-    "client.transactions": {"": "Answer=Result"},
+    "client.transactions": {
+        "": "Answer=Result",
+        **_api_keys(
+            "FIND_COORDINATOR WRITE_TXN_MARKERS DESCRIBE_PRODUCERS DESCRIBE_TRANSACTIONS LIST_TRANSACTIONS"
+        ),
+    },
     "admin_socket.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
     "admin_socket.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
     "handlers.api.api_08_offset_commit": {
@@ -459,7 +484,11 @@ NAMES: dict[str, dict[str, str]] = {
         ".protocol.record_batch": "ATTRIBUTES_POSITION HEADER_BYTES LOG_OVERHEAD_BYTES MAGIC",
         ".storage.batch_scan": "Struct crc_matches_at",
     },
-    "system.child_process": {"": "be_humble=lower_priority", ".system.signals": "signal"},
+    "system.child_process": {
+        "": "be_humble=lower_priority",
+        ".compat.adapters": "read_message",
+        ".system.signals": "signal",
+    },
     "net.local_listener": {".system.file_calls": "reachable"},
     "web.metrics_process": {
         "": "TEND_INTERVAL_MS=CHECK_INTERVAL_MS SETTLED_MS=STABLE_AFTER_MS",
@@ -484,7 +513,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".compat.exploration": "aborted ahead commits dropped reordered resent "
         "split_key transactions unnoticed"
     },
-    "exploration.judging.ledger": {".compat.exploration": "weight"},
+    "exploration.judging.ledger": {".compat.exploration": "weight", "itertools": "accumulate"},
     "exploration.running.settling": {".compat.exploration": "reaches_zero_lag"},
     "testing.exploration.safety": {
         ".compat.exploration": "clear",
@@ -492,7 +521,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "exploration.running.search": {".compat.exploration": "clearance_of verdicts_of"},
     "exploration.judging.verdicts": {
-        ".compat.exploration": "judge other_difference",
+        ".compat.exploration": "LIFTED judge other_difference",
         ".exploration.judging.properties": "ONCE",
         ".testing.events": "OLD_TIMESTAMPS",
     },
