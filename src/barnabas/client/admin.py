@@ -5,15 +5,11 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from barnabas.client.cluster import METADATA, Cluster, PartitionInfo
+from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import BrokerError, ConnectionLostError
 from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.resources import Operation
-
-LIST_OFFSETS = 2
-CREATE_TOPICS = 19
-DELETE_TOPICS = 20
-CREATE_PARTITIONS = 37
 
 LATEST = -1
 EARLIEST = -2
@@ -54,7 +50,7 @@ def create_topic(
         timeout_ms=int(cluster.timeout_s * 1000),
         validate_only=validate_only,
     )
-    cluster.request_controller(CREATE_TOPICS, request, _check_created, _EXTRA_WAIT_S)
+    cluster.request_controller(ApiKey.CREATE_TOPICS, request, _check_created, _EXTRA_WAIT_S)
 
 
 def _check_created(response: Any) -> None:
@@ -75,13 +71,13 @@ def delete_topic(cluster: Cluster, name: str) -> None:
             if result.error_code:
                 raise BrokerError(result.error_code, f"topic {name}", result.error_message)
 
-    by_state = cluster.connection(cluster.controller()).version_of(DELETE_TOPICS) >= _DELETE_BY_STATE
+    by_state = cluster.connection(cluster.controller()).version_of(ApiKey.DELETE_TOPICS) >= _DELETE_BY_STATE
     request = messages.DeleteTopicsRequest(timeout_ms=int(cluster.timeout_s * 1000))
     if by_state:
         request.topics = [messages.DeleteTopicsRequestDeleteTopicState(name=name)]
     else:
         request.topic_names = [name]
-    cluster.request_controller(DELETE_TOPICS, request, check, _EXTRA_WAIT_S)
+    cluster.request_controller(ApiKey.DELETE_TOPICS, request, check, _EXTRA_WAIT_S)
     cluster.forget_topic(name)
 
 
@@ -104,7 +100,7 @@ def create_partitions(cluster: Cluster, name: str, count: int, *, validate_only:
         timeout_ms=int(cluster.timeout_s * 1000),
         validate_only=validate_only,
     )
-    cluster.request_controller(CREATE_PARTITIONS, request, check, _EXTRA_WAIT_S)
+    cluster.request_controller(ApiKey.CREATE_PARTITIONS, request, check, _EXTRA_WAIT_S)
     cluster.forget_topic(name)
 
 
@@ -115,7 +111,7 @@ def permitted_topics(cluster: Cluster, names: Iterable[str], operation: Operatio
         allow_auto_topic_creation=False,
         include_topic_authorized_operations=True,
     )
-    topics = cluster.request_any(METADATA, request).topics
+    topics = cluster.request_any(ApiKey.METADATA, request).topics
     return {
         one.name for one in topics if not one.error_code and one.topic_authorized_operations & 1 << operation
     }
@@ -169,7 +165,7 @@ def offsets_at(
             messages.ListOffsetsRequestListOffsetsTopic(name=name, partitions=topics[name]) for name in topics
         ]
         with suppress(ConnectionLostError):
-            for topic in cluster.request_broker(leader, LIST_OFFSETS, request).topics:
+            for topic in cluster.request_broker(leader, ApiKey.LIST_OFFSETS, request).topics:
                 found |= {
                     (topic.name, one.partition_index): one.offset
                     for one in topic.partitions
@@ -197,7 +193,7 @@ def _offsets_from(
         ],
         timeout_ms=int(cluster.timeout_s * 1000),
     )
-    response = cluster.request_broker(leader, LIST_OFFSETS, request)
+    response = cluster.request_broker(leader, ApiKey.LIST_OFFSETS, request)
     results = response.topics[0].partitions
     for result in results:
         if result.error_code:

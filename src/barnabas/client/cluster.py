@@ -13,9 +13,9 @@ from barnabas.base.retries import next_backoff
 from barnabas.client.connection import Connection
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.security.client_config import ClientSecurity
 
-METADATA = 3
 _SHUTDOWN_TIMEOUT_S = 4.0
 _FIRST_PAUSE_S = 0.05
 _LONGEST_PAUSE_S = 1.0
@@ -275,7 +275,7 @@ class Cluster:
 
     def refresh(self, names: list[str] | None, *, create: bool = False) -> None:
         """Update the cached brokers and the named topics (None for all), without retries."""
-        response = self._any_connection().request(METADATA, metadata_request(names, create=create))
+        response = self._any_connection().request(ApiKey.METADATA, metadata_request(names, create=create))
         self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
         self._controller = response.controller_id
         for entry in response.topics:

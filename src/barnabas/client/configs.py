@@ -14,10 +14,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, ClientError, InvalidArgumentError, UnsupportedByBrokerError
 from barnabas.metadata.image_types import ConfigResourceType
 from barnabas.protocol import messages
-
-DESCRIBE_CONFIGS = 32
-INCREMENTAL_ALTER_CONFIGS = 44
-LIST_CONFIG_RESOURCES = 74
+from barnabas.protocol.api_keys import ApiKey
 
 SOURCES = (
     "unknown",
@@ -129,7 +126,7 @@ def list_resources(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> lis
 
 def _listed(cluster: Cluster, kinds: Sequence[ConfigResourceType]) -> list[Resource]:
     request = messages.ListConfigResourcesRequest(resource_types=[int(kind) for kind in kinds])
-    response = cluster.request_any(LIST_CONFIG_RESOURCES, request)
+    response = cluster.request_any(ApiKey.LIST_CONFIG_RESOURCES, request)
     if response.error_code:
         raise BrokerError(response.error_code, "config resources")
     return sorted(
@@ -187,9 +184,9 @@ def describe(
                 raise BrokerError(result.error_code, resource.subject, result.error_message)
 
     if _belongs_to_one_broker(resource):
-        response = _request_from_broker(cluster, resource, DESCRIBE_CONFIGS, request)
+        response = _request_from_broker(cluster, resource, ApiKey.DESCRIBE_CONFIGS, request)
     else:
-        response = cluster.request_any(DESCRIBE_CONFIGS, request)
+        response = cluster.request_any(ApiKey.DESCRIBE_CONFIGS, request)
     check(response)
     found = [_config(entry) for result in response.results for entry in result.configs]
     return sorted(found, key=lambda config: config.name)
@@ -250,9 +247,9 @@ def alter(
                 raise BrokerError(result.error_code, resource.subject, result.error_message)
 
     if _belongs_to_one_broker(resource):
-        check(_request_from_broker(cluster, resource, INCREMENTAL_ALTER_CONFIGS, request))
+        check(_request_from_broker(cluster, resource, ApiKey.INCREMENTAL_ALTER_CONFIGS, request))
     else:
-        cluster.request_controller(INCREMENTAL_ALTER_CONFIGS, request, check, _EXTRA_WAIT_S)
+        cluster.request_controller(ApiKey.INCREMENTAL_ALTER_CONFIGS, request, check, _EXTRA_WAIT_S)
 
 
 def _belongs_to_one_broker(resource: Resource) -> bool:

@@ -18,6 +18,7 @@ from barnabas.client.errors import (
     error_name,
 )
 from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.frames import decode_response_header, encode_request_header
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import AuthenticationError
@@ -31,9 +32,6 @@ RESPONSE_BYTES_MAX = 512 * 1024 * 1024
 Fetches ask for less than 64 MiB, but a single batch may be larger.
 """
 
-API_VERSIONS = 18
-_PRODUCE = 0
-_DESCRIBE_CLUSTER = 60
 _FIRST_WITH_FENCED_BROKERS = 2
 _SOFTWARE_NAME = "barnabas"
 
@@ -56,11 +54,11 @@ class Conversation:
 
     def handshake_frame(self, version: int | None = None) -> list[bytes]:
         """Return the ApiVersions request that opens every connection, by default in the newest version."""
-        newest = _newest(messages.BY_KEY[API_VERSIONS])
+        newest = _newest(messages.BY_KEY[ApiKey.API_VERSIONS])
         request = messages.ApiVersionsRequest(
             client_software_name=_SOFTWARE_NAME, client_software_version=self._software_version
         )
-        return self._frame(API_VERSIONS, newest if version is None else version, request)
+        return self._frame(ApiKey.API_VERSIONS, newest if version is None else version, request)
 
     def handshake_received(self, response: Any) -> int | None:
         """Store the version ranges from an ApiVersions response.
@@ -72,8 +70,8 @@ class Conversation:
         """
         ranges = {entry.api_key: (entry.min_version, entry.max_version) for entry in response.api_keys}
         if response.error_code == ErrorCode.UNSUPPORTED_VERSION:
-            theirs: int = ranges.get(API_VERSIONS, (0, 0))[1]
-            return min(theirs, _newest(messages.BY_KEY[API_VERSIONS]))
+            theirs: int = ranges.get(ApiKey.API_VERSIONS, (0, 0))[1]
+            return min(theirs, _newest(messages.BY_KEY[ApiKey.API_VERSIONS]))
         if response.error_code:
             raise NotKafkaError(f"the broker refused ApiVersions: {error_name(response.error_code)}")
         self._versions = ranges
@@ -102,7 +100,7 @@ class Conversation:
     def request_frame(self, api_key: int, request: Any, version: int | None = None) -> list[bytes]:
         """Encode a request as [length, header, body], and count it as in flight unless it has acks=0."""
         version = self.version_of(api_key) if version is None else version
-        if api_key == _DESCRIBE_CLUSTER and version < _FIRST_WITH_FENCED_BROKERS:
+        if api_key == ApiKey.DESCRIBE_CLUSTER and version < _FIRST_WITH_FENCED_BROKERS:
             request = copy(request)
             request.include_fenced_brokers = False  # before Kafka 4.0, only active brokers can be listed
         return self._frame(api_key, version, request)
@@ -115,7 +113,7 @@ class Conversation:
             body = request.encode(version)
         except ValueError as error:
             raise InvalidArgumentError(f"invalid argument: {error}") from error
-        if api_key != _PRODUCE or request.acks != 0:
+        if api_key != ApiKey.PRODUCE or request.acks != 0:
             self._waiting.append((correlation_id, api_key, version))
         return [(len(header) + len(body)).to_bytes(4, "big"), header, body]
 
@@ -131,7 +129,7 @@ class Conversation:
             received_id, end = decode_response_header(frame, api_key, version)
             if received_id != correlation_id:
                 raise NotKafkaError(f"expected correlation id {correlation_id}, received {received_id}")
-            if api_key == API_VERSIONS and bytes(frame[end : end + 2]) == b"\x00\x23":
+            if api_key == ApiKey.API_VERSIONS and bytes(frame[end : end + 2]) == b"\x00\x23":
                 version = 0  # an UNSUPPORTED_VERSION response uses the oldest format
             return spec.response.decode(frame[end:], version)
         except DecodeError as error:

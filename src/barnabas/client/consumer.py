@@ -14,6 +14,7 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.connection import Connection
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError
 from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.lost_offsets import replaces_lost_records
 from barnabas.protocol.record_batch import (
     BatchHeader,
@@ -24,7 +25,6 @@ from barnabas.protocol.record_batch import (
 )
 from barnabas.protocol.records import Record
 
-FETCH = 1
 DEFAULT_MAX_WAIT_MS = 500
 DEFAULT_FETCH_BYTES = 32 * 1024 * 1024
 DEFAULT_PARTITION_BYTES = 4 * 1024 * 1024
@@ -207,7 +207,7 @@ class Consumer:
                 continue
             connection = self._cluster.connection(leader)
             self._in_flight[leader] = set(partitions)
-            connection.send(FETCH, self._request(connection, partitions))
+            connection.send(ApiKey.FETCH, self._request(connection, partitions))
 
     def _request(self, connection: Connection, partitions: list[int]) -> Any:
         topic = messages.FetchRequestFetchTopic(
@@ -221,7 +221,7 @@ class Consumer:
                 for partition in partitions
             ]
         )
-        if connection.version_of(FETCH) >= 13:
+        if connection.version_of(ApiKey.FETCH) >= 13:
             topic.topic_id = self._cluster.topic(self._topic).topic_id
         else:
             topic.topic = self._topic

@@ -12,17 +12,7 @@ from barnabas.base.errors import DecodeError, ErrorCode
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError, ClientError, UnsupportedByBrokerError
 from barnabas.protocol import messages
-
-OFFSET_COMMIT = 8
-OFFSET_FETCH = 9
-FIND_COORDINATOR = 10
-DESCRIBE_GROUPS = 15
-LIST_GROUPS = 16
-DELETE_GROUPS = 42
-OFFSET_DELETE = 47
-CONSUMER_GROUP_DESCRIBE = 69
-SHARE_GROUP_DESCRIBE = 77
-STREAMS_GROUP_DESCRIBE = 89
+from barnabas.protocol.api_keys import ApiKey
 
 CONSUMER_PROTOCOL = "consumer"
 EMPTY, DEAD = "Empty", "Dead"
@@ -113,13 +103,13 @@ def list_groups(cluster: Cluster, states: Iterable[str] = (), kinds: Iterable[st
     found: dict[str, ListedGroup] = {}
 
     def send_request(broker: int) -> None:
-        version = cluster.connection(broker).version_of(LIST_GROUPS)
+        version = cluster.connection(broker).version_of(ApiKey.LIST_GROUPS)
         request = messages.ListGroupsRequest()
         if version >= _FIRST_WITH_STATES:
             request.states_filter = sorted(wanted_states)
         if version >= _FIRST_WITH_TYPES:
             request.types_filter = sorted(wanted_kinds)
-        response = cluster.request_broker(broker, LIST_GROUPS, request)
+        response = cluster.request_broker(broker, ApiKey.LIST_GROUPS, request)
         if response.error_code:
             raise BrokerError(response.error_code, f"groups of broker {broker}")
         for group in response.groups:
@@ -168,7 +158,7 @@ def committed_offsets(cluster: Cluster, group_id: str) -> dict[TopicPartition, i
 
 def committed_with_metadata(cluster: Cluster, group_id: str) -> dict[TopicPartition, tuple[int, str]]:
     def send_request(broker: int) -> dict[TopicPartition, tuple[int, str]]:
-        version = cluster.connection(broker).version_of(OFFSET_FETCH)
+        version = cluster.connection(broker).version_of(ApiKey.OFFSET_FETCH)
         request = messages.OffsetFetchRequest()
         if version >= _FIRST_BATCHED_FETCH:
             request.groups = [
@@ -176,7 +166,7 @@ def committed_with_metadata(cluster: Cluster, group_id: str) -> dict[TopicPartit
             ]
         else:
             request.group_id, request.topics = group_id, None
-        response = cluster.request_broker(broker, OFFSET_FETCH, request)
+        response = cluster.request_broker(broker, ApiKey.OFFSET_FETCH, request)
         group_response = response.groups[0] if version >= _FIRST_BATCHED_FETCH else response
         _check(group_response.error_code, group_id)
         return _offsets_of(cluster, group_id, group_response)
@@ -218,7 +208,7 @@ def commit_offsets(
         request = messages.OffsetCommitRequest(
             group_id=group_id, generation_id_or_member_epoch=generation, member_id=member_id, topics=topics
         )
-        response = cluster.request_broker(broker, OFFSET_COMMIT, request)
+        response = cluster.request_broker(broker, ApiKey.OFFSET_COMMIT, request)
         for topic_response in response.topics:
             for partition in topic_response.partitions:
                 _check(partition.error_code, group_id)
@@ -235,7 +225,7 @@ def delete_group(cluster: Cluster, group_id: str) -> None:
 
     def send_request(broker: int) -> None:
         request = messages.DeleteGroupsRequest(groups_names=[group_id])
-        for result in cluster.request_broker(broker, DELETE_GROUPS, request).results:
+        for result in cluster.request_broker(broker, ApiKey.DELETE_GROUPS, request).results:
             _check(result.error_code, group_id)
 
     ask_coordinator(cluster, group_id, send_request)
@@ -265,7 +255,7 @@ def delete_offsets(
                 for name, numbers in wanted.items()
             ],
         )
-        response = cluster.request_broker(broker, OFFSET_DELETE, request)
+        response = cluster.request_broker(broker, ApiKey.OFFSET_DELETE, request)
         _check(response.error_code, group_id)
         return {
             (topic.name, partition.partition_index): partition.error_code
@@ -286,11 +276,11 @@ def ask_coordinator(cluster: Cluster, group_id: str, ask: Callable[[int], Result
 
 def _coordinator_of(cluster: Cluster, group_id: str) -> int:
     broker = cluster.broker_ids()[0]
-    if cluster.connection(broker).version_of(FIND_COORDINATOR) >= _FIRST_BATCHED_FIND:
+    if cluster.connection(broker).version_of(ApiKey.FIND_COORDINATOR) >= _FIRST_BATCHED_FIND:
         request = messages.FindCoordinatorRequest(coordinator_keys=[group_id])
     else:
         request = messages.FindCoordinatorRequest(key=group_id)
-    response = cluster.request_broker(broker, FIND_COORDINATOR, request)
+    response = cluster.request_broker(broker, ApiKey.FIND_COORDINATOR, request)
     found = response.coordinators[0] if response.coordinators else response
     _check(found.error_code, group_id, found.error_message)
     return int(found.node_id)
@@ -303,7 +293,7 @@ def _check(error_code: int, group_id: str, message: str | None = None) -> None:
 
 def _describe_assigned(cluster: Cluster, group_id: str, kind: str, broker: int) -> GroupInfo:
     is_share = kind == "share"
-    key = SHARE_GROUP_DESCRIBE if is_share else CONSUMER_GROUP_DESCRIBE
+    key = ApiKey.SHARE_GROUP_DESCRIBE if is_share else ApiKey.CONSUMER_GROUP_DESCRIBE
     request = messages.ShareGroupDescribeRequest if is_share else messages.ConsumerGroupDescribeRequest
     found = cluster.request_broker(broker, key, request(group_ids=[group_id])).groups[0]
     _check(found.error_code, group_id, found.error_message)
@@ -338,7 +328,7 @@ def assigned_info(found: Any, kind: str, broker: int) -> GroupInfo:
 
 def _describe_streams(cluster: Cluster, group_id: str, broker: int) -> GroupInfo:
     request = messages.StreamsGroupDescribeRequest(group_ids=[group_id])
-    found = cluster.request_broker(broker, STREAMS_GROUP_DESCRIBE, request).groups[0]
+    found = cluster.request_broker(broker, ApiKey.STREAMS_GROUP_DESCRIBE, request).groups[0]
     _check(found.error_code, group_id, found.error_message)
     return streams_info(found, broker, {topic.name: len(topic.partitions) for topic in cluster.topics()})
 
@@ -392,7 +382,7 @@ def streams_info(found: Any, broker: int, sizes: Mapping[str, int]) -> GroupInfo
 
 def _describe_classic(cluster: Cluster, broker: int, group_id: str) -> GroupInfo:
     request = messages.DescribeGroupsRequest(groups=[group_id])
-    found = cluster.request_broker(broker, DESCRIBE_GROUPS, request).groups[0]
+    found = cluster.request_broker(broker, ApiKey.DESCRIBE_GROUPS, request).groups[0]
     _check(found.error_code, group_id, found.error_message)
     if found.group_state == DEAD:
         _check(ErrorCode.GROUP_ID_NOT_FOUND, group_id)

@@ -7,9 +7,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import BrokerError
 from barnabas.protocol import messages
-
-ALTER_REPLICA_LOG_DIRS = 34
-DESCRIBE_LOG_DIRS = 35
+from barnabas.protocol.api_keys import ApiKey
 
 TopicPartition = tuple[str, int]
 
@@ -48,7 +46,7 @@ def describe_log_dirs(cluster: Cluster, brokers: Iterable[int] = ()) -> list[Log
     found: list[LogDirInfo] = []
     for broker in list(brokers) or cluster.broker_ids():
         response = cluster.request_broker(
-            broker, DESCRIBE_LOG_DIRS, messages.DescribeLogDirsRequest(topics=None)
+            broker, ApiKey.DESCRIBE_LOG_DIRS, messages.DescribeLogDirsRequest(topics=None)
         )
         if response.error_code:
             raise BrokerError(response.error_code, f"log directories of broker {broker}")
@@ -96,7 +94,7 @@ def move_replicas(cluster: Cluster, broker: int, path: str, partitions: Iterable
         ],
     )
     request = messages.AlterReplicaLogDirsRequest(dirs=[wanted])
-    response = cluster.request_broker(broker, ALTER_REPLICA_LOG_DIRS, request)
+    response = cluster.request_broker(broker, ApiKey.ALTER_REPLICA_LOG_DIRS, request)
     for topic in response.results:
         for one in topic.partitions:
             if one.error_code:

@@ -16,11 +16,10 @@ from barnabas.client.connection import Connection
 from barnabas.client.errors import BrokerError, ClientError, ConnectionLostError, UnsupportedByBrokerError
 from barnabas.client.partitioner import partition_of
 from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.record_batch_builder import BatchBuilder
 
-PRODUCE = 0
-INIT_PRODUCER_ID = 22
 MAX_IN_FLIGHT = 5
 """In-flight requests per broker: as many as the batches it remembers per producer to detect duplicates."""
 
@@ -191,7 +190,7 @@ class Producer:
         )
 
         def attempt() -> tuple[int, int]:
-            response = self._cluster.request_any(INIT_PRODUCER_ID, request)
+            response = self._cluster.request_any(ApiKey.INIT_PRODUCER_ID, request)
             if response.error_code:
                 raise BrokerError(response.error_code, "producer id")
             return response.producer_id, response.producer_epoch
@@ -270,7 +269,7 @@ class Producer:
         batches = [batch for partition in partitions if (batch := self.accumulator.take(partition))]
         try:
             connection = self._cluster.connection(leader)
-            connection.send(PRODUCE, self._request(connection, batches))
+            connection.send(ApiKey.PRODUCE, self._request(connection, batches))
         except ConnectionLostError as error:
             self._fail_in_flight(leader, error)
             self._failed += batches
@@ -282,7 +281,7 @@ class Producer:
             self._in_flight[leader].append(batches)
 
     def _request(self, connection: Connection, batches: list[PendingBatch]) -> Any:
-        by_id = connection.version_of(PRODUCE) >= 13
+        by_id = connection.version_of(ApiKey.PRODUCE) >= 13
         data = messages.ProduceRequestTopicProduceData(
             partition_data=[
                 messages.ProduceRequestPartitionProduceData(index=batch.partition, records=batch.records)

@@ -14,12 +14,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.client.cluster import Cluster, PartitionInfo
 from barnabas.client.errors import BrokerError, ClientError
 from barnabas.protocol import messages
-
-FIND_COORDINATOR = 10
-WRITE_TXN_MARKERS = 27
-DESCRIBE_PRODUCERS = 61
-DESCRIBE_TRANSACTIONS = 65
-LIST_TRANSACTIONS = 66
+from barnabas.protocol.api_keys import ApiKey
 
 _TRANSACTION = 1
 _FIRST_BATCHED_FIND = 4
@@ -73,7 +68,7 @@ def list_transactions(
         request = messages.ListTransactionsRequest(
             state_filters=list(states), producer_id_filters=list(producer_ids)
         )
-        response = cluster.request_broker(broker, LIST_TRANSACTIONS, request)
+        response = cluster.request_broker(broker, ApiKey.LIST_TRANSACTIONS, request)
         if response.error_code:
             raise BrokerError(response.error_code, f"transactions of broker {broker}")
         found.extend(
@@ -101,7 +96,7 @@ def describe_transaction(cluster: Cluster, transactional_id: str) -> Transaction
     def send_request() -> TransactionInfo:
         broker = _coordinator_of(cluster, transactional_id)
         request = messages.DescribeTransactionsRequest(transactional_ids=[transactional_id])
-        (found,) = cluster.request_broker(broker, DESCRIBE_TRANSACTIONS, request).transaction_states
+        (found,) = cluster.request_broker(broker, ApiKey.DESCRIBE_TRANSACTIONS, request).transaction_states
         _check(found.error_code, transactional_id)
         return TransactionInfo(
             transactional_id=transactional_id,
@@ -126,7 +121,7 @@ def open_transactions(cluster: Cluster, partitions: Iterable[TopicPartition]) ->
         def send_request(
             leader: PartitionInfo, request: messages.DescribeProducersRequest = request
         ) -> object:
-            response = cluster.request_broker(leader.leader, DESCRIBE_PRODUCERS, request)
+            response = cluster.request_broker(leader.leader, ApiKey.DESCRIBE_PRODUCERS, request)
             (described,) = response.topics[0].partitions
             if described.error_code:
                 raise BrokerError(described.error_code, f"{leader.topic}-{leader.partition}")
@@ -188,7 +183,7 @@ def abort_transaction(cluster: Cluster, transaction: OpenTransaction) -> None:
 
     def send_request(leader: PartitionInfo) -> None:
         request = messages.WriteTxnMarkersRequest(markers=[marker])
-        response = cluster.request_broker(leader.leader, WRITE_TXN_MARKERS, request)
+        response = cluster.request_broker(leader.leader, ApiKey.WRITE_TXN_MARKERS, request)
         for result in response.markers[0].topics[0].partitions:
             if result.error_code:
                 raise BrokerError(result.error_code, f"{topic}-{number}")
@@ -221,11 +216,11 @@ def _request_from_leader(
 
 def _coordinator_of(cluster: Cluster, transactional_id: str) -> int:
     broker = cluster.broker_ids()[0]
-    if cluster.connection(broker).version_of(FIND_COORDINATOR) >= _FIRST_BATCHED_FIND:
+    if cluster.connection(broker).version_of(ApiKey.FIND_COORDINATOR) >= _FIRST_BATCHED_FIND:
         request = messages.FindCoordinatorRequest(key_type=_TRANSACTION, coordinator_keys=[transactional_id])
     else:
         request = messages.FindCoordinatorRequest(key_type=_TRANSACTION, key=transactional_id)
-    response = cluster.request_broker(broker, FIND_COORDINATOR, request)
+    response = cluster.request_broker(broker, ApiKey.FIND_COORDINATOR, request)
     found = response.coordinators[0] if response.coordinators else response
     _check(found.error_code, transactional_id, found.error_message)
     return int(found.node_id)

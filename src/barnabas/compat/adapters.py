@@ -12,6 +12,7 @@ from barnabas.replica import replica_manager
 from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchParams
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
+from barnabas.system.child_process import read_messages
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.disk import Disk
 from barnabas.system.region import FileSlice
@@ -88,3 +89,8 @@ def ask_all(group_ids: Any, ask: Any, failed: Any, done: Any, size_of: Any = Non
 
 
 ask_once = ask_all
+
+
+def read_message() -> bytes:
+    """In the child: wait for the parent's first message and return it."""
+    return next(read_messages())

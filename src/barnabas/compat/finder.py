@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from functools import wraps
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder
+from importlib.util import find_spec
 from operator import attrgetter
 from types import ModuleType
 from typing import Any
@@ -39,6 +40,13 @@ class _AliasLoader:
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._source, name)
+
+    def get_code(self, name: str) -> Any:
+        """Return the code that `python -m` runs."""
+        if self._key not in MODULES:
+            return self._source.get_code(name)
+        moved: Any = find_spec(MODULES[self._key], _PACKAGE)
+        return moved.loader.get_code(moved.name)
 
     def create_module(self, _spec: ModuleSpec) -> None:
         return None
@@ -151,6 +159,6 @@ def _offer_moved_names(module: ModuleType, targets: dict[str, str]) -> None:
         if name not in moved:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         target, new_name = moved[name]
-        return getattr(import_module(target, _PACKAGE) if target else module, new_name)
+        return attrgetter(new_name)(import_module(target, _PACKAGE) if target else module)
 
     vars(module)["__getattr__"] = find_moved

@@ -8,15 +8,16 @@ from barnabas import __version__
 from barnabas.cli import wait
 from barnabas.cli.options import Bootstrap
 from barnabas.cli.output import print_line
-from barnabas.client.cluster import METADATA, Cluster, Retry
-from barnabas.client.connection import API_VERSIONS, Connection
+from barnabas.client.cluster import Cluster, Retry
+from barnabas.client.connection import Connection
 from barnabas.client.errors import ConnectionLostError, UnsupportedByBrokerError
 from barnabas.image.options import Script, config_option, connect, servers_option
 from barnabas.protocol import messages
+from barnabas.protocol.api_keys import ApiKey
 
 
 def _metadata(cluster: Cluster) -> Any:
-    return cluster.request_any(METADATA, messages.MetadataRequest(topics=[]))
+    return cluster.request_any(ApiKey.METADATA, messages.MetadataRequest(topics=[]))
 
 
 @click.command(cls=Script)
@@ -34,7 +35,7 @@ def api_versions(servers: Bootstrap) -> None:
             node = f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {rack} isFenced: false)"
             try:
                 connection = cluster.connection(broker.node_id)
-                offered = connection.request(API_VERSIONS, request).api_keys
+                offered = connection.request(ApiKey.API_VERSIONS, request).api_keys
             except ConnectionLostError as error:
                 # Kafka's tool succeeds too. Health checks rely on that when a published port is advertised.
                 print_line(f"{node} -> ERROR: {error}")

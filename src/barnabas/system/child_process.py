@@ -286,11 +286,6 @@ def take_input() -> int:
     return moved
 
 
-def read_message() -> bytes:
-    """In the child: wait for the parent's first message and return it."""
-    return next(read_messages())
-
-
 def read_messages() -> Iterator[bytes]:
     """In the child: yield the parent's messages. The process exits when standard input closes."""
     messages: queue.SimpleQueue[bytes] = queue.SimpleQueue()
