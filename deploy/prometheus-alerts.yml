@@ -65,7 +65,7 @@ groups:
         expr: >-
           last_over_time(kafka_log_logcleanermanager_uncleanable_partitions_count[5m]) > 0
           or max_over_time(kafka_log_logcleanermanager_uncleanable_partitions_count[10m]) > 0
-            and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasCompactionFailed", alertstate="firing"}
+            and on (job, instance, logDirectory) ALERTS{alertname="BarnabasCompactionFailed", alertstate="firing"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -103,24 +103,29 @@ groups:
 
       # A restart makes a broker forget a group's history. So these two stay on while records wait unjudged.
       # If a stuck group moves again but stays behind, the first one stays on until the second one fires.
-      - alert: BarnabasConsumerStalled
+      # Their conditions are recorded, because ALERTS also has the labels that you add to an alert.
+      - record: consumergroup:barnabas_group_status:stalled
         expr: >-
           last_over_time(consumergroup:barnabas_group_status:level[3m]) == 3
           or last_over_time(consumergroup:barnabas_group_status:level[3m]) == 1
             and max_over_time(consumergroup:barnabas_group_status:level[3m]) == 3
           or last_over_time(consumergroup:barnabas_group_status:level[10m]) >= 1
-            and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasConsumerStalled", alertstate="firing"}
+            and consumergroup:barnabas_group_status:stalled
+            and on (job, consumergroup) ALERTS{alertname="BarnabasConsumerStalled", alertstate="firing"}
             unless (
               last_over_time(consumergroup:barnabas_group_status:level[10m]) == 2
-              and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasConsumerBehind", alertstate="firing"}
+              and consumergroup:barnabas_group_status:behind
             )
+
+      - alert: BarnabasConsumerStalled
+        expr: consumergroup:barnabas_group_status:stalled
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Group {{ $labels.consumergroup }} is stuck. Run `barnabas explain group`.
 
       # Behind for 10 minutes. A lag that falls between two bursts neither restarts them nor ends the alert.
-      - alert: BarnabasConsumerBehind
+      - record: consumergroup:barnabas_group_status:behind
         expr: >-
           last_over_time(consumergroup:barnabas_group_status:level[3m]) >= 1
             and min_over_time(consumergroup:barnabas_group_status:level[10m]) > 0
@@ -131,7 +136,10 @@ groups:
             last_over_time(consumergroup:barnabas_group_status:level[10m]) >= 1
             or last_over_time(consumergroup:barnabas_group_status:level[10m]) > 0
               and consumergroup:barnabas_group_status:behind5m
-          ) and ignoring (alertname, alertstate, severity) ALERTS{alertname="BarnabasConsumerBehind", alertstate="firing"}
+          ) and consumergroup:barnabas_group_status:behind
+
+      - alert: BarnabasConsumerBehind
+        expr: consumergroup:barnabas_group_status:behind
         labels: {severity: warning}
         annotations:
           summary: Group {{ $labels.consumergroup }} is too far behind, or falling behind. Run `barnabas explain group`.

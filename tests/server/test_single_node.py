@@ -15,10 +15,12 @@ from pathlib import Path
 import pytest
 import trustme
 import yaml
+from click.testing import CliRunner
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 from prometheus_client.parser import text_string_to_metric_families
 
+from barnabas.cli.root import root as commands
 from harness.console import Visitor, reserved_port
 from harness.toolchain import ToolchainMissingError, promtool
 from harness.waiting import wait_until
@@ -127,6 +129,51 @@ def test_a_certificates_problem_is_reported_until_it_is_rotated(tmp_path, days, 
         code, body = visitor("/health/ready")
         assert (code, json.loads(body)["problems"]) == (200, [])
         assert metrics()["barnabas_certificate_expiry_timestamp_seconds"] == expiry_s
+
+
+@pytest.mark.slow
+def test_an_expired_certificate_locks_nobody_out_of_the_only_listener(tmp_path):
+    def issue(name, *days):
+        first, last = (datetime.now(UTC) + timedelta(count) for count in days)
+        issued = authority.issue_cert("127.0.0.1", not_before=first, not_after=last)
+        issued.private_key_and_cert_chain_pem.write_to_path(tmp_path / name)
+        return str(tmp_path / name)
+
+    def alter(change, has_certificate=True):
+        """Return the error of a change over a new connection, or "" if it succeeds."""
+        lines = ["security.protocol=SSL", "ssl.truststore.type=PEM", f"ssl.truststore.location={trusted}"]
+        if has_certificate:
+            lines += ["ssl.keystore.type=PEM", f"ssl.keystore.location={issue('client.pem', -1, 90)}"]
+        (tmp_path / "client").write_text("\n".join(lines))
+        options = ["-b", address, f"--command-config={tmp_path}/client", "--timeout=10"]
+        result = CliRunner().invoke(commands, ["configs", "alter", "brokers", "1", change, *options])
+        return f"failed: {result.output}" if result.exit_code else ""
+
+    authority, trusted, log = trustme.CA(), tmp_path / "ca.pem", tmp_path / "log"
+    authority.cert_pem.write_to_path(trusted)
+    key = "listener.name.ssl.ssl.keystore.location"
+    variables = {
+        "LISTENERS": "SSL://127.0.0.1:0",
+        "SSL_KEYSTORE_TYPE": "PEM",
+        "SSL_KEYSTORE_LOCATION": issue("static.pem", -1, 90),
+        "SSL_TRUSTSTORE_TYPE": "PEM",
+        "SSL_TRUSTSTORE_LOCATION": str(trusted),
+    }
+    with serving(tmp_path, **variables) as address:
+        assert "expired at" in alter(f"--set={key}={issue('new.pem', -90, -1)}")
+        assert "not valid before" in alter(f"--set={key}={issue('new.pem', 1, 90)}")
+        issue("static.pem", -90, -2)
+        assert alter("--set=log.retention.ms=86400000") == ""  # any change reloads a replaced file
+        assert alter(f"--set={key}={issue('new.pem', -1, 80)}") == ""
+        assert alter("--set=listener.name.ssl.ssl.client.auth=required") == ""
+    issue("new.pem", -90, -1)
+    with serving(tmp_path, **variables):
+        assert re.search("ERROR .* dynamic config.*new.pem: .* expired at .* and restart", log.read_text())
+    issue("static.pem", -1, 90)
+    with serving(tmp_path, **variables) as address:
+        assert re.search("ERROR .*new.pem: .* expired at .* static key store is used", log.read_text())
+        assert alter(f"--delete={key}", has_certificate=False) != ""
+        assert alter(f"--delete={key}") == ""
 
 
 @pytest.mark.interop
@@ -246,6 +293,8 @@ FAULTS = {
     "BarnabasGroupsNotChecked": {"barnabas_group_status_age_seconds": "0+60x30"},
 }
 GROUP_CASES = [
+    (["BarnabasConsumerStalled"], {STUCK: "1x30", f'{WAITING},cluster="other"': "_ 1x29"}),
+    (["BarnabasConsumerBehind"], {BEHIND: "1x30", f'{WAITING},cluster="other"': "_ 1x29"}),
     ([], {status("healthy"): "1x30", "barnabas_group_lag_seconds": "9000x30"}),
     ([], {status("unknown"): "1x30"}),
     ([], {WAITING: "_ 1x29"}),
@@ -288,7 +337,8 @@ def without(values, failed):
 
 @pytest.mark.interop
 @pytest.mark.timeout(600)
-def test_each_alert_fires_for_its_fault_alone(tmp_path):
+@pytest.mark.parametrize("added", ["", pytest.param("team: data, ", marks=pytest.mark.slow)])
+def test_each_alert_fires_for_its_fault_alone(tmp_path, added):
     def case(alerts, series):
         inputs = []
         for key, values in series.items():
@@ -313,7 +363,10 @@ def test_each_alert_fires_for_its_fault_alone(tmp_path):
             cases.append(case([name], series | {"up": (HEALTHY | fault)["up"]}))
     cases += [case(alerts, HEALTHY | series) for alerts, series in GROUP_CASES]
     cases.append(case(["BarnabasBackupOld"], HEALTHY | {"barnabas_last_backup_timestamp_seconds": "0x30"}))
-    (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": cases}))
+    retried = {"kafka_log_logcleanermanager_uncleanable_partitions_count": "1x24 0x5"}
+    cases.append(case(["BarnabasCompactionFailed"], HEALTHY | retried))
+    (tmp_path / "rules.yml").write_text(RULES.read_text().replace("labels: {", "labels: {" + added))
+    (tmp_path / "cases.yml").write_text(json.dumps({"rule_files": ["rules.yml"], "tests": cases}))
     config = re.search(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/single-node.md").read_text())[1]
     (tmp_path / "config.yml").write_text(config.replace("/etc/prometheus/barnabas-alerts.yml", str(RULES)))
     for arguments in (["check", "config", "config.yml"], ["test", "rules", "cases.yml"]):

@@ -19,6 +19,10 @@ class TlsConfigError(ValueError):
     """An invalid TLS configuration. The message says how to fix it."""
 
 
+class CertificateDateError(TlsConfigError):
+    """A listener's new certificate has expired, or is not valid yet."""
+
+
 class ClientAuth(Enum):
     """`ssl.client.auth`: whether clients must present a certificate."""
 

@@ -7,7 +7,7 @@ import ssl
 from base64 import b64decode
 
 from barnabas.net.distinguished_name import subject_of
-from barnabas.net.tls_config import PROTOCOLS, ClientAuth, TlsConfig, TlsConfigError
+from barnabas.net.tls_config import PROTOCOLS, CertificateDateError, ClientAuth, TlsConfig, TlsConfigError
 from barnabas.net.tls_stores import KeyPem, read_key, read_trusted
 from barnabas.net.tls_usage import is_improper_authority
 from barnabas.net.tls_validity import Validity
@@ -56,22 +56,35 @@ class ListenerTls:
         self.context, self.chain = _load(config)
         self._stamps = _stamps(config)
 
-    def check(self, config: TlsConfig) -> None:
-        """Test-load changed settings or store files without using them; raise TlsConfigError if invalid."""
+    def check(self, config: TlsConfig, now_ms: int | None = None) -> None:
+        """Raise what `renew` would, without using the changed settings or store files."""
         if config != self.config or _stamps(config) != self._stamps:
-            make_context(config)
+            self._load_replacement(config, now_ms)
 
-    def renew(self, config: TlsConfig) -> bool:
+    def renew(self, config: TlsConfig, now_ms: int | None = None) -> bool:
         """Reload if the settings or store files changed, and return whether they did.
 
         Established connections are unaffected. On TlsConfigError the previous context stays in use.
+
+        Args:
+            now_ms: if given, a new certificate that is not valid at that time raises CertificateDateError.
         """
         stamps = _stamps(config)
         if config == self.config and stamps == self._stamps:
             return False
-        self.context, self.chain = _load(config)
+        self.context, self.chain = self._load_replacement(config, now_ms)
         self.config, self._stamps = config, stamps
         return True
+
+    def _load_replacement(
+        self, config: TlsConfig, now_ms: int | None
+    ) -> tuple[ssl.SSLContext, list[Validity]]:
+        context, chain = _load(config)
+        is_new = bool(chain) and chain[:1] != self.chain[:1]
+        if is_new and now_ms is not None and not chain[0].includes(now_ms):
+            source = config.keystore.location or "ssl.keystore.certificate.chain"
+            raise CertificateDateError(f"{source}: {chain[0].problem(now_ms)}")
+        return context, chain
 
     def problems(self, now_ms: int) -> list[str]:
         """Describe the presented certificates that are not valid now, or expire soon."""

@@ -397,6 +397,7 @@ class Broker:
         )
         self._dynamic = DynamicConfigs(
             settings,
+            wall_ms=self._clock.wall_ms,
             reactor=self._reactor,
             listeners=self._listeners,
             logs=self._logs,

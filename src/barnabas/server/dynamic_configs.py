@@ -12,6 +12,7 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.config.broker_checks import ALL_LOG_DIRS
@@ -24,17 +25,24 @@ from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import ConfigResource, ConfigResourceType, MetadataDelta
 from barnabas.net.listener import Listener
 from barnabas.net.reactor import Reactor
-from barnabas.net.tls_config import ClientAuth, TlsConfigError
+from barnabas.net.tls_config import CertificateDateError, ClientAuth, TlsConfig, TlsConfigError
 from barnabas.server import component_configs as configs
 from barnabas.server.log_moves import LogMoves
 from barnabas.server.tls_settings import listener_tls, own_or_shared
 from barnabas.storage.log_manager import LogManager
 
+if TYPE_CHECKING:
+    from barnabas.net.tls_context import ListenerTls
+
 _log = logging.getLogger(__name__)
 
 
 class DynamicConfigs:
-    """Applies dynamic configs, on top of the static `settings`, to a broker's components."""
+    """Applies dynamic configs, on top of the static `settings`, to a broker's components.
+
+    Args:
+        wall_ms: the time at which a new certificate must be valid. Without it, dates are not checked.
+    """
 
     __slots__ = (
         "_controller",
@@ -45,6 +53,7 @@ class DynamicConfigs:
         "_policy",
         "_reactor",
         "_settings",
+        "_wall_ms",
     )
 
     def __init__(
@@ -57,7 +66,9 @@ class DynamicConfigs:
         moves: LogMoves,
         controller: MetadataSource,
         directory_ids: Mapping[str, bytes],
+        wall_ms: Callable[[], int | None] = lambda: None,
     ) -> None:
+        self._wall_ms = wall_ms
         self._settings = settings
         self._policy = BrokerPolicy(settings.static_values)
         self._reactor = reactor
@@ -139,7 +150,7 @@ class DynamicConfigs:
                 try:
                     config = listener_tls(then, address)
                     assert config is not None
-                    tls.check(config)
+                    tls.check(config, self._wall_ms())
                 except TlsConfigError as error:
                     raise ApiError(ErrorCode.INVALID_REQUEST, str(error)) from None
 
@@ -153,7 +164,9 @@ class DynamicConfigs:
                 config = listener_tls(now, address)
                 assert config is not None
                 was_required = tls.config.client_auth is ClientAuth.REQUIRED
-                if tls.renew(config):
+                if at_startup:
+                    config = self._with_valid_certificate(address.name, tls, config)
+                if tls.renew(config, None if at_startup else self._wall_ms()):
                     _log.info("%s: reloaded the key and certificates for new connections", address.name)
                 is_open = (
                     config.client_auth is not ClientAuth.REQUIRED and not address.security_protocol.has_sasl
@@ -171,6 +184,26 @@ class DynamicConfigs:
                         f"applied: {error}"
                     ) from None
                 _log.error("%s; the listener keeps its previous TLS configuration", error)
+
+    def _with_valid_certificate(self, listener: str, static: ListenerTls, stored: TlsConfig) -> TlsConfig:
+        """Return `stored`, but with the static key store if only that one's certificate is valid.
+
+        Otherwise no client could connect to change the dynamic config. Restrictions on clients still apply.
+        """
+        now_ms = self._wall_ms()
+        try:
+            static.check(stored, now_ms)
+        except CertificateDateError as error:
+            problem = f"a dynamic config, listener.name.{listener.lower()}.ssl.keystore.*, selects {error}"
+            if now_ms is not None and static.is_valid(now_ms):
+                _log.error("%s; the static key store is used until you change or delete that config", problem)
+                return replace(
+                    stored, keystore=static.config.keystore, key_password=static.config.key_password
+                )
+            _log.error(
+                "%s; put a valid certificate in that key store or the static one, and restart", problem
+            )
+        return stored
 
     def _register_cordoned(self) -> None:
         self._controller.cordon(
