@@ -188,6 +188,17 @@ def test_the_first_matching_pattern_counts_and_mistakes_are_refused():
     for wrong in ("5m", "g=", "g=0", "g=-1", "g=5 minutes", "=5m", "g=300000", "a=5m;b=6m", text):
         with pytest.raises(ValueError, match="is not"):
             check_delays(wrong)
+    for joined in (
+        "a=26h;b=2h",
+        "a=26h b=2h",
+        "a=26H:b=2h",
+        "a=Never\nb=2h",
+        "a=90min; b=2h",
+        "a = 1h b = 2h",
+    ):
+        with pytest.raises(ValueError, match="as in nightly=26h,sink=2h"):
+            check_delays(joined)
+    assert delay_of("my group = 1 h, a=b = 2h", "a=b") == 2 * delay_of("my group = 1 h", "my group")
     source = random.Random(1)
     for _ in range(3000):
         noise = "".join(source.choices("*?[]!-=,\\ 05mhdé\0", k=source.randrange(12)))

@@ -26,8 +26,12 @@ def _parse_entry(entry: str) -> tuple[str, float]:
     pattern, _, delay = entry.rpartition("=")
     if not pattern.strip():
         raise ValueError(f"{entry.strip()!r} is not PATTERN=DELAY; for all groups, write *={entry.strip()}")
-    if re.search(r"= *([0-9]+ ?[smhd]|never)\b", pattern):
-        raise ValueError(f"{entry.strip()!r} is not one PATTERN=DELAY; separate them with commas")
+    # A group id may contain "=", but a delay or a separator after it shows that another entry began.
+    if re.search(r"=([0-9]+[smhd]\b|never\b|.*[\s;|&])", pattern.strip(), re.IGNORECASE):
+        raise ValueError(
+            f"{entry.strip()!r} is not one PATTERN=DELAY; "
+            "separate them with commas, as in nightly=26h,sink=2h"
+        )
     return pattern.strip(), parse_delay(delay)
 
 
