@@ -313,6 +313,10 @@ def test_a_record_with_an_old_timestamp_has_not_waited_since_then(broker):
         ("topics alter a --config retention.ms=1", "`barnabas configs alter topics TOPIC --set KEY=VALUE`"),
         ("groups describe --group g", "groups describe GROUP`"),
         ("consume --topic a", "consume TOPIC`"),
+        ("consumer-groups --list", "`barnabas groups`"),
+        ("kafka-console-producer.sh", "`barnabas produce`"),
+        ("kafka-topics", "`barnabas topics`"),
+        ("topcis", "`barnabas topics`"),
     ],
 )
 def test_an_option_of_kafkas_scripts_gets_a_hint(line, hint):

@@ -208,3 +208,29 @@ def test_a_line_in_systemds_journal_has_no_time_of_its_own(tmp_path, is_journal)
     lines = (tmp_path / "log").read_text().splitlines()
     assert {line.startswith("INFO ") for line in lines} == {is_journal}
     assert not [line for line in lines if "WARNING" in line]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_journal", [True, False])
+@pytest.mark.parametrize(
+    ("arguments", "priorities"),
+    [
+        ("-m barnabas serve --ephemeral --override=num.network.threads=9 --seed=missing", {"<4>", "<3>"}),
+        ("-m barnabas backup missing copy", {"<3>"}),
+        ("-m crash", {"<2>"}),
+    ],
+)
+def test_warnings_errors_and_tracebacks_have_a_priority_in_the_journal(
+    tmp_path, arguments, priorities, is_journal
+):
+    (tmp_path / "crash.py").write_text(
+        "from barnabas.cli import main, serve\nserve.settings_of = None\nmain.main(['serve', '--ephemeral'])"
+    )
+    with (tmp_path / "log").open("w") as log:
+        stream = os.fstat(log.fileno())
+        environment = os.environ | {"JOURNAL_STREAM": f"{stream.st_dev}:{stream.st_ino + (not is_journal)}"}
+        command = [sys.executable, *arguments.split()]
+        subprocess.run(command, cwd=tmp_path, env=environment, stderr=log, check=False, timeout=60)
+    lines = (tmp_path / "log").read_text().splitlines()
+    found = {line[:3] if line.startswith("<") else None for line in lines}
+    assert found == (priorities if is_journal else {None}), lines

@@ -5,6 +5,7 @@ A terminal gets a table drawn by rich, which is imported only then. A pipe gets 
 """
 
 import json
+import logging
 import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
@@ -14,6 +15,7 @@ from typing import Any
 import click
 
 from barnabas.cli.escaping import visible
+from barnabas.system.journal import with_priority
 
 Cell = str | int | None
 
@@ -35,14 +37,14 @@ def print_line(text: str = "", *, bold: bool = False) -> None:
     click.echo(click.style(visible(text), bold=True) if bold else visible(text))
 
 
-def print_notice(text: str) -> None:
+def print_notice(text: str, level: int = logging.INFO) -> None:
     """Write a warning or an error as one line on standard error."""
-    click.echo(f"barnabas: {visible(text)}", err=True)
+    click.echo(with_priority(f"barnabas: {visible(text)}", level), err=True)
 
 
 def print_warnings(texts: Iterable[str]) -> None:
     for text in dict.fromkeys(texts):
-        print_notice(f"warning: {text}")
+        print_notice(f"warning: {text}", logging.WARNING)
 
 
 def warn_once() -> Callable[[str], None]:
@@ -52,7 +54,7 @@ def warn_once() -> Callable[[str], None]:
     def warn(text: str) -> None:
         if text not in seen and len(seen) < 10:
             seen.add(text)
-            print_notice(f"warning: {text}")
+            print_notice(f"warning: {text}", logging.WARNING)
 
     return warn
 

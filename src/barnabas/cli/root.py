@@ -5,6 +5,7 @@ An error that the user can fix is one line on standard error and an exit code. A
 
 import importlib
 import io
+import logging
 import os
 import sys
 from typing import Any
@@ -15,6 +16,7 @@ from barnabas import __version__, native
 from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_INTERRUPTED
 from barnabas.client.errors import ClientError
+from barnabas.system.journal import with_priority
 
 _COMMANDS = {
     "cluster": (
@@ -51,9 +53,33 @@ _COMMANDS = {
     "wait": ("barnabas.cli.wait", "Wait until a cluster serves clients."),
 }
 
+_KAFKA_SCRIPTS = {
+    "broker-api-versions": "cluster describe",
+    "console-consumer": "consume",
+    "console-producer": "produce",
+    "console-share-consumer": "consume",
+    "consumer-groups": "groups",
+    "delete-records": "topics purge",
+    "get-offsets": "topics describe",
+    "metadata-quorum": "cluster describe",
+    "server-start": "serve",
+    "share-groups": "groups",
+    "streams-groups": "groups",
+}
+"""Apache Kafka's scripts, without `kafka-`, whose command has another name here."""
+
 
 def is_command(name: str) -> bool:
     return name in _COMMANDS
+
+
+def _meant_command(word: str) -> str | None:
+    """Return the command for one of Apache Kafka's scripts, or for a misspelt name."""
+    from difflib import get_close_matches
+
+    name = word.removeprefix("kafka-").removesuffix(".sh")
+    near = get_close_matches(name, [*_COMMANDS, *_KAFKA_SCRIPTS], n=1, cutoff=0.8)
+    return _KAFKA_SCRIPTS.get(near[0], near[0]) if near else None
 
 
 def _kafka_hint(error: click.NoSuchOption) -> str | None:
@@ -81,7 +107,8 @@ class CommandFailed(click.ClickException):
     exit_code = EXIT_FAILURE
 
     def show(self, file: Any = None) -> None:
-        click.echo(f"barnabas: {visible(self.format_message())}", file=file or sys.stderr, err=True)
+        line = with_priority(f"barnabas: {visible(self.format_message())}", logging.ERROR)
+        click.echo(line, file=file or sys.stderr, err=True)
 
 
 class LazyGroup(click.Group):
@@ -98,6 +125,13 @@ class LazyGroup(click.Group):
         command = getattr(importlib.import_module(module), name or "command")
         assert isinstance(command, click.Command)
         return command
+
+    def resolve_command(
+        self, ctx: click.Context, args: list[str]
+    ) -> tuple[str | None, click.Command | None, list[str]]:
+        if not is_command(args[0]) and not ctx.resilient_parsing and (meant := _meant_command(args[0])):
+            ctx.fail(f"No such command {args[0]!r}. Did you mean `barnabas {meant}`?")
+        return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):

@@ -20,6 +20,7 @@ from barnabas.cli.serve_options import ServeOptions, parse_topics
 from barnabas.client.address import address_text, parse_address, parse_container_address
 from barnabas.server.collector import tune_collector
 from barnabas.system.file_calls import remove_tree
+from barnabas.system.journal import PriorityFormatter, is_journal, log_to_stderr, with_priority
 from barnabas.system.signals import HANG_UP, TERMINATION
 
 if TYPE_CHECKING:
@@ -105,7 +106,7 @@ def _serve(options: ServeOptions, scratch: str | None, cpu_before_s: float, wall
     try:
         broker.start(progress)
     except StoppedError:
-        _print_error("stopped during log recovery; the next startup repeats it")
+        _print_error("stopped during log recovery; the next startup repeats it", logging.INFO)
         return EXIT_OK
     except StartError as error:
         _print_start_error(error, is_image=settings.is_image)
@@ -356,11 +357,7 @@ def _interrupt_startup(number: int, _frame: "FrameType | None") -> None:
 
 def _log_format() -> str:
     """Leave out the time if standard error is systemd's journal, which adds its own."""
-    with suppress(OSError):
-        stream = os.fstat(_STDERR)
-        if os.environ.get("JOURNAL_STREAM") == f"{stream.st_dev}:{stream.st_ino}":
-            return _LOG_FORMAT.removeprefix("%(asctime)s ")
-    return _LOG_FORMAT
+    return _LOG_FORMAT.removeprefix("%(asctime)s ") if is_journal() else _LOG_FORMAT
 
 
 def _log_signal(action: str, number: int) -> None:
@@ -424,7 +421,7 @@ class RecoveryLines:
             sys.stderr.write(f"\r\x1b[Kbarnabas: {text}")
             sys.stderr.flush()
         else:
-            _print_error(text)
+            _print_error(text, logging.INFO)
 
     def finish(self) -> None:
         """Print a summary, if any progress was printed."""
@@ -433,7 +430,9 @@ class RecoveryLines:
         if self._live:
             sys.stderr.write("\r\x1b[K")
         seconds = self._now_s() - self._began_s
-        _print_error(f"checked {_megabytes(self._last.bytes_checked)} of logs in {seconds:.1f} s")
+        _print_error(
+            f"checked {_megabytes(self._last.bytes_checked)} of logs in {seconds:.1f} s", logging.INFO
+        )
 
 
 def _megabytes(size_bytes: int) -> str:
@@ -441,7 +440,7 @@ def _megabytes(size_bytes: int) -> str:
 
 
 def _log_to_stderr() -> None:
-    class Bounded(logging.Formatter):
+    class Bounded(PriorityFormatter):
         """Truncates long lines, which clients can cause with group ids, member ids or rebalance reasons."""
 
         def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - overrides
@@ -452,9 +451,7 @@ def _log_to_stderr() -> None:
                 record.message = visible(record.message)
             return super().formatMessage(record)
 
-    handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(Bounded(_log_format()))
-    logging.basicConfig(level=logging.INFO, handlers=[handler])
+    log_to_stderr(Bounded(_log_format()), logging.INFO)
 
 
 def _print(line: str) -> None:
@@ -462,8 +459,8 @@ def _print(line: str) -> None:
 
 
 def _warn(line: str) -> None:
-    _print_error(f"warning: {line}")
+    _print_error(f"warning: {line}", logging.WARNING)
 
 
-def _print_error(line: str) -> None:
-    print(f"barnabas: {visible(line)}", file=sys.stderr, flush=True)  # noqa: T201
+def _print_error(line: str, level: int = logging.ERROR) -> None:
+    print(with_priority(f"barnabas: {visible(line)}", level), file=sys.stderr, flush=True)  # noqa: T201

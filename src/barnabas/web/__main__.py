@@ -5,6 +5,7 @@ Standard input is a pipe that closes when the broker exits. The inherited FDs se
 
 import asyncio
 import json
+import logging
 import os
 import sys
 import threading
@@ -12,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from barnabas.system.child_process import inherited_socket, lower_priority, read_inherited, take_input
+from barnabas.system.journal import PriorityFormatter, log_to_stderr
 from barnabas.web.metrics_process import CONSOLE_FD, LISTEN_FD, REGISTRY_FD, REGISTRY_TARGET_FD, TARGET_FD
 
 _NICENESS = 5
@@ -22,6 +24,7 @@ def main() -> None:
     broker_socket, broker_pid = sys.argv[1], int(sys.argv[2])
     threading.Thread(target=_exit_with_broker, args=(take_input(),), daemon=True).start()
     lower_priority(_NICENESS)
+    log_to_stderr(PriorityFormatter("%(levelname)s: %(message)s"), logging.WARNING)
 
     import uvicorn  # slow, so imported after the exit watcher has started
 
@@ -36,6 +39,7 @@ def main() -> None:
         loop="asyncio",
         access_log=False,
         server_header=False,
+        log_config=None,
         log_level="error",  # at warning level it logs a line per malformed request
     )
 
