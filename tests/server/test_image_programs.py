@@ -140,6 +140,10 @@ def test_only_a_container_that_starts_a_broker_must_have_one(tmp_path, command, 
     [
         ("sh\0./start.sh", "sleep 60\nexec barnabas \\\n  serve", False),
         ("sh\0-c\0sleep 60; {folder}/start.sh", "/etc/confluent/docker/run", False),
+        ("sh\0./start.sh", 'sleep 60; exec "/opt/barnabas/bin/barnabas" serve', False),
+        ("sh\0./start.sh", "sleep 60; \"${BROKER}\" 'serve'", False),
+        ("sh\0-c\0sleep 60; '/opt/barnabas/bin/barnabas' serve", "", False),
+        ("sh\0-c\0sleep 60; '{folder}/with space.sh'", "barnabas serve", False),
         ("sh\0outer.sh", "barnabas cluster up", False),
         ("sh\0./start.sh\0serve", 'sleep 60; exec barnabas "$@"', False),
         ("sh\0./start.sh", 'echo "wait; barnabas serve is late"; sleep 9  # for barnabas serve', True),
@@ -160,8 +164,31 @@ def test_a_container_is_not_healthy_before_its_script_starts_the_broker(
     (tmp_path / "1/cwd").symlink_to(tmp_path)
     (tmp_path / "1/cmdline").write_text(command.format(folder=tmp_path))
     (tmp_path / "start.sh").write_text(script)
+    (tmp_path / "with space.sh").write_text(script)
     (tmp_path / "outer.sh").write_text("sleep 60 && ./start.sh")
     assert (health.health_problem(tmp_path) is None) == is_healthy
+
+
+def test_a_container_that_sets_listeners_needs_a_broker_whatever_starts_it(tmp_path):
+    (tmp_path / "1/fd").mkdir(parents=True)
+    (tmp_path / "1/cmdline").write_text("supervisord")
+    (tmp_path / "1/environ").write_text("KAFKA_BROKER_ID=ignored\0KAFKA_LISTENERS=ignored\0A=b://c\0")
+    assert health.health_problem(tmp_path) is None
+    (tmp_path / "1/environ").write_text("A=b\0KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092\0")
+    assert "has not started the broker" in health.health_problem(tmp_path)
+    program = "from barnabas.system.ready_marker import *; set_ready_marker(''); input('ready')"
+    with subprocess.Popen(
+        [sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as broker:
+        assert broker.stdout.read(5) == b"ready"
+        (tmp_path / "2").symlink_to(f"/proc/{broker.pid}")
+        assert health.health_problem(tmp_path) is None
+        broker.communicate(b"\n")
+
+
+def test_the_command_in_the_containerfile_of_0_9_0_installs_the_programs(tmp_path):
+    subprocess.run([sys.executable, "-m", "barnabas._image.links", tmp_path], check=True)
+    assert "from barnabas.image.main" in (tmp_path / "opt/barnabas/libexec/entrypoint").read_text()
 
 
 @pytest.mark.parametrize("is_image", [True, False])

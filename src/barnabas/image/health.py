@@ -1,7 +1,7 @@
 """The image's HEALTHCHECK. It asks over the admin socket, so it needs no address and no credentials.
 
-An init container has the same image and so the same check. It passes, because no command line of its
-processes starts a broker, and neither does a script that they name.
+An init container has the same image and so the same check. It passes, because nothing shows that it is to
+run a broker: not the variables or command lines of its processes, nor, as a last resort, their scripts.
 """
 
 import re
@@ -15,13 +15,13 @@ from barnabas.image.links import START_SCRIPTS
 from barnabas.net.local_client import CommandError, NoBrokerError, ask
 from barnabas.system.ready_marker import read_ready_marker
 
+_SETS_LISTENERS: Final = r"(^|\0)KAFKA_(CFG_)?(ADVERTISED_)?LISTENERS=[^\0]*://"
+_PROGRAM: Final = r"""(barnabas|libexec/entrypoint|\$\w+|[})`])["']?[\0\s]+["']?"""
+"""Our program, or a variable or substitution that may stand for it, up to its first argument."""
 _STARTS_BROKER: Final = "|".join(
-    [
-        r"(barnabas|libexec/entrypoint)[\0\s]+serve\b",
-        *(path.removeprefix("/usr/bin/") for path in START_SCRIPTS),
-    ]
+    [rf"{_PROGRAM}serve\b", *(path.removeprefix("/usr/bin/") for path in START_SCRIPTS)]
 )
-_STARTS_CLUSTER: Final = r"(barnabas|libexec/entrypoint)[\0\s]+cluster[\0\s]+up\b"
+_STARTS_CLUSTER: Final = rf"{_PROGRAM}cluster[\0\s]+up\b"
 _STARTS_NOTHING: Final = (
     r"(?m)(^|[ \t])#.*"
     r"""|\b(echo|printf)\b("[^"\n]*"|'[^'\n]*'|[^;&|\n"'])*"""
@@ -36,21 +36,23 @@ _SCRIPTS_MAX: Final = 50
 def health_problem(processes: Path = Path("/proc")) -> str | None:
     """Return why the container is not healthy, or None."""
     # A local cluster's first broker is ready before the others, so its launcher speaks for them all.
-    starters = _matching(processes, _STARTS_CLUSTER) or _matching(processes, _STARTS_BROKER)
-    for process in starters:
+    launchers = _matching(processes, _STARTS_CLUSTER)
+    for process in launchers or processes.glob("[0-9]*"):
         with suppress(OSError):  # the process has ended
             if (socket_path := read_ready_marker(process)) is not None:
                 return _broker_problem(socket_path) if socket_path else None
-    if starters:
+    if launchers or _matching(processes, _STARTS_BROKER):
         return "the broker has not finished its startup"
+    if _matching(processes, _SETS_LISTENERS, "environ"):
+        return "the container sets listeners, but has not started the broker"
     return "a script has not started the broker yet" if _has_wrapper(processes) else None
 
 
-def _matching(processes: Path, pattern: str) -> list[Path]:
+def _matching(processes: Path, pattern: str, file: str = "cmdline") -> list[Path]:
     found = []
     for process in processes.glob("[0-9]*"):
         with suppress(OSError):  # the process has ended
-            if re.search(pattern.encode(), (process / "cmdline").read_bytes()):
+            if re.search(pattern.encode(), (process / file).read_bytes()):
                 found.append(process)
     return found
 
@@ -72,7 +74,8 @@ def _scripts_of(process: Path) -> Iterator[str]:
     seen: set[Path] = set()
     while pending and len(seen) < _SCRIPTS_MAX:
         text, passed = pending.pop()
-        for word in set(re.findall(r"[\w./+-]+", text)):
+        # A whole argument or a quoted string may be a path with spaces.
+        for word in {*re.findall(r"[\w./+-]+", text), *re.split("[\"'\0]", text)}:
             path = _script_path(process, word)
             if path is None or path in seen or not (script := _read_script(path)):
                 continue
