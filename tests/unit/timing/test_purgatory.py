@@ -1,6 +1,8 @@
 """The purgatory (F24-F32) with the simplest of operations."""
 
+import gc
 import random
+import sys
 from collections.abc import Callable
 
 import pytest
@@ -107,14 +109,36 @@ def test_f31_cancel_owner_cancels_only_that_owners_operations() -> None:
     assert other.ended == []
 
 
-def test_f31_ten_thousand_owners_cancelled_one_by_one_leave_the_purgatory_empty() -> None:
-    setup = Setup()
-    for number in range(10_000):
-        setup.park("a", owner=f"connection {number}")
-    # Lists would walk 5,000 entries each time: 10,000 departures would take seconds, not milliseconds.
-    for number in reversed(range(10_000)):
-        assert setup.purgatory.cancel_owner(f"connection {number}") == 1
-    setup.assert_empty()
+def test_f31_cancelling_an_owner_takes_the_same_work_among_ten_thousand_as_among_ten() -> None:
+    class Compared(Wait):
+        """Compares in Python, so that a search through a list is traced too."""
+
+        __hash__ = Wait.__hash__
+
+        def __eq__(self, other: object) -> bool:
+            return self is other
+
+    def steps_to_cancel_one(owners: int) -> int:
+        def trace(_frame, event, _argument):
+            steps.append(event)
+            return trace
+
+        setup, steps, tracer = Setup(), [], sys.gettrace()
+        for owner in range(owners):
+            setup.purgatory.try_complete_else_watch(Compared(), ["a"], owner)
+        gc.disable()  # the finalizers of other tests' objects would count
+        sys.settrace(trace)
+        try:
+            setup.purgatory.cancel_owner(owners // 2)
+        finally:
+            sys.settrace(tracer)
+            gc.enable()
+        for owner in range(owners):
+            assert setup.purgatory.cancel_owner(owner) == (owner != owners // 2)
+        setup.assert_empty()
+        return len(steps)
+
+    assert 0 < steps_to_cancel_one(10) == steps_to_cancel_one(10_000)
 
 
 def test_f32_a_watch_key_given_twice_counts_once_in_the_gauges() -> None:
