@@ -27,6 +27,20 @@ def examples(text):
                 yield ["sh", "-c", line], shown
 
 
+def check_example(command, shown, address, data_home):
+    environment = os.environ | {
+        "BARNABAS_BOOTSTRAP_SERVER": address,
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "XDG_DATA_HOME": str(data_home),
+    }
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, f"{command[-1]}\n{done.stderr}"
+    if shown:
+        pattern = r"(?:.*\n)+".join(map(re.escape, re.split(r"(?m)^\.\.\.\n", shown)))
+        assert re.fullmatch(pattern, done.stdout), f"{command[-1]}\n{done.stdout}"
+    return done.stdout
+
+
 @pytest.mark.quick(cases=1)
 @pytest.mark.parametrize(
     ("page", "count"),
@@ -42,16 +56,28 @@ def test_the_examples_of_a_page_succeed_and_print_the_documented_output(page, co
         text = (ROOT / page).read_text(encoding="utf-8").replace("localhost:9092", broker.bootstrap)
         found = list(examples(text.replace("/var/lib/barnabas", str(broker.data_dir))))
         assert len(found) == count
-        environment = os.environ | {
-            "BARNABAS_BOOTSTRAP_SERVER": broker.bootstrap,
-            "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-            "XDG_DATA_HOME": str(tmp_path),
-        }
         for command, shown in found:
-            done = subprocess.run(
-                command, env=environment, capture_output=True, text=True, timeout=60, check=False
-            )
-            assert done.returncode == 0, f"{command[-1]}\n{done.stderr}"
-            if shown:
-                pattern = r"(?:.*\n)+".join(map(re.escape, re.split(r"(?m)^\.\.\.\n", shown)))
-                assert re.fullmatch(pattern, done.stdout), f"{command[-1]}\n{done.stdout}"
+            check_example(command, shown, broker.bootstrap, tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("is_slow_reader", [False, True])
+def test_getting_started_ends_with_a_stuck_group(tmp_path, is_slow_reader):
+    page = (ROOT / "docs/getting-started.md").read_text(encoding="utf-8")
+    _install, start, last = re.findall(r"(?s)```sh\n(.*?)```", page)
+    serve = [sys.executable, "-m", *start.replace("8080", "0").split(), "--listen=127.0.0.1:0"]
+    with subprocess.Popen(serve, stdout=subprocess.PIPE, text=True) as broker:
+        try:
+            address = broker.stdout.readline().split()[-1]
+            for command, shown in examples(page.replace("localhost:9092", address)):
+                check_example(command, shown, address, tmp_path)
+            if is_slow_reader:
+                watch = ["barnabas", "explain", "group", "billing", "--watch=45"]
+                printed = check_example(watch, "", address, tmp_path)
+                assert printed.startswith("Status: unknown.")
+                assert "A scheduled job between two runs looks the same" in printed
+            printed = check_example(["sh", "-ec", last], "", address, tmp_path)
+            assert re.search(r"(?m)^(Status: stuck.*)\.\.\.$", page)[1] in printed, printed
+        finally:
+            broker.terminate()
