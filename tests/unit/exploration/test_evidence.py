@@ -49,7 +49,10 @@ def test_a_sum_must_be_in_proportion_to_the_copies(work, expected):
     assert ending(TRAFFIC, f"{run}, commit 10, settled", SINK).startswith(expected)
 
 
-@pytest.mark.parametrize(("move", "expected"), [("ping", "multiplied"), ("joined", "differs: rows: 1 of 1")])
+@pytest.mark.parametrize(
+    ("move", "expected"),
+    [("ping", "multiplied"), ("left", "multiplied"), ("joined", "differs: rows: 1 of 1")],
+)
 def test_requests_may_repeat_under_traffic_only_at_a_rebalance(move, expected):
     base = SINK.replace("observe", "observe source=requests")
     copies = f"fault @, backlog 1, {move}, seed f1, read 5 6, commit 6, traced 2 3 4 5 5 >rows, settled"

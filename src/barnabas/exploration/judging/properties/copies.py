@@ -129,10 +129,8 @@ def repetition(run: Ledger, backlog: Event) -> Observation:
     """Rows must never repeat. Requests and records may, but only after a rebalance or a restart."""
     copies = _copies(run)
     showing = _showing(run, copies)
-    moves = [
-        move for group in run.roles.groups for move in run.group(group).moves if move.number > backlog.number
-    ]
-    trouble = [*run.service.exits, *moves][:1]
+    joins = [join for join in run.after_hit("joined") if join.group in run.roles.groups]
+    trouble = [*run.service.exits, *joins][:1]
     cause = "replayed" if run.is_replay() else "duplicates"
     for trace, rows_each in showing.items():
         repeated = _repeated(run, trace, rows_each, copies)
