@@ -323,7 +323,7 @@ def test_the_parked_fetches_of_followers_are_listed_while_a_throttle_is_set(stag
         1, requests.set_config(ConfigResourceType.BROKER, "1", "leader.replication.throttled.rate", "1000")
     )
     stage.run_for(2000)
-    *_, listing = local_fetches.fetches(Mock(services=stage.services(1)), {})
+    *_, listing = local_fetches.fetches(Mock(services=stage.services(1), reactor=Mock(connections=list)), {})
     assert sorted(one["origin"] for one in json.loads(listing)["parked"]) == ["follower 2", "follower 3"]
 
 

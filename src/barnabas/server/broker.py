@@ -408,7 +408,7 @@ class Broker:
         self._moves.settle()
         self._replicas = ReplicaManager(
             local_id=settings.node_id,
-            clock=self._clock,
+            clock=self._given_clock,
             wheel=self._wheel,
             call_soon=self._reactor.call_at_turn_end,
             log_manager=self._logs.registry,
