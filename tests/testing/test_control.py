@@ -19,10 +19,10 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from barnabas.testing.outcome.remote_observer import RemoteObserver
 from barnabas.exploration.planning.fault import APPLICATION_KINDS, INPUT_KINDS
 from barnabas.testing import Faults, KafkaBroker, KafkaCluster, Node, Rule, Service, json_rpc
 from barnabas.testing.control import Control, error_type
+from barnabas.testing.outcome.remote_observer import RemoteObserver
 from barnabas.testing.schemas import Schemas
 
 COMMAND = [sys.executable, "-m", "barnabas", "test-server"]

@@ -215,6 +215,9 @@ def _end(config: pytest.Config, chosen: set[object]) -> None:
 def pytest_runtest_call(item: pytest.Item) -> None:
     if _in_use(item.config):
         item.addfinalizer(lambda: _end(item.config, _unowned(item.config)))
+    for name, kafka in _used_by(item).items():
+        if name in _FRESH:  # under `barnabas run`, while its services and proxies are still there
+            item.addfinalizer(kafka.settle)
     if list(_used_by(item)) == ["kafka_session_broker"] and item.get_closest_marker("barnabas"):
         pytest.fail("a marker cannot change kafka_session_broker; override kafka_session_options", False)
     if "kafka_session_broker" in _used_by(item):
