@@ -2,28 +2,10 @@
 
 import pytest
 
-from harness.bug_collection import KEYED
 from tests.bugs.programs import MISSED, cases, check_quiet, explored, pytest_on
+from tests.bugs.services import CORRECT
 
 pytestmark = pytest.mark.timeout(3600)
-
-DESIGNS = (
-    "plain",
-    "worker",
-    "transactional",
-    "deduplicating",
-    "filtering",
-    "aggregating",
-    "dead_lettering",
-    "sink",
-)
-CORRECT = [
-    *(("python", f"{design} correct") for design in DESIGNS),
-    *(("python", f"{design} correct") for design in KEYED if design != "outbox"),
-    ("go", "correct"),
-    ("sarama", "correct"),
-    ("node", "correct"),
-]
 
 
 QUIET = cases([*CORRECT, *(("python", one) for one in MISSED.values())])

@@ -3,17 +3,11 @@
 import pytest
 
 from tests.bugs.programs import cases, check_quiet
+from tests.bugs.services import CORRECT_JAVA
 
 pytestmark = pytest.mark.timeout(3600)
 
-CORRECT = [
-    ("spring", "correct"),
-    ("spring", "stopping"),
-    ("streams", "at_least_once"),
-    ("streams", "exactly_once_v2"),
-]
 
-
-@pytest.mark.parametrize(("language", "service"), cases(CORRECT))
+@pytest.mark.parametrize(("language", "service"), cases(CORRECT_JAVA))
 def test_nothing_is_reported_about_a_correct_service(request, tmp_path, language, service):
     check_quiet(request, tmp_path, language, service)

@@ -4,14 +4,13 @@ from functools import partial
 
 import pytest
 
-from tests.bugs import test_no_false_alarms, test_no_false_alarms_java
 from tests.bugs.programs import cases, explored
+from tests.bugs.services import BUGS, CORRECT, CORRECT_JAVA, FOUND_BY, OF_REPORTS, OTHER_BUGS
 from tests.bugs.team import check_red, paste_until_green
-from tests.bugs.test_collection import BUGS, FOUND_BY, OF_REPORTS, OTHER_BUGS
 
 pytestmark = pytest.mark.timeout(3600)
 
-TWINS = [*test_no_false_alarms.CORRECT, ("python", "outbox correct"), *test_no_false_alarms_java.CORRECT]
+TWINS = [*CORRECT, ("python", "outbox correct"), *CORRECT_JAVA]
 TWINS.remove(("python", "sink correct"))  # it has no visible effect, so no run is judged
 HARMS = {
     **{("python", service): (kind, cause) for service, kind, cause in BUGS.values()},

@@ -12,7 +12,7 @@ from barnabas.exploration.reporting.acceptances import covers_difference, differ
 from barnabas.exploration.reporting.advice import fix
 from barnabas.exploration.reporting.findings import Outcome, covering
 from tests.support.histories import assessment, baseline, ending, history, verdicts
-from tests.unit.exploration.test_gate import START, A, B, explored, with_work
+from tests.unit.exploration.constructed import START, A, B, explored, with_work
 
 READ = START.removeprefix("observe, ")
 SENDS = f"{READ}, store a1, commit 1, store b2, commit 2, test_ended, settled"
