@@ -120,8 +120,9 @@ def test_generated_keys_and_references_to_them_are_left_out(database):
 
 
 def test_keys_are_left_out_if_a_sequence_of_any_name_advanced_past_them(database, tmp_path):
-    database.run("""
-        CREATE SEQUENCE order_seq; CREATE SEQUENCE parked_seq; CREATE TABLE parked (id int PRIMARY KEY);
+    create = "CREATE SEQUENCE {}" if database.is_postgres else "CREATE TABLE {} AS SELECT 1 AS next_val"
+    database.run(f"""
+        {create.format("order_seq")}; {create.format("parked_seq")}; CREATE TABLE parked (id int PRIMARY KEY);
         CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE notes (n int);
         CREATE TABLE items (parent int, amount int, FOREIGN KEY (parent) REFERENCES orders (id))
     """)
@@ -130,8 +131,10 @@ def test_keys_are_left_out_if_a_sequence_of_any_name_advanced_past_them(database
     with closing(Journal(tmp_path / "history")) as journal:
         observers.record(journal)
         observers.add(Observer("db", database.read, "tables"))
-        key = "nextval('order_seq')" if database.is_postgres else "nextval(order_seq)"
-        database.run(f"INSERT INTO orders VALUES ({key}); INSERT INTO items VALUES (1, 1)")
+        database.run(
+            "SELECT nextval('order_seq')" if database.is_postgres else "UPDATE order_seq SET next_val = 2"
+        )
+        database.run("INSERT INTO orders VALUES (1); INSERT INTO items VALUES (1, 1)")
         database.run("INSERT INTO parked VALUES (7000); INSERT INTO notes VALUES (1)")
         observers.read("after")
     norms = norms_of([History.parse((tmp_path / "history").read_text()).readings] * 2)

@@ -52,6 +52,7 @@ _REMEDIES: Final = {
     UNSETTLED: "Shorten the service's backoffs in the test, and repeat a commit that failed",
     "before all input was committed": _DECLARE,
     "no commit shows": _DECLARE,
+    "which committed input": _DECLARE,
     "without a commit": _DECLARE,
     "after a delay": "Let the test wait at least 10 seconds for its result",
     "session timeout": "Set session.timeout.ms below the time that the test waits",
@@ -101,6 +102,10 @@ def meaning(name: Name) -> str:
     place = given.get("table") or given.get("topic", "any output")
     if "column" in given:
         place = f"the column {given['column']} of {place}"
+    if (name.label, given.get("kind")) == ("replayed", "aborted"):  # those records are copies
+        return printable(
+            f"Aborted input may take effect in {place}; isolation.level=read_committed prevents that."
+        )
     is_any_time = name.label in ("extra", "changed", "missing") and "kind" not in given
     when = _OCCASIONS.get(
         given.get("kind", ""), "after a failure or under load" if is_any_time else "after a failure"
