@@ -13,6 +13,7 @@ import tempfile
 import time
 import traceback
 from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -148,6 +149,10 @@ def compare(options: argparse.Namespace, scratch: Path, launchers: list[Launcher
     with contextlib.ExitStack() as stack:
         for name in filter(WORKLOADS.__contains__, options.workloads):
             workload = WORKLOADS[name]
+            workload = replace(
+                workload,
+                cases={case: run for case, run in workload.cases.items() if options.cases.search(case)},
+            )
             shared = not workload.starts_brokers
             with recorded(name, results):
                 if not (shared and made and all(is_serving(broker.port) for broker in made)):
@@ -211,6 +216,7 @@ def parse(arguments: list[str]) -> argparse.Namespace:
         type=interpreter,
         help="interpreter to install Barnabas for, or `bundle` for that of the bundles (default: this one)",
     )
+    add("--cases", type=re.compile, default="", metavar="REGEX", help="measure only the matching rows")
     add("--rounds", type=int, help="measurements per broker and case (default: 3)")
     add("--seconds", type=float, help="duration of a measurement (default: 1)")
     add("--warm-up", type=float, metavar="FACTOR", help="scale the limits on warm-up time")
