@@ -11,6 +11,7 @@ from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.reporting.acceptances import covers_difference, difference_name
 from barnabas.exploration.reporting.advice import fix
 from barnabas.exploration.reporting.findings import Outcome, covering
+from barnabas.exploration.reporting.offers import block
 from tests.support.histories import assessment, baseline, ending, history, verdicts
 from tests.unit.exploration.constructed import START, A, B, explored, with_work
 
@@ -35,6 +36,14 @@ def test_repeated_covers_only_input_that_the_fault_left_unfinished(again, expect
     for text in ("repeated,topic=invoices", "duplicates,topic=invoices"):
         assert covers_difference(text, fault, difference) == expected.startswith("repeated")
     assert covers_difference("duplicates", fault, difference)
+
+
+def test_pasting_the_block_does_not_accept_a_replay_of_finished_work():
+    repeated, replayed = "repeated,topic=invoices", "replayed,topic=invoices,kind=deploy"
+    for present in ([], [replayed]):
+        text = block([repeated, replayed], None, present).partition("\n")[2]
+        assert replayed in text
+        assert tomllib.loads(text)["explore"]["accept"] == [*present, repeated]
 
 
 def audited(balance):

@@ -17,7 +17,7 @@ from barnabas.exploration.reporting.findings import printable
 BY_DESIGN: Final = ("duplicates", "replayed", "early_commit")
 """The causes that a correct service can have. No acceptance is offered for any other."""
 
-_MAY_LOSE: Final = ("missing", "uncertain", "early_commit")
+_HELD_BACK: Final = ("missing", "uncertain", "early_commit", "replayed")
 _MEANINGS: Final = {
     "repeated": "{When}, {place} may get the unfinished work twice, so its readers must allow that.",
     "duplicates": "{When}, unfinished work may take effect twice in {place}, also in its counts and sums.",
@@ -114,7 +114,7 @@ def meaning(name: Name) -> str:
 
 
 def block(offered: Iterable[str], file: Path | None, present: Sequence[str]) -> str:
-    """Return the acceptances as TOML, after the file's own. One that may lose data is commented out."""
+    """Return the acceptances as TOML, after the file's own. A new loss or replay is commented out."""
     if not (new := [text for text in dict.fromkeys(offered) if text not in present]):
         return ""
     table = "tool.barnabas.explore" if file and file.name == "pyproject.toml" else "explore"
@@ -124,6 +124,6 @@ def block(offered: Iterable[str], file: Path | None, present: Sequence[str]) -> 
         name, entry = parse_acceptance(text), f"{json.dumps(text, ensure_ascii=False)},"
         if name and (sentence := meaning(name)):
             lines.append(f"    # {sentence}")
-        is_held_back = name and name.label in _MAY_LOSE and text in new
+        is_held_back = name and name.label in _HELD_BACK and text in new
         lines.append(f"    # {entry}" if is_held_back else f"    {entry}")
     return "\n".join([*lines, "]"])
