@@ -9,11 +9,13 @@ import socket
 import statistics
 import tempfile
 import threading
+import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from barnabas.net.connection_output import SMALL_RESPONSES_MS
 from benchmarks.compare.brokers import SETTINGS, tls_settings
 from benchmarks.compare.generators import run_program
 from benchmarks.compare.topics import filled_topic
@@ -71,6 +73,7 @@ class Side(ExitStack):
             readers = thread.submit(self.load, "large", self.tls_port, "-t")
             beside = self.load("small", self.port, "-r", 1000)
             readers.result()
+        time.sleep(SMALL_RESPONSES_MS / 1000)  # until then, large responses give way to small ones
         return {
             PLAIN: self.load("large", self.port)["requests_per_s"],
             "Catching up under TLS, requests/s": self.load("large", self.tls_port, "-t")["requests_per_s"],

@@ -11,20 +11,32 @@ from collections.abc import Iterator, Sequence
 from threading import Lock
 
 from barnabas.net.contracts import Part, Transport
+from barnabas.system.features import LINUX_LIBC
 from barnabas.system.region import FileSlice
 
 
 class CopiedSend:
     """One send of about `bytes_max` bytes of `parts`, from `offset` in the first, in pieces of `piece_bytes`.
 
+    Args:
+        yields: yield the CPU after each piece, trading throughput for the latency of small requests.
+
     Attributes:
         error: of the socket. It may have taken more than `sent_bytes`, so the response cannot continue.
     """
 
     def __init__(
-        self, transport: Transport, parts: Sequence[Part], offset: int, bytes_max: int, piece_bytes: int
+        self,
+        transport: Transport,
+        parts: Sequence[Part],
+        offset: int,
+        bytes_max: int,
+        piece_bytes: int,
+        *,
+        yields: bool,
     ) -> None:
         self._transport = transport
+        self._yields = yields
         self._parts = parts
         self._offset = offset
         self._bytes_max = bytes_max
@@ -62,6 +74,8 @@ class CopiedSend:
             # The retry of a TLS write can also be longer than the piece.
             if sent != len(piece) or self.sent_bytes >= self._bytes_max:
                 return
+            if self._yields and LINUX_LIBC is not None:
+                LINUX_LIBC.sched_yield()  # os.sched_yield can keep the GIL
 
     def _pieces(self) -> Iterator[memoryview]:
         buffer, filled, offset = self._buffer, 0, self._offset

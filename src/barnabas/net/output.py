@@ -250,7 +250,7 @@ class OutputQueue:
             return self._send_from_loop(sent_bytes, share_bytes)
         if not self._parts:
             return Progress.DONE, sent_bytes
-        if sent_bytes >= THREAD_BYTES_MIN and self._start_bulk(is_shared=False):
+        if sent_bytes >= THREAD_BYTES_MIN and self._start_bulk(share_bytes < BULK_TURN_BYTES):
             return Progress.SENDING, sent_bytes
         self._transport.cork(True)  # TLS writes record by record, and each would be sent on its own
         try:
@@ -309,7 +309,7 @@ class OutputQueue:
             self._bulk = BulkSend(self._transport.fileno(), parts, self._offset, THREAD_TURN_BYTES, is_shared)
         else:
             self._bulk = CopiedSend(
-                self._transport, parts, self._offset, THREAD_TURN_BYTES, len(self._staging)
+                self._transport, parts, self._offset, THREAD_TURN_BYTES, len(self._staging), yields=is_shared
             )
         self.is_sending = True
         self._run_sender(self._bulk.run, self._bulk_done)
