@@ -140,6 +140,17 @@ def test_a_close_or_shutdown_keeps_the_socket_and_file_lease_until_a_threaded_se
     assert [connection.bytes_sent] == gate.sent
 
 
+@pytest.mark.parametrize("has_threads", [False, pytest.param(True, marks=threaded)])
+def test_bytes_that_were_sent_right_before_a_failure_are_counted(server, has_threads):
+    if not has_threads:
+        server.listener.traffic.run_sender = None
+    server.layouts[b"cut"] = [(server.log, 0, 100_000), (server.log, len(CONTENT), MIB)]
+    with client_of(server.listener) as client, pytest.raises(EOFError, match=r"^100000 of"):
+        client.ask(b"cut")
+    server.handler.wait(lambda seen: seen.closed)
+    assert server.handler.closed[0].bytes_sent == 4 + 100_000
+
+
 @threaded
 def test_a_cancelled_send_does_not_touch_the_socket():
     ours, theirs = socket.socketpair()

@@ -147,9 +147,8 @@ class ConnectionOutput:
         self.is_closed, self.buffer, self._when_sent, self._resume = True, b"", (), None
         if queue is None:
             return 0
-        sent = queue.end_bulk()
         queue.discard()
-        return sent
+        return queue.unreported_bytes
 
     def _join_head(self, parts: Sequence[Part]) -> list[Part]:
         loop, traffic = self._loop, self._traffic
@@ -182,6 +181,7 @@ class ConnectionOutput:
             queue.forget_cached()
         is_shared = now_ms - self._loop.small_answer_ms <= SMALL_RESPONSES_MS
         self._progress, sent = queue.flush(SHARED_TURN_BYTES if is_shared else BULK_TURN_BYTES)
+        queue.unreported_bytes = 0
         if self._progress is Progress.DONE:
             self.queue = None
         return sent

@@ -121,6 +121,7 @@ class OutputQueue:
     Attributes:
         heap_bytes: the size of the parts in memory; a partly sent one counts in full.
         is_sending: whether a sender thread is writing to the socket.
+        unreported_bytes: all that the socket has accepted since the owner reset this, also in a failed flush.
     """
 
     __slots__ = (
@@ -140,6 +141,7 @@ class OutputQueue:
         "_zero_copy_min_bytes",
         "heap_bytes",
         "is_sending",
+        "unreported_bytes",
     )
 
     def __init__(
@@ -167,7 +169,7 @@ class OutputQueue:
         self._zero_copy_min_bytes = zero_copy_min_bytes
         self._counters = counters
         self._parts: deque[Part] = deque()
-        self.heap_bytes = 0
+        self.heap_bytes = self.unreported_bytes = 0
         self._offset = 0  # bytes of the first part that were sent
         self._corked = False  # the socket delays its last partial packet
         self._cold_reads = cold_reads
@@ -478,6 +480,7 @@ class OutputQueue:
         """Remove `sent` bytes from the head, releasing the slices that are fully sent."""
         parts = self._parts
         offset = self._offset + sent
+        self.unreported_bytes += sent
         while parts:
             part = parts[0]
             length = part.length if part.__class__ is FileSlice else len(part)
