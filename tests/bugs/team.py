@@ -29,12 +29,12 @@ def paste_until_green(request, directory, explore, *, roles=(), by_design=()):
         by_design: the causes that it may have.
     """
     is_exhaustive = request.config.getoption("--exhaustive")
-    scope = (OF_THE_GUIDES, 50) if is_exhaustive else (f"{OF_THE_GUIDES},!requests", 20)
+    kinds, budget = (OF_THE_GUIDES, 50) if is_exhaustive else (f"{OF_THE_GUIDES},!requests", 20)
     file, settings = directory / "barnabas.toml", f"\nstrict = true\nroles = {list(roles)}\n"
     file.write_text("[explore]" + settings)
     accepted = []
     for number in range(ROUNDS_MAX + 1):
-        found = explore(*scope)
+        found = explore(kinds, budget)
         (directory / f"round-{number}.txt").write_text(found.output)
         assert "strict mode; options from" in found.output, found.output
         assert {cause for _, cause in found.findings} <= set(by_design), found.output
@@ -43,6 +43,9 @@ def paste_until_green(request, directory, explore, *, roles=(), by_design=()):
         )
         if not found.code:
             return accepted
+        if "To close it: Raise the budget" in found.output:
+            budget *= 2
+            continue
         block = printed_block(found.output)
         assert block, found.output
         file.write_text(block + settings)

@@ -26,8 +26,10 @@ CRASH = "crash:1,topic=orders,group=billing"
         ("read 1 2, store b2", "repeated,topic=invoices"),
         ("read 0 2, store b2", "repeated,topic=invoices"),
         ("read 0 2, store a1 b2", "replayed,topic=invoices,kind=crash"),
+        ("store a1, read 1 2, store b2", "replayed,topic=invoices,kind=crash"),
+        ("read 1 2, commit 2, exited, read 1 2, store b2", "replayed,topic=invoices,kind=crash"),
     ],
-    ids=["resumes", "only rebuilds its state", "resends everything"],
+    ids=["resumes", "only rebuilds its state", "resends everything", "from its store", "at a second start"],
 )
 def test_repeated_covers_only_input_that_the_fault_left_unfinished(again, expected):
     run = f"{READ}, store a1, commit 1, store b2, fault, exited, {again}, commit 2, settled"
@@ -36,6 +38,19 @@ def test_repeated_covers_only_input_that_the_fault_left_unfinished(again, expect
     for text in ("repeated,topic=invoices", "duplicates,topic=invoices"):
         assert covers_difference(text, fault, difference) == expected.startswith("repeated")
     assert covers_difference("duplicates", fault, difference)
+
+
+def test_what_an_outbox_sends_again_after_its_commit_was_unfinished():
+    base = f"{READ}, commit 2, store a1 b2, test_ended, settled"
+    run = f"{READ}, commit 2, store a1, fault, exited, store a1 b2, settled"
+    assert [found.how for found in assessment(CRASH, run, base).clearance.differences] == ["repeated"]
+
+
+def test_a_kind_that_the_budget_left_out_gets_no_acceptance():
+    run_of, kinds = with_work(f"{A}, {B}, commit 2, settled"), ["take_partitions", "gaps"]
+    summary, text = explored(run_of, kinds, budget=1, is_strict=True)
+    assert "To close it: Raise the budget" in text
+    assert (bool(summary.why_it_fails), "unjudged,kind=gaps" in text) == (True, False)
 
 
 def test_pasting_the_block_does_not_accept_a_replay_of_finished_work():

@@ -151,7 +151,7 @@ def _of_topic(run: Ledger, topic: str) -> Iterator[Difference]:
     keys = Counter(map(_KEY, now.records)) - Counter(map(_KEY, usual.records))
     for how, count, words in (
         (How.MISSING, missing, "missing"),
-        (How.REPLAYED if run.is_replay(keys) else How.REPEATED, repeated, "repeated"),
+        (How.REPLAYED if run.is_replay(keys, topic) else How.REPEATED, repeated, "repeated"),
         (How.EXTRA, extra, "unexpected"),
         (How.CHANGED, changed, "with another key or value"),
     ):

@@ -263,17 +263,24 @@ class Ledger:
         later = [sent for sent in again if not self.hit or sent.number > self.hit.number]
         return min(later, key=lambda sent: sent.number, default=None)
 
-    def is_replay(self, keys: Collection[str] = ()) -> bool:
-        """Whether repeated effects with these keys are of input that the fault did not leave unfinished."""
+    def is_replay(self, keys: Collection[str] = (), topic: str = "") -> bool:
+        """Whether repeats with these keys, in a topic or elsewhere, are of input that had been finished."""
         if (self.service.backlog or self.fault.spec.changes_input) and not self.after_hit("commit refused"):
             return True
-        if not (self.hit and self.redelivery):
-            return False
         is_linked = bool(keys) and self.input_keys.issuperset(keys)
+        rows = [row for row in self.inputs if row.record.key in keys or not is_linked]
+        repeats = [(row.commit, row.deliveries[-1]) for row in rows if row.deliveries and self.redelivery]
+        last_commits = {row.record.key: row.commit for row in rows if is_linked}
+        due = Counter(record.key for record in self.base.topic(topic).records)
+        for key, _, _, batch in self.topic(topic).records:
+            if (commit := last_commits.get(key)) and batch.number < commit.number:
+                due[key] -= 1
+            elif due[key] <= 0:  # all its output came before the commit, which is not so with an outbox
+                repeats.append((commit, batch))
         return any(
-            self.effective_at(row.commit) < self.hit.number < row.deliveries[-1].number
-            for row in self.inputs
-            if row.commit and row.deliveries and (row.record.key in keys or not is_linked)
+            commit and self.effective_at(commit) < trouble.number < again.number
+            for trouble in ([self.hit, *self.after_hit("fault", "exited")] if self.hit else ())
+            for commit, again in repeats
         )
 
     def after_hit(self, *kinds: Kind) -> list[Event]:

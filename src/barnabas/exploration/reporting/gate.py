@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from barnabas.exploration.planning.fault import Fault
 from barnabas.exploration.planning.placement import PLACEMENTS
@@ -19,6 +20,8 @@ from barnabas.exploration.reporting.acceptances import (
     run_name,
 )
 from barnabas.exploration.reporting.findings import Findings
+
+OVER_BUDGET: Final = "its faults exceed the budget"
 
 
 @dataclass(slots=True)
@@ -37,6 +40,11 @@ class Item:
     faults: list[Fault] = field(default_factory=list)
     roles: Sequence[str] = ()
     may_be_a_limit: bool = False
+
+    @property
+    def is_offered(self) -> bool:
+        """Whether its acceptance is printed. A kind that never ran needs a larger budget instead."""
+        return not self.is_accepted and self.text != OVER_BUDGET
 
 
 class Gate:
@@ -77,7 +85,7 @@ class Gate:
         unjudged = findings.unjudged | findings.partial
         why = {gap_name(fault): text for fault, text in reversed(unjudged.items())}
         reasons = {
-            name: why.get(name, "its faults exceed the budget")
+            name: why.get(name, OVER_BUDGET)
             for fault in plan.faults
             if fault.is_injected and (fault.fixture, name := gap_name(fault)) not in judged
         }

@@ -13,6 +13,7 @@ from barnabas.exploration.judging.properties.progress import UNSETTLED
 from barnabas.exploration.judging.properties.result import NO_EFFECT
 from barnabas.exploration.reporting.acceptances import UNJUDGED, Name, parse_acceptance
 from barnabas.exploration.reporting.findings import printable
+from barnabas.exploration.reporting.gate import OVER_BUDGET
 
 BY_DESIGN: Final = ("duplicates", "replayed", "early_commit")
 """The causes that a correct service can have. No acceptance is offered for any other."""
@@ -56,7 +57,7 @@ _REMEDIES: Final = {
     "without a commit": _DECLARE,
     "after a delay": "Let the test wait at least 10 seconds for its result",
     "session timeout": "Set session.timeout.ms below the time that the test waits",
-    "exceed the budget": "Raise the budget",
+    OVER_BUDGET: "Raise the budget",
     "met no request": "Send two or more records, and let the test wait until they are committed",
     "was delivered again": "Send two or more records, and let the test wait until they are committed",
     "went to a new partition": "Send records with more keys",

@@ -146,7 +146,7 @@ class Summary:
     def offered(self) -> list[str]:
         """The acceptances of what is not yet accepted, except for findings that no design explains."""
         names = [name for fault in self.findings.broken for name in self._offered_for(fault)]
-        names += (item.name for item in (*self.gate.differences, *self.gate.gaps) if not item.is_accepted)
+        names += (item.name for item in (*self.gate.differences, *self.gate.gaps) if item.is_offered)
         return list(dict.fromkeys(map(str, names)))
 
     @property
@@ -212,7 +212,9 @@ class Summary:
             if not item.is_accepted:
                 reason, remedy = with_remedy(item.text, item.name)
                 lines.append(printable(f"gap: {gap_subject(item.name)} is not judged, because {reason}."))
-                lines += [printable(f"  To close it: {remedy}."), *self._acceptance(item.name)]
+                lines.append(printable(f"  To close it: {remedy}."))
+                if item.is_offered:
+                    lines += self._acceptance(item.name)
                 lines += (
                     f"  Replay: {replay(replace(one, is_compared=one.spec.is_retried))}"
                     for one in item.faults[:1]
