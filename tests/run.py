@@ -78,12 +78,14 @@ class Toolchain:
     Attributes:
         users: the folders and files in tests/ that need it. An unlisted test sets it up itself.
         needs: keys of DEBIAN_PACKAGES.
+        is_slow: only slow tests need it.
     """
 
     name: str
     users: tuple[str, ...]
     needs: tuple[str, ...] = ()
     prepare: Callable[[], object] = lambda: None
+    is_slow: bool = False
 
     def is_used_by(self, chosen: list[Path]) -> bool:
         users = [toolchain.TESTS.resolve() / user for user in self.users]
@@ -142,27 +144,37 @@ TOOLCHAINS = (
     ),
     Toolchain(
         "Confluent's client for Node.js",
-        ("interop", "security/test_clients.py"),
+        ("interop",),
         ("npm", "g++", "make", "pkg-config", "zlib.h", "zstd.h", "openssl/ssl.h"),
         lambda: toolchain.installed_node(INTEROP / "node", "confluent"),
+        is_slow=True,
     ),
     Toolchain(
-        "the schema registry's Go clients",
+        "the schema registry's Go client",
         ("interop/test_schema_registry.py",),
         ("go",),
-        lambda: [toolchain.built_go(INTEROP / name) for name in ("registry_go", "registry_confluent_go")],
+        lambda: toolchain.built_go(INTEROP / "registry_go"),
+    ),
+    Toolchain(
+        "Confluent's registry client for Go",
+        ("interop/test_schema_registry.py",),
+        ("go",),
+        lambda: toolchain.built_go(INTEROP / "registry_confluent_go"),
+        is_slow=True,
     ),
     Toolchain(
         "the schema registry's Node.js clients",
         ("interop/test_schema_registry.py",),
         ("npm",),
         lambda: toolchain.installed_node(INTEROP / "registry_node", "clients"),
+        is_slow=True,
     ),
     Toolchain("Maven, Go and npm", ("clients",), ("javac", "mvn", "go", "npm")),
     Toolchain("a volume that ignores case", ("server/test_letter_case.py",), ("lowntfs-3g",)),
     Toolchain("ss, which counts a connection's bytes", ("damage/test_real_brokers.py",), ("ss",)),
     Toolchain("systemd-analyze", ("server/test_single_node.py",), ("systemd-analyze",)),
     Toolchain("namespaces and their clients", ("network",), ("ss", "nft", "javac", "mvn", "go", "npm")),
+    Toolchain("TLS in the load generator", ("net/test_load_generator.py",), ("openssl/ssl.h",)),
     Toolchain("kcat", ("interop",), ("kcat",)),
     Toolchain("librdkafka's tests", ("interop/test_librdkafka_suite.py",), ("rapidjson/rapidjson.h",)),
 )  # fmt: skip
@@ -200,7 +212,8 @@ def main(arguments: list[str]) -> int:
         arguments.insert(0, "--tier=quick")
         left_out.insert(0, LEFT_OUT_EXTENDED + (" --changed" if "--changed" in flags else ""))
     else:
-        prepare(toolchains_for(chosen or paths_of_areas(arguments)))
+        toolchains = toolchains_for(chosen or paths_of_areas(arguments))
+        prepare([one for one in toolchains if is_slow or not one.is_slow])
     if "--extended" in flags:
         arguments.insert(0, "--tier=extended")
     status = run_pytest(arguments, workers, is_portable="--portable" in flags)

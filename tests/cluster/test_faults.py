@@ -160,7 +160,8 @@ def test_client_guarantees_hold_through_200_shuffled_faults(tmp_path, brokers):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("controller", [BARNABAS, pytest.param(KAFKA, marks=pytest.mark.slow)])
+@pytest.mark.slow
+@pytest.mark.parametrize("controller", [BARNABAS, KAFKA])
 def test_a_rolling_restart_shows_the_application_no_error(tmp_path, controller):
     with Cluster(tmp_path, OURS, [controller], overrides=DURABLE) as cluster, Workload(cluster) as workload:
         for node in cluster.brokers.values():

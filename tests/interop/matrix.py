@@ -31,3 +31,11 @@ def write(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 CLIENTS = ("librdkafka", "java", "kafka-python", "aiokafka", "franz-go", "sarama", "kafka-go", "confluent-js")
+
+
+def marks_for(*clients: str) -> list[pytest.MarkDecorator]:
+    """Confluent's client for Node.js wraps librdkafka, as that for Python does, but has to compile it."""
+    return [pytest.mark.slow] if "confluent-js" in clients else []
+
+
+EACH_CLIENT = [pytest.param(name, marks=marks_for(name)) for name in CLIENTS]

@@ -9,7 +9,7 @@ from tests.interop import administration
 from tests.interop.client import Client
 from tests.interop.client_node import KafkajsClient
 from tests.interop.client_process import ProcessClient
-from tests.interop.matrix import CLIENTS
+from tests.interop.matrix import EACH_CLIENT
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
@@ -23,7 +23,7 @@ def expected(name: str) -> dict[str, object]:
 
 
 @pytest.mark.quick(matching="librdkafka|kafka-python|aiokafka")
-@pytest.mark.parametrize("name", CLIENTS)
+@pytest.mark.parametrize("name", EACH_CLIENT)
 def test_each_admin_client_creates_describes_alters_grows_and_deletes_a_topic(
     name: str, bootstrap: str, client_named: Callable[[str], Client]
 ) -> None:

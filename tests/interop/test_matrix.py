@@ -6,7 +6,7 @@ import pytest
 
 from harness import toolchain
 from tests.interop.client import Client, ProduceSettings
-from tests.interop.matrix import CLIENTS
+from tests.interop.matrix import CLIENTS, EACH_CLIENT, marks_for
 from tests.interop.records import FIRST_TIMESTAMP_MS, PARTITIONS, compare, make_records
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
@@ -38,8 +38,14 @@ def require_codec(client: Client, codec: str) -> None:
         toolchain.unavailable(f"confluent-js was built without {codec} (Debian: zlib1g-dev, libzstd-dev)")
 
 
-@pytest.mark.parametrize("codec", CODECS)
-@pytest.mark.parametrize("producer", CLIENTS)
+@pytest.mark.parametrize(
+    ("producer", "codec"),
+    [
+        pytest.param(name, codec, marks=marks_for(*consumers_of(name, codec)))
+        for name in CLIENTS
+        for codec in CODECS
+    ],
+)
 def test_every_record_field_survives_from_each_producer_and_codec_to_two_consumers(
     producer: str,
     codec: str,
@@ -71,7 +77,7 @@ def test_every_record_field_survives_from_each_producer_and_codec_to_two_consume
 
 @pytest.mark.quick(matching="(librdkafka|kafka-python|aiokafka)-.*")
 @pytest.mark.parametrize("acks", ACKS)
-@pytest.mark.parametrize("producer", CLIENTS)
+@pytest.mark.parametrize("producer", EACH_CLIENT)
 def test_each_client_reads_back_its_records_with_each_acks_setting(
     producer: str, acks: str, bootstrap: str, client_named: ClientNamed, make_topic: MakeTopic
 ) -> None:
@@ -88,7 +94,7 @@ def test_each_client_reads_back_its_records_with_each_acks_setting(
 
 
 @pytest.mark.quick(matching="librdkafka|kafka-python|aiokafka")
-@pytest.mark.parametrize("name", CLIENTS)
+@pytest.mark.parametrize("name", EACH_CLIENT)
 def test_each_client_lists_offsets_looks_up_timestamps_and_reads_from_an_offset(
     name: str, bootstrap: str, client_named: ClientNamed, make_topic: MakeTopic
 ) -> None:

@@ -182,6 +182,7 @@ def test_confluents_python_client_exchanges_protobuf_maps_and_nested_messages(ka
             assert MessageToDict(ProtobufDeserializer(kind, {}, client)(one, context)) == event["value"]
 
 
+@pytest.mark.slow
 def test_confluents_go_client_exchanges_protobuf_maps_and_nested_messages(kafka, files):
     """It cannot parse an explicit map entry, which stays in Java's schema if a nested message follows it."""
     head, labels, lines, *rest = DECLARED_MAPS.removesuffix("}\n").split("  message ")
@@ -191,6 +192,7 @@ def test_confluents_go_client_exchanges_protobuf_maps_and_nested_messages(kafka,
     assert ([kafka.schemas.decode(one) for one in written], read) == (VALUES, EVENTS * 2)
 
 
+@pytest.mark.slow
 def test_confluents_node_client_exchanges_protobuf_maps_and_nested_messages(kafka, files, java_records):
     """Its message indexes skip map entries, so it cannot read a nested message that Java wrote."""
     program = tool(toolchain.installed_node, HERE / "registry_node", "clients")
@@ -199,6 +201,7 @@ def test_confluents_node_client_exchanges_protobuf_maps_and_nested_messages(kafk
     assert written[2][5:8] == b"\4\0\2"
 
 
+@pytest.mark.slow
 def test_kafkajs_exchanges_avro_json_and_protobuf_records_with_references(kafka):
     program = tool(toolchain.installed_node, HERE / "registry_node", "clients")
     labelled = {"labels": {"a": "é"}} | ORDER

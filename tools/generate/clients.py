@@ -3,7 +3,7 @@
     python -m tools.generate.clients [RESULTS...]
 
 RESULTS are JUnit files from `pytest tests/interop tests/security --junitxml=RESULTS`, with --slow for the
-group tests. Without them, the suite is run first. A failed or skipped test aborts the generation, because a
+SLOW_SUITE. Without them, the suite is run first. A failed or skipped test aborts the generation, because a
 gap in the table would look like an unsupported feature.
 """
 
@@ -36,7 +36,8 @@ SUITE = (
     "test_web_consoles.py",
 )
 GROUP_SUITE = ("test_groups.py", "test_group_tools.py", "test_stream_processing.py")
-"""Run with --slow, without which they omit most clients."""
+SLOW_SUITE = (*GROUP_SUITE, "test_matrix.py", "test_administration.py")
+"""Run with --slow, without which they omit clients."""
 
 FEATURE_TESTS = {
     "interop/test_share_groups.py::test_librdkafka_accepts_releases_and_rejects_records": "librdkafka",
@@ -438,8 +439,9 @@ def main(arguments: list[str]) -> int:
         return 0
     with tempfile.TemporaryDirectory() as folder:
         results = []
-        quick = [INTEROP / name for name in SUITE] + [INTEROP.parent / name for name in FEATURE_TESTS]
-        for number, files in enumerate((quick, [*(INTEROP / name for name in GROUP_SUITE), "--slow"])):
+        quick = [INTEROP / name for name in SUITE if name not in SLOW_SUITE]
+        quick += [INTEROP.parent / name for name in FEATURE_TESTS]
+        for number, files in enumerate((quick, [*(INTEROP / name for name in SLOW_SUITE), "--slow"])):
             results.append(Path(folder) / f"results-{number}.xml")
             done = subprocess.run(
                 [sys.executable, "-m", "pytest", *map(str, files), f"--junitxml={results[-1]}"],
