@@ -38,10 +38,12 @@ def follow(guest: Guest, clone: str, heading: str, only: int | None = None, befo
     return "\n".join(output)
 
 
-def journal(guest: Guest) -> str:
+def journal(guest: Guest, options: str = "") -> str:
     """Return what the running broker has logged."""
     invocation = "$(systemctl show --value --property InvocationID barnabas)"
-    return guest.run(f"journalctl --sync; journalctl --output cat _SYSTEMD_INVOCATION_ID={invocation}")
+    return guest.run(
+        f"journalctl --sync; journalctl --output cat {options} _SYSTEMD_INVOCATION_ID={invocation}"
+    )
 
 
 def warnings_in(log: str) -> list[str]:

@@ -51,6 +51,13 @@ done
 BUILDING_LINES = re.compile(r"(?m)^release=.*\n.* -m venv .*\n.*/pip\" install .*\n")
 """The lines of the guide that download and compile. The guest reaches no package index."""
 
+WITH_REGISTRY = "/opt/barnabas/with-registry"
+INSTALL_WITH_REGISTRY = f"""
+cd /opt/clones/new
+/usr/bin/python3 -m venv {WITH_REGISTRY}
+{WITH_REGISTRY}/bin/pip install --quiet --constraint constraints.txt '.[web,registry]'
+"""
+
 
 def make_disk(folder: Path, disk: Path, size: str) -> None:
     command = ["mkfs.ext4", "-q", "-E", "lazy_itable_init=0", "-d", folder, disk, size]
@@ -113,6 +120,7 @@ def releases_disk(folder: Path) -> Path:
     opt, disk = folder / "opt", folder / "opt.img"
     copy_checkout(opt / "clones/new")
     install_release(opt, "new")
+    debian.run_inside(installed(), INSTALL_WITH_REGISTRY, {opt: "/opt"})
 
     def make_old(old: Path) -> None:
         unpack_release(old / "clones/old")

@@ -18,6 +18,7 @@ from tests.machine.operating import (
     mount_new_disk,
     warnings_in,
 )
+from tests.machine.system import WITH_REGISTRY
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(3600)]
 
@@ -26,6 +27,7 @@ KCAT = (
     "-X ssl.ca.location=/etc/barnabas/cert.pem -X sasl.mechanism=SCRAM-SHA-512 "
     "-X sasl.username=billing -X sasl.password=$(cat /etc/barnabas/billing.password)"
 )
+PROPERTIES = "/etc/barnabas/server.properties"
 WAIT = ". /etc/barnabas/admin.env; barnabas wait"
 
 
@@ -134,6 +136,57 @@ def test_the_broker_does_not_start_without_its_disk(node):
         assert node.run(f"ls -A {DATA}") == ""
     finally:
         node.run(f"cp /root/fstab /etc/fstab; systemctl daemon-reload; systemctl start barnabas; {WAIT}")
+
+
+def test_the_journal_filters_the_brokers_lines_by_priority(node):
+    node.run(f"echo no.such.setting=1 >> {PROPERTIES}; systemctl restart barnabas; {WAIT}")
+    node.run(f"sed -i /no.such.setting/d {PROPERTIES}")
+    shown = journal(node, "--priority warning")
+    assert "no.such.setting" in shown
+    assert shown.splitlines() == warnings_in(journal(node))
+
+
+TURN_ON_FEATURES = f"""
+ln -sfn {WITH_REGISTRY} /opt/barnabas/current
+install -d -o barnabas -g barnabas -m 700 /mnt/tier
+printf '[Service]\\nReadWritePaths=/mnt/tier\\n' > /etc/systemd/system/barnabas.service.d/tier.conf
+cat >> {PROPERTIES} <<EOF
+console.listener=127.0.0.1:8080
+schema.registry.listener=127.0.0.1:8081
+remote.log.storage.system.enable=true
+remote.log.storage.url=file:///mnt/tier
+remote.log.manager.task.interval.ms=1000
+log.initial.task.delay.ms=1000
+log.retention.check.interval.ms=1000
+EOF
+systemctl daemon-reload; systemctl restart barnabas; {WAIT}
+"""
+CURL = "curl --silent --show-error --fail-with-body --retry 30 --retry-delay 2 --retry-connrefused"
+
+
+def test_the_console_the_registry_and_tiering_work_in_the_sandbox(node):
+    node.run(TURN_ON_FEATURES)
+    password = re.search('password="(.*)"', node.run("cat /etc/barnabas/admin.properties"))[1]
+    node.run(
+        f"{WAIT}; barnabas topics create tiered --config remote.storage.enable=true "
+        "--config local.retention.ms=1000; echo 'a remote record' | barnabas produce tiered"
+    )
+    poll(
+        lambda: node.run(f"ls {DATA}/tiered-0").split(),
+        lambda names: f"{0:020}.log" not in names,
+        "the deletion of the local copy",
+        TIMEOUT_S,
+        pause_s=2,
+    )
+    registry = f"{CURL} --user admin:{password} 127.0.0.1:8081"
+    schema = json.dumps({"schemaType": "PROTOBUF", "schema": 'syntax = "proto3"; message Parcel {}'})
+    schema_id = json.loads(node.run(f"{registry}/subjects/parcels/versions --json '{schema}'"))["id"]
+    assert "message Parcel" in node.run(f"{registry}/schemas/ids/{schema_id}")
+    console = f"{CURL} -b /root/cookies -c /root/cookies -H 'Origin: http://127.0.0.1:8080' 127.0.0.1:8080"
+    node.run(f"{console}/login --data user=admin --data password={password}")
+    assert "a remote record" in node.run(f"{console}/records?topic=tiered")
+    assert_is_quiet(node)
+    node.run("systemctl start barnabas-backup")
 
 
 @pytest.mark.xdist_group("upgrade")
