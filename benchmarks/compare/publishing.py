@@ -18,6 +18,15 @@ class Row(NamedTuple):
 
 
 ROWS = {
+    "Small fetches from 12 partitions, requests/s": Row(
+        "headline", "Fetch, one small batch from each of 12 partitions", "requests_per_s"
+    ),
+    "Catching up, fetches of 2 MB, requests/s": Row(
+        "headline", "Fetch, catching up: 12 partitions of 170 KB", "requests_per_s"
+    ),
+    "Catching up under TLS, requests/s": Row(
+        "fetch-path", "TLS, catching up: 12 partitions of 170 KB", "requests_per_s"
+    ),
     "Java producer and consumer group, records/s": Row("java", "12 partitions", "records_per_s"),
     "librdkafka producer and consumer group, records/s": Row("librdkafka", "12 partitions", "records_per_s"),
     "Java, synced before each response (`flush.messages=1`), records/s": Row(
@@ -28,6 +37,10 @@ ROWS = {
     "Idle memory, MB": Row("lifecycle", lifecycle.CASE, "idle_mb"),
 }
 """The README's rows, each only if Kafka was warm. The worst of all single-node rows follows them."""
+
+FAR_CONSUMER = "Java, round trip of 50 ms"
+"""The case of benchmarks/links.py that the README has."""
+
 _SECTION = re.compile(r"(?<=^## Performance\n\n).*?(?=\n\n## )", re.MULTILINE | re.DOTALL)
 
 
@@ -76,16 +89,25 @@ def cells(results: Results, label: str, row: Row) -> list[str]:
     ]
 
 
+def far_consumer(results: Results) -> Iterator[list[str]]:
+    """Yield its row, if it was measured. It has no ratio, because a consumer may never finish."""
+    for output in results.select("output", workload="links"):
+        if found := re.search(rf"(?m)^\| {FAR_CONSUMER} \| (.*?) \| (.*?) \|", output):
+            yield ["A Java consumer 50 ms away reads 53 MB from 48 partitions, one run", *found.groups(), ""]
+
+
 def readme_section(results: Results) -> str:
-    named = {
-        label: row for label, row in ROWS.items() if results.is_warm(workload=row.workload, case=row.case)
-    }
+    rows = [
+        cells(results, label, row)
+        for label, row in ROWS.items()
+        if results.is_warm(workload=row.workload, case=row.case)
+    ]
+    rows += far_consumer(results)
     if found := max(losses(results), default=None):
         workload, (_, case, metric) = WORKLOADS[found[1].workload], found[1]
         unit = workload.metrics[metric]
         unit = unit if unit[:2].isupper() else unit[0].lower() + unit[1:]
-        named[f"Our worst result, {unit} ({workload.title}: {case})"] = found[1]
-    rows = [cells(results, label, row) for label, row in named.items()]
+        rows.append(cells(results, f"Our worst result, {unit} ({workload.title}: {case})", found[1]))
     notes = ["[Benchmarks](docs/benchmarks.md) has all results, with their commands and hardware."]
     if failed := results.failed_workloads():
         notes.append(f"Measurements failed in: {', '.join(failed)}.")
@@ -95,8 +117,8 @@ def readme_section(results: Results) -> str:
     introduction = (
         f"A single node of each in one run. Clients and brokers shared the machine's {cores}cores."
         + " That favours a broker with one thread, such as Barnabas." * (cores == "two ")
-        + " The client rows use 12 partitions and default settings, and Kafka's JIT compiler had finished"
-        + " warming up. Figures are medians of the rounds, and ± is half their range."
+        + " Clients have default settings. The rates are for 12 partitions, after Kafka's JIT compiler had"
+        + " warmed up. Figures are medians of the rounds, and ± is half their range."
     )
     head = ["Measurement", OURS, f"Apache Kafka {version}", "Ratio"]
     return "\n\n".join((wrap(introduction), table([head, *rows]), wrap(" ".join(notes))))

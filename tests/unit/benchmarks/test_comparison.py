@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from benchmarks import links
 from benchmarks.compare.comparison import Comparison, Workload, is_idle
 from benchmarks.compare.host import ROOT
 from benchmarks.compare.programs import PROGRAMS, Program
@@ -106,10 +107,12 @@ def test_the_readme_gets_warm_rows_with_spreads_the_worst_loss_and_no_ratio_that
                 figures = {"requests_per_s": rate, "records_per_s": rate}
                 results.add(workload=name, case=case, server=server, figures=figures)
     results.add(workload="java", case="12 partitions", server=PEER, flat=False, warm_up=[0.5])
+    results.add(workload="links", output="\n".join(f"| {case} | 7 s | never | 9 s |" for case in links.CASES))
     publish(results, tmp_path)
     before, after = ((folder / "README.md").read_text() for folder in (ROOT, tmp_path))
     assert "| Java producer and consumer group" not in after
     assert "| librdkafka producer and consumer group, records/s | 3,000 ±148% | 1,000 ±0% |  |" in after
+    assert after.count("one run | 7 s | never |  |") == 1
     worst = "Our worst result, requests/s (Synced Produce: One record, 16 producers)"
     assert f"| {worst} | 500 ±0% | 1,000 ±0% | 0.50 |" in after
     changed = set(after.split("\n## ")) - set(before.split("\n## "))
