@@ -173,7 +173,12 @@ def test_an_expired_certificate_locks_nobody_out_of_the_only_listener(tmp_path):
     with serving(tmp_path, **variables) as address:
         assert re.search("ERROR .*new.pem: .* expired at .* static key store is used", log.read_text())
         assert alter(f"--delete={key}", has_certificate=False) != ""
+        assert alter("--set=log.retention.ms=96400000") == ""
         assert alter(f"--delete={key}") == ""
+        assert alter(f"--set={key}={issue('new.pem', -1, 80)}") == ""
+    issue("new.pem", 1, 80)  # as if the clock were behind
+    with serving(tmp_path, **variables):
+        wait_until(lambda: re.search("WARNING .*not valid before", log.read_text()), "the stored certificate")
 
 
 @pytest.mark.interop

@@ -22,6 +22,10 @@ class TlsConfigError(ValueError):
 class CertificateDateError(TlsConfigError):
     """A listener's new certificate has expired, or is not valid yet."""
 
+    def __init__(self, message: str, *, has_expired: bool) -> None:
+        super().__init__(message)
+        self.has_expired = has_expired
+
 
 class ClientAuth(Enum):
     """`ssl.client.auth`: whether clients must present a certificate."""

@@ -83,7 +83,8 @@ class ListenerTls:
         is_new = bool(chain) and chain[:1] != self.chain[:1]
         if is_new and now_ms is not None and not chain[0].includes(now_ms):
             source = config.keystore.location or "ssl.keystore.certificate.chain"
-            raise CertificateDateError(f"{source}: {chain[0].problem(now_ms)}")
+            has_expired = chain[0].not_after.timestamp() < now_ms // 1000
+            raise CertificateDateError(f"{source}: {chain[0].problem(now_ms)}", has_expired=has_expired)
         return context, chain
 
     def problems(self, now_ms: int) -> list[str]:

@@ -53,6 +53,7 @@ class DynamicConfigs:
         "_policy",
         "_reactor",
         "_settings",
+        "_stored_tls",
         "_wall_ms",
     )
 
@@ -69,6 +70,7 @@ class DynamicConfigs:
         wall_ms: Callable[[], int | None] = lambda: None,
     ) -> None:
         self._wall_ms = wall_ms
+        self._stored_tls: dict[str, TlsConfig] = {}  # one that is not in use must not block other changes
         self._settings = settings
         self._policy = BrokerPolicy(settings.static_values)
         self._reactor = reactor
@@ -150,7 +152,8 @@ class DynamicConfigs:
                 try:
                     config = listener_tls(then, address)
                     assert config is not None
-                    tls.check(config, self._wall_ms())
+                    is_set_aside = config != tls.config and config == self._stored_tls.get(address.name)
+                    tls.check(config, None if is_set_aside else self._wall_ms())
                 except TlsConfigError as error:
                     raise ApiError(ErrorCode.INVALID_REQUEST, str(error)) from None
 
@@ -163,6 +166,7 @@ class DynamicConfigs:
             try:
                 config = listener_tls(now, address)
                 assert config is not None
+                self._stored_tls[address.name] = config
                 was_required = tls.config.client_auth is ClientAuth.REQUIRED
                 if at_startup:
                     config = self._with_valid_certificate(address.name, tls, config)
@@ -186,7 +190,7 @@ class DynamicConfigs:
                 _log.error("%s; the listener keeps its previous TLS configuration", error)
 
     def _with_valid_certificate(self, listener: str, static: ListenerTls, stored: TlsConfig) -> TlsConfig:
-        """Return `stored`, but with the static key store if only that one's certificate is valid.
+        """Return `stored`, but with a valid static key store if its own certificate has expired.
 
         Otherwise no client could connect to change the dynamic config. Restrictions on clients still apply.
         """
@@ -194,6 +198,8 @@ class DynamicConfigs:
         try:
             static.check(stored, now_ms)
         except CertificateDateError as error:
+            if not error.has_expired:
+                return stored  # it was valid when it was stored, so the clock may be behind
             problem = f"a dynamic config, listener.name.{listener.lower()}.ssl.keystore.*, selects {error}"
             if now_ms is not None and static.is_valid(now_ms):
                 _log.error("%s; the static key store is used until you change or delete that config", problem)
