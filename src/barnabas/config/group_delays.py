@@ -27,7 +27,7 @@ def _parse_entry(entry: str) -> tuple[str, float]:
     if not pattern.strip():
         raise ValueError(f"{entry.strip()!r} is not PATTERN=DELAY; for all groups, write *={entry.strip()}")
     # A group id may contain "=", but a delay or a separator after it shows that another entry began.
-    if re.search(r"=([0-9]+[smhd]\b|never\b|.*[\s;|&])", pattern.strip(), re.IGNORECASE):
+    if re.search(r"=([0-9]+[smhd]\b|never\b|[^=]*[\s;|&])", pattern.strip(), re.IGNORECASE):
         raise ValueError(
             f"{entry.strip()!r} is not one PATTERN=DELAY; "
             "separate them with commas, as in nightly=26h,sink=2h"
