@@ -25,11 +25,19 @@ CRASH = "crash:1,topic=orders,group=billing"
     [
         ("read 1 2, store b2", "repeated,topic=invoices"),
         ("read 0 2, store b2", "repeated,topic=invoices"),
+        ("read 1 2, store b2, commit 2, exited, read 0 2", "repeated,topic=invoices"),
         ("read 0 2, store a1 b2", "replayed,topic=invoices,kind=crash"),
         ("store a1, read 1 2, store b2", "replayed,topic=invoices,kind=crash"),
         ("read 1 2, commit 2, exited, read 1 2, store b2", "replayed,topic=invoices,kind=crash"),
     ],
-    ids=["resumes", "only rebuilds its state", "resends everything", "from its store", "at a second start"],
+    ids=[
+        "resumes",
+        "only rebuilds its state",
+        "rebuilds it later",
+        "resends everything",
+        "from its store",
+        "at a second start",
+    ],
 )
 def test_repeated_covers_only_input_that_the_fault_left_unfinished(again, expected):
     run = f"{READ}, store a1, commit 1, store b2, fault, exited, {again}, commit 2, settled"
@@ -40,9 +48,10 @@ def test_repeated_covers_only_input_that_the_fault_left_unfinished(again, expect
     assert covers_difference("duplicates", fault, difference)
 
 
-def test_what_an_outbox_sends_again_after_its_commit_was_unfinished():
+@pytest.mark.parametrize("race", ["commit 2, store a1", "store a1, commit 2"])
+def test_what_an_outbox_sends_again_after_its_commit_was_unfinished(race):
     base = f"{READ}, commit 2, store a1 b2, test_ended, settled"
-    run = f"{READ}, commit 2, store a1, fault, exited, store a1 b2, settled"
+    run = f"{READ}, {race}, fault, exited, store a1 b2, settled"
     assert [found.how for found in assessment(CRASH, run, base).clearance.differences] == ["repeated"]
 
 

@@ -271,15 +271,18 @@ class Ledger:
         rows = [row for row in self.inputs if row.record.key in keys or not is_linked]
         repeats = [(row.commit, row.deliveries[-1]) for row in rows if row.deliveries and self.redelivery]
         last_commits = {row.record.key: row.commit for row in rows if is_linked}
-        due = Counter(record.key for record in self.base.topic(topic).records)
-        for key, _, _, batch in self.topic(topic).records:
+        usual, now = self.base.topic(topic).records, self.topic(topic).records
+        due, end = Counter(record.key for record in usual), self.base.last_commit(self.committers)
+        commits_last = usual and end and usual[-1].event.number < end.number  # an outbox does not
+        for key, _, _, batch in now if commits_last else ():
             if (commit := last_commits.get(key)) and batch.number < commit.number:
                 due[key] -= 1
-            elif due[key] <= 0:  # all its output came before the commit, which is not so with an outbox
+            elif due[key] <= 0:  # all its output came before the commit
                 repeats.append((commit, batch))
         return any(
             commit and self.effective_at(commit) < trouble.number < again.number
             for trouble in ([self.hit, *self.after_hit("fault", "exited")] if self.hit else ())
+            if not now or trouble.number < now[-1].event.number
             for commit, again in repeats
         )
 
