@@ -5,10 +5,11 @@ set -eu
 export LC_ALL=C
 data=$(realpath "$1")
 keep=$3
-[ "$keep" -ge 1 ] || { echo "KEEP must be at least 1" >&2; exit 2; }
+error=${JOURNAL_STREAM:+<3>}  # a line's priority in systemd's journal
+[ "$keep" -ge 1 ] || { echo "${error}KEEP must be at least 1" >&2; exit 2; }
 cd "$2"
 exec 9< .
-flock --nonblock 9 || { echo "another backup to $2 is running" >&2; exit 1; }
+flock --nonblock 9 || { echo "${error}another backup to $2 is running" >&2; exit 1; }
 
 named='[0-9][0-9][0-9][0-9][0-9][0-9][0-9][0-9]T[0-9][0-9][0-9][0-9][0-9][0-9]Z'
 rm -rf -- $named.*.incomplete

@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from barnabas.cli.options import Bootstrap, Command, bootstrap_option, connect, filter_option, output_option
-from barnabas.cli.output import Column, print_json, print_notice, print_table
+from barnabas.cli.output import Column, print_json, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.client import security
 from barnabas.security.acls import ANY, MATCH, WILDCARD, Acl, AclFilter, Pattern, Permission
@@ -155,9 +155,9 @@ def add(*, bootstrap_server: Bootstrap, timeout: float, output: str, **options: 
             raise click.BadParameter(f"{host} is not an IP address or range", param_hint="--host") from None
     for _, name in chosen.resources():
         if WILDCARD in name and (chosen.prefixed or name != WILDCARD):
-            print_notice(f"warning: the * in {name} is no wildcard; give a prefix without it and --prefixed")
+            print_warning(f"the * in {name} is no wildcard; give a prefix without it and --prefixed")
     if chosen.consumer and not chosen.group:
-        print_notice("warning: a consumer in a group also needs --group")
+        print_warning("a consumer in a group also needs --group")
     acls = [Acl._make(one) for one in chosen.filters()]
     with connect(bootstrap_server, timeout) as cluster:
         security.create_acls(cluster, acls)

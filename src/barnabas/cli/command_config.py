@@ -6,7 +6,7 @@ from typing import Any, TypeVar
 
 import click
 
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_warning
 from barnabas.security.client_config import ClientSecurity
 from barnabas.security.errors import SecurityConfigError
 
@@ -74,6 +74,6 @@ def read_command_config(context: click.Context, _: click.Parameter, path: str | 
     }
     unused |= {f"{name} in sasl.jaas.config" for name in security.unused_options}
     if unused and not context.resilient_parsing:
-        print_notice(f"warning: {path or 'properties'}: not used: {', '.join(sorted(unused))}")
+        print_warning(f"{path or 'properties'}: not used: {', '.join(sorted(unused))}")
     if ignored := overrides.keys() - used:
-        print_notice(f"warning: properties that are not used: {', '.join(sorted(ignored))}")
+        print_warning(f"properties that are not used: {', '.join(sorted(ignored))}")

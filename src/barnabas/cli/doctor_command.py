@@ -10,7 +10,15 @@ import click
 
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK, EXIT_USAGE
 from barnabas.cli.options import lines_output_option
-from barnabas.cli.output import Column, counted, print_json, print_line, print_notice, print_table
+from barnabas.cli.output import (
+    Column,
+    counted,
+    print_error,
+    print_json,
+    print_line,
+    print_notice,
+    print_table,
+)
 from barnabas.cli.progress import size_text
 from barnabas.config.tiered_checks import store_problem
 from barnabas.offline.doctor.examination import CannotExamineError, Examination, examine
@@ -128,7 +136,7 @@ def command(
     try:
         found = examine(roots, jobs=jobs, live=live, must_lock=repair is not None, tell=progress.update)
     except CannotExamineError as error:
-        print_notice(str(error))
+        print_error(str(error))
         context.exit(EXIT_USAGE)
     finally:
         progress.done()
@@ -144,7 +152,7 @@ def command(
             copy = restore or copy_from
             code = _repair(found, repair, backup_to, output, copy=copy, replaces=bool(restore), scope=scope)
     except StoreError as error:
-        print_notice(str(error))
+        print_error(str(error))
         code = EXIT_USAGE
     finally:
         found.release()

@@ -42,9 +42,17 @@ def print_notice(text: str, level: int = logging.INFO) -> None:
     click.echo(with_priority(f"barnabas: {visible(text)}", level), err=True)
 
 
+def print_error(text: str) -> None:
+    print_notice(text, logging.ERROR)
+
+
+def print_warning(text: str) -> None:
+    print_notice(f"warning: {text}", logging.WARNING)
+
+
 def print_warnings(texts: Iterable[str]) -> None:
     for text in dict.fromkeys(texts):
-        print_notice(f"warning: {text}", logging.WARNING)
+        print_warning(text)
 
 
 def warn_once() -> Callable[[str], None]:
@@ -54,7 +62,7 @@ def warn_once() -> Callable[[str], None]:
     def warn(text: str) -> None:
         if text not in seen and len(seen) < 10:
             seen.add(text)
-            print_notice(f"warning: {text}", logging.WARNING)
+            print_warning(text)
 
     return warn
 

@@ -23,7 +23,7 @@ from barnabas.cli.options import (
     output_option,
     partitioner_option,
 )
-from barnabas.cli.output import print_json, print_notice, warn_once
+from barnabas.cli.output import print_json, print_notice, print_warning, warn_once
 from barnabas.cli.progress import Progress
 from barnabas.cli.record_text import (
     DelimitedReader,
@@ -329,7 +329,7 @@ def _with_partition(record: InputRecord, partitions: int | None) -> InputRecord:
 def _check_separators(input_format: str, given: dict[str, bytes | None]) -> None:
     for option, text in given.items():
         if text is not None and input_format != "lines":
-            print_notice(f"warning: {option} has no effect with --input {input_format}")
+            print_warning(f"{option} has no effect with --input {input_format}")
         elif text == b"" and option != "--null":
             raise click.UsageError(f"{option} must not be empty")
 

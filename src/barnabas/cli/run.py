@@ -13,7 +13,7 @@ import click
 
 from barnabas.cli.exit_codes import EXIT_FAILURE
 from barnabas.cli.options import KeyValue
-from barnabas.cli.output import print_notice, warn_once
+from barnabas.cli.output import print_notice, print_warning, warn_once
 from barnabas.cli.root import CommandFailed
 from barnabas.cli.run_command import run_in_foreground
 from barnabas.cli.serve_options import parse_topics
@@ -330,7 +330,7 @@ def _words(option: str, text: str) -> list[str]:
 
 
 def _warn(text: str) -> None:
-    print_notice(f"warning: {text}")
+    print_warning(text)
 
 
 def _is_given(name: str) -> bool:

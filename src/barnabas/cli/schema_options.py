@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal
 import click
 
 from barnabas.base.text import decode_text
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_warning
 from barnabas.cli.record_text import InputError, InputRecord, record_document
 from barnabas.cli.root import CommandFailed
 from barnabas.client.consumer import ConsumedRecord
@@ -146,9 +146,7 @@ def decoding_renderer(
                 if (warnings := warnings + 1) <= _WARNINGS_MAX:
                     more = "; further warnings are left out" * (warnings == _WARNINGS_MAX)
                     where = f"{record.topic}-{record.partition} offset {record.offset}"
-                    print_notice(
-                        f"warning: {where}: the {name} is shown raw: {ascii(str(error))[1:-1]}{more}"
-                    )
+                    print_warning(f"{where}: the {name} is shown raw: {ascii(str(error))[1:-1]}{more}")
         if template is not None:
             return template(record._replace(**decoded))
         fields = (
@@ -238,7 +236,7 @@ def _encode_local(chosen: "LocalMessage", text: str, message: str | None = None)
 
 
 def _warn(text: str) -> None:
-    print_notice(f"warning: {text}")
+    print_warning(text)
 
 
 def _read_schema(path: Path) -> "Schema":

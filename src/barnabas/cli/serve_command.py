@@ -8,16 +8,14 @@ from typing import Any
 import click
 
 from barnabas.cli.options import output_choice
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_warning
 from barnabas.cli.serve import serve
 from barnabas.cli.serve_options import SERVE_OPTIONS, OptionSpec, ServeOptions
 
 
 def _last_file(_context: click.Context, _option: click.Parameter, paths: tuple[str, ...]) -> str | None:
     for path in paths[:-1]:
-        print_notice(
-            f"warning: {path} is ignored, with any TLS settings in it: only the last --config is read"
-        )
+        print_warning(f"{path} is ignored, with any TLS settings in it: only the last --config is read")
     return paths[-1] if paths else None
 
 

@@ -21,8 +21,8 @@ from barnabas.cli.output import (
     counted,
     print_json,
     print_line,
-    print_notice,
     print_table,
+    print_warning,
     print_warnings,
 )
 from barnabas.client import admin, configs, purge
@@ -289,7 +289,7 @@ def _describe(cluster: Cluster, topic: TopicInfo) -> dict[str, Any]:
             try:
                 tiers[key] = admin.list_offsets(cluster, topic.name, led, timestamp)
             except ClientError as error:  # an older broker, or one that cannot reach its store
-                print_notice(f"warning: the {key.replace('_', ' ')} is unknown: {error}")
+                print_warning(f"the {key.replace('_', ' ')} is unknown: {error}")
                 tiers[key] = {}
     return {
         "name": topic.name,

@@ -8,7 +8,7 @@ import click
 
 from barnabas.base.text import decode_text
 from barnabas.cli.options import Bootstrap, bootstrap_option, connect, output_option
-from barnabas.cli.output import Column, print_json, print_line, print_notice, print_table
+from barnabas.cli.output import Column, print_json, print_line, print_table, print_warning
 from barnabas.cli.root import CommandFailed
 from barnabas.client import security
 from barnabas.security.sasl.scram import ITERATIONS_MAX, ITERATIONS_MIN, SALT_BYTES, SCRAM
@@ -114,7 +114,7 @@ def _password(file: BinaryIO | None) -> str:
     if not password or len(content) > _TEXT_BYTES_MAX or set(password) & set("\0\r\n\ufffd"):
         raise click.UsageError(f"the password must be one line of UTF-8, 1 to {_TEXT_BYTES_MAX} bytes long")
     if password != password.strip():
-        print_notice("warning: the spaces around the password are part of it")
+        print_warning("the spaces around the password are part of it")
     return password
 
 

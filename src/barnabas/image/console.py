@@ -10,7 +10,7 @@ import click
 from barnabas.cli import produce
 from barnabas.cli.consume import Start, StartOffset, read_topic
 from barnabas.cli.options import Bootstrap, KeyValue
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_notice, print_warning
 from barnabas.cli.progress import Progress
 from barnabas.cli.signals import termination_as_interrupt
 from barnabas.client.cluster import is_retriable
@@ -64,7 +64,7 @@ def _separator(properties: Mapping[str, str], name: str, switch: str) -> bytes |
     if _is_true(properties, switch):
         return os.fsencode(properties.get(name, "\t"))
     if name in properties:
-        print_notice(f"warning: {name} has no effect without {switch}=true")
+        print_warning(f"{name} has no effect without {switch}=true")
     return None
 
 

@@ -11,7 +11,7 @@ from barnabas.cli import options
 from barnabas.cli.command_config import override_properties, read_command_config
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_INTERRUPTED, EXIT_OK
 from barnabas.cli.options import Bootstrap, BootstrapServers, Command, KeyValue
-from barnabas.cli.output import print_notice
+from barnabas.cli.output import print_error, print_notice, print_warning
 from barnabas.client.cluster import Cluster
 from barnabas.client.errors import ClientError
 from barnabas.image.links import TOOLS
@@ -33,12 +33,12 @@ def run_tool(name: str, arguments: Sequence[str]) -> int:
     try:
         return int(command.main(arguments, prog_name=name, standalone_mode=False) or EXIT_OK)
     except click.UsageError as error:
-        print_notice(f"{name}: {error.format_message()}")
+        print_error(f"{name}: {error.format_message()}")
         print_notice(
             f"this image supports what `{name} --help` lists; see also `barnabas {own_command} --help`"
         )
     except (click.ClickException, ClientError) as error:
-        print_notice(f"{name}: {error}")
+        print_error(f"{name}: {error}")
     except click.Abort:
         return EXIT_INTERRUPTED
     return EXIT_FAILURE
@@ -58,7 +58,7 @@ class Script(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         if ctx.args:
-            print_notice(f"warning: ignoring the arguments {ctx.args}")
+            print_warning(f"ignoring the arguments {ctx.args}")
         return super().invoke(ctx)
 
 

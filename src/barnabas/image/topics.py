@@ -8,7 +8,7 @@ from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import uuid_text
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_OK
 from barnabas.cli.options import Bootstrap, KeyValue
-from barnabas.cli.output import print_line, print_notice
+from barnabas.cli.output import print_error, print_line
 from barnabas.client import admin, configs
 from barnabas.client.cluster import Cluster, PartitionInfo, TopicInfo
 from barnabas.client.errors import BrokerError, ClientError
@@ -54,7 +54,7 @@ def command(servers: Bootstrap, topic: str | None, **options: Any) -> int:
     except ClientError as error:
         message = error.message if isinstance(error, BrokerError) else None
         print_line(f"Error while executing topic command : {message or error}")
-        print_notice(f"TopicExistsException: {error}" if _is_duplicate(error) else str(error))
+        print_error(f"TopicExistsException: {error}" if _is_duplicate(error) else str(error))
         return EXIT_FAILURE
     return EXIT_OK
 
