@@ -9,7 +9,7 @@ import pytest
 
 from barnabas.testing import KafkaBroker
 from harness import toolchain
-from harness.kafka import free_ports
+from harness.console import reserved_port
 from harness.waiting import poll
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]
@@ -64,9 +64,8 @@ def worker(directory, kafka, port):
 
 
 def test_a_worker_mirrors_each_record_once_across_its_own_crash_and_a_broker_restart(tmp_path):
-    (port,) = free_ports(1)
     values = [str(number).encode() for number in range(200)]
-    with KafkaBroker(topics=["orders"]) as source, KafkaBroker() as target:
+    with reserved_port() as port, KafkaBroker(topics=["orders"]) as source, KafkaBroker() as target:
         connector = {
             "connector.class": "org.apache.kafka.connect.mirror.MirrorSourceConnector",
             "source.cluster.alias": "east",
