@@ -17,8 +17,8 @@ class Billing {
   }
 
   @KafkaListener(topics = "orders", groupId = "billing")
-  void invoice(String order) {
-    template.send("invoices", order);
+  void invoice(String order) throws Exception {
+    template.send("invoices", order).get();
   }
 
   static void assertUses(TestBroker kafka) {
