@@ -1,10 +1,11 @@
 """Runs the command of `barnabas run`: in the foreground, with the terminal."""
 
+import logging
 import os
 import subprocess
 from collections.abc import Mapping, Sequence
 
-from barnabas.cli.output import print_error
+from barnabas.cli.output import print_notice
 from barnabas.exploration.front_ends.unattended import handling_stop_signals, shell_code
 from barnabas.system.processes import forward_signal, resolved
 
@@ -27,7 +28,7 @@ def run_in_foreground(arguments: Sequence[str], variables: Mapping[str, str]) ->
         try:
             child = subprocess.Popen(resolved(arguments), env=os.environ | variables, close_fds=False)
         except OSError as error:
-            print_error(f"cannot run {arguments[0]}: {error.strerror}")
+            print_notice(f"cannot run {arguments[0]}: {error.strerror}", logging.ERROR)
             return 127 if isinstance(error, FileNotFoundError) else 126
         for number in early:
             child.send_signal(number)
