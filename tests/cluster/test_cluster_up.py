@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -15,6 +16,7 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.kafka_controller import controller_command, pinned_jars
+from barnabas.launcher.local_cluster import HOST, LocalCluster
 from barnabas.launcher.maven import CENTRAL, Repository, central_repository
 from harness import toolchain
 from harness.confinement import Confinement
@@ -77,6 +79,24 @@ def test_a_missing_or_old_java_gets_an_error_that_says_so(tmp_path, monkeypatch)
     (tmp_path / "java").chmod(0o755)
     with pytest.raises(LaunchError, match="is Java 8"):
         controller_command()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the system never assigns a reserved port")
+def test_a_port_stays_reserved_while_its_node_is_not_listening(tmp_path):
+    with LocalCluster() as cluster:
+        with pytest.raises(LaunchError, match="controller did not start"):
+            cluster.start(tmp_path, ["false"], 3, 0, {})
+        assert len(set(cluster.addresses)) == 4
+        for address in cluster.addresses:
+            with socket.socket() as other, pytest.raises(OSError, match="in use"):
+                other.bind((HOST, int(address.partition(":")[2])))
+
+
+def test_a_port_that_is_in_use_is_named(tmp_path):
+    with socket.create_server((HOST, 0)) as other, LocalCluster() as cluster:
+        port = other.getsockname()[1]
+        with pytest.raises(LaunchError, match=f"{port}: .* in use; choose other ports"):
+            cluster.start(tmp_path, ["false"], 1, port + 1, {})
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 import os
 import re
-import socket
 import subprocess
 import time
 from collections.abc import Mapping, Sequence
@@ -17,6 +16,7 @@ from barnabas.metadata.image import Endpoint
 from barnabas.system.disk import OsDisk
 from barnabas.system.interpreter import python_command
 from barnabas.system.processes import OWN_GROUP, ask_to_stop, killed_with_descendants
+from barnabas.system.sockets import reserve_port
 
 HOST: Final = "127.0.0.1"
 CONTROLLER_ID: Final = 101
@@ -106,7 +106,7 @@ class LocalCluster(ExitStack):
             LaunchError, MetadataError, OSError.
         """
         self._claim(directory, brokers)
-        ports = _free_ports([port and port + number for number in range(-1, brokers)])
+        ports = [self._reserve(port and port + number) for number in range(-1, brokers)]
         self.addresses = [f"{HOST}:{one}" for one in ports]
         data = str(directory / "controller" / "data")
         open_log_dirs(
@@ -142,6 +142,12 @@ class LocalCluster(ExitStack):
         for node in self.nodes:
             node.wait_ready()
 
+    def _reserve(self, port: int) -> int:
+        try:
+            return reserve_port(self, HOST, port)
+        except OSError as error:
+            raise LaunchError(f"{HOST}:{port}: {error.strerror}; choose other ports with --port") from None
+
     def _claim(self, directory: Path, brokers: int) -> None:
         if "," in str(directory):
             raise LaunchError(f"{directory} contains a comma, which log.dirs cannot express")
@@ -161,16 +167,6 @@ def _replication(brokers: int) -> dict[str, object]:
     factors = (f"{name}.replication.factor" for name in ("default", "offsets.topic", *internal))
     minimums = "min.insync.replicas", *(f"{name}.min.isr" for name in internal)
     return {**dict.fromkeys(factors, min(brokers, 3)), **dict.fromkeys(minimums, 2 if brokers > 2 else 1)}
-
-
-def _free_ports(wanted: Sequence[int]) -> list[int]:
-    with ExitStack() as probes:
-        try:
-            return [
-                probes.enter_context(socket.create_server((HOST, port))).getsockname()[1] for port in wanted
-            ]
-        except OSError as error:
-            raise LaunchError(f"{error.strerror}; choose other ports with --port") from None
 
 
 def _escaped(value: str) -> str:
