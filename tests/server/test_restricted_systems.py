@@ -217,6 +217,8 @@ def test_a_line_in_systemds_journal_has_no_time_of_its_own(tmp_path, is_journal)
     [
         ("-m barnabas serve --ephemeral --override=num.network.threads=9 --seed=missing", {"<4>", "<3>"}),
         ("-m barnabas backup missing copy", {"<3>"}),
+        ("-m barnabas serve --confg=server.properties", {"<3>"}),
+        ("-m barnabas --config=server.properties serve", {"<3>"}),
         ("-m crash", {"<2>"}),
     ],
 )

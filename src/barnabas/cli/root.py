@@ -8,6 +8,8 @@ import io
 import logging
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import click
@@ -16,7 +18,7 @@ from barnabas import __version__, native
 from barnabas.cli.escaping import visible
 from barnabas.cli.exit_codes import EXIT_FAILURE, EXIT_INTERRUPTED
 from barnabas.client.errors import ClientError
-from barnabas.system.journal import with_priority
+from barnabas.system.journal import is_journal, with_priority
 
 _COMMANDS = {
     "cluster": (
@@ -111,6 +113,21 @@ class CommandFailed(click.ClickException):
         click.echo(line, file=file or sys.stderr, err=True)
 
 
+class _UsageFailed(CommandFailed):
+    exit_code = click.UsageError.exit_code
+
+
+@contextmanager
+def _usage_errors_with_priority() -> Iterator[None]:
+    """In systemd's journal, report a usage error like other failures. click's own lines have no priority."""
+    try:
+        yield
+    except click.UsageError as error:
+        if is_journal():
+            raise _UsageFailed(error.format_message()) from None
+        raise
+
+
 class LazyGroup(click.Group):
     """The root command: imports a subcommand only when it is used, and turns errors into exit codes."""
 
@@ -137,6 +154,11 @@ class LazyGroup(click.Group):
         with formatter.section("Commands"):
             formatter.write_dl([(name, _COMMANDS[name][1]) for name in self.list_commands(ctx)])
 
+    @_usage_errors_with_priority()
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        return super().parse_args(ctx, args)
+
+    @_usage_errors_with_priority()
     def invoke(self, ctx: click.Context) -> Any:
         if isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(errors="backslashreplace")  # for names that the locale cannot show
