@@ -4,7 +4,7 @@ import os
 import shutil
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -39,19 +39,27 @@ pytestmark = [
 
 Broker = BarnabasBroker | ApacheKafka
 
+ONE_NODE = STREAMS_TIMEOUTS | {
+    "offsets.topic.num.partitions": "3",
+    "offsets.topic.replication.factor": "1",
+    "transaction.state.log.num.partitions": "3",
+    "transaction.state.log.replication.factor": "1",
+    "transaction.state.log.min.isr": "1",
+    "group.initial.rebalance.delay.ms": "0",
+}
+
 
 @pytest.fixture
 def broker(tmp_path: Path) -> Iterator[Broker]:
-    overrides = {
-        "offsets.topic.num.partitions": "3",
-        "offsets.topic.replication.factor": "1",
-        "transaction.state.log.num.partitions": "3",
-        "transaction.state.log.replication.factor": "1",
-        "transaction.state.log.min.isr": "1",
-        "group.initial.rebalance.delay.ms": "0",
-    }
-    with make_broker(tmp_path / "broker", overrides | STREAMS_TIMEOUTS) as started:
+    with make_broker(tmp_path / "broker", ONE_NODE) as started:
         yield started
+
+
+def create_topics(broker: Broker) -> None:
+    admin = AdminClient({"bootstrap.servers": broker.bootstrap})
+    topics = [NewTopic(name, PARTITIONS, 1) for name in ("lines", "counts")]
+    for made in admin.create_topics(topics).values():
+        made.result(30)
 
 
 class Counts:
@@ -76,10 +84,7 @@ class Counts:
 
 @pytest.mark.parametrize("protocol", ["classic", pytest.param("streams", marks=pytest.mark.slow)])
 def test_words_are_counted_exactly_once_despite_kills(broker: Broker, tmp_path: Path, protocol: str) -> None:
-    admin = AdminClient({"bootstrap.servers": broker.bootstrap})
-    topics = [NewTopic(name, PARTITIONS, 1) for name in ("lines", "counts")]
-    for made in admin.create_topics(topics).values():
-        made.result(30)
+    create_topics(broker)
     state = tmp_path / "state"
     command = word_count(broker.bootstrap, state, f"-Dprotocol={protocol}")
     parts = [lines_of(seed) for seed in (1, 2, 3)]
@@ -106,6 +111,27 @@ def test_words_are_counted_exactly_once_despite_kills(broker: Broker, tmp_path: 
     finally:
         processor.kill()
         counts.close()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("replaces", [False, True])
+@pytest.mark.parametrize("product", [BarnabasBroker, ApacheKafka])
+def test_a_commit_after_the_transaction_timeout_stops_streams_unless_it_replaces_the_thread(
+    tmp_path: Path, product: type[Broker], replaces: bool
+) -> None:
+    """KAFKA-20785. Any fault that outlasts the timeout of 10 seconds can delay a commit like this."""
+    with product(tmp_path / "broker", overrides=ONE_NODE) as broker, ExitStack() as cleanup:
+        create_topics(broker)
+        produce(broker.bootstrap, "lines", lines_of(1))
+        flags = "-Dprotocol=streams", "-Dlate=true", f"-Dreplace={replaces}"
+        processor = Processor(word_count(broker.bootstrap, tmp_path / "state", *flags), tmp_path / "log")
+        cleanup.callback(processor.kill)
+        processor.wait(lambda: ("replaced" if replaces else "failed") in processor.said, "the late commit")
+        if replaces:
+            counts = cleanup.enter_context(closing(Counts(broker.bootstrap, "counts")))
+            processor.wait(lambda: counts.read() == words_in(lines_of(1)), "all counts")
+        else:
+            assert "InvalidTxnStateException" in (tmp_path / "log").read_text()
 
 
 @pytest.mark.slow
@@ -157,7 +183,7 @@ def test_a_streams_group_counts_exactly_once_through_faults(
         cleanup.callback(counts.close)
 
         def start(name: str) -> Processor:
-            command = word_count(cluster.bootstrap, tmp_path / name, "-Dprotocol=streams")
+            command = word_count(cluster.bootstrap, tmp_path / name, "-Dprotocol=streams", "-Dreplace=true")
             processor = Processor(command, tmp_path / f"{name}.log")
             cleanup.callback(processor.kill)
             return processor

@@ -4,16 +4,19 @@ import java.util.Arrays;
 import java.util.Locale;
 import java.util.Properties;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.InvalidTxnStateException;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.utils.Bytes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
+import org.apache.kafka.streams.errors.StreamsUncaughtExceptionHandler.StreamThreadExceptionResponse;
 import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.processor.StateRestoreListener;
+import org.apache.kafka.streams.processor.internals.DefaultKafkaClientSupplier;
 import org.apache.kafka.streams.state.KeyValueStore;
 
 /**
@@ -23,7 +26,9 @@ import org.apache.kafka.streams.state.KeyValueStore;
  * processing guarantee when it is not to be at_least_once. It says
  * "running", and "restored NUMBER" for each store that was read back from its changelog; it ends cleanly with
  * its standard input. With -Ddefaults=true it leaves all other settings at their defaults, and with
- * -Dprotocol=streams it joins a streams group.
+ * -Dprotocol=streams it joins a streams group. With -Dlate=true its first commit waits until the transaction has timed out.
+ * With -Dreplace=true it replaces a thread whose commit got INVALID_TXN_STATE, and says "replaced". After any other
+ * error it stops, as by default, and says "failed".
  */
 public final class WordCount implements StateRestoreListener {
     private WordCount() {}
@@ -65,11 +70,17 @@ public final class WordCount implements StateRestoreListener {
                 .toStream()
                 .mapValues(String::valueOf)
                 .to(arguments[4], Produced.with(Serdes.String(), Serdes.String()));
-        KafkaStreams streams = new KafkaStreams(builder.build(), properties);
+        KafkaStreams streams = new KafkaStreams(builder.build(), properties,
+                Boolean.getBoolean("late") ? new LateCommit() : new DefaultKafkaClientSupplier());
+        if (Boolean.getBoolean("replace")) {
+            streams.setUncaughtExceptionHandler(WordCount::replaceAfterLateCommit);
+        }
         streams.setGlobalStateRestoreListener(new WordCount());
         streams.setStateListener((now, before) -> {
             if (now == KafkaStreams.State.RUNNING) {
                 System.out.println("running");
+            } else if (now == KafkaStreams.State.ERROR) {
+                System.out.println("failed");
             }
         });
         streams.start();
@@ -78,6 +89,16 @@ public final class WordCount implements StateRestoreListener {
         }
         boolean closed = streams.close(Duration.ofSeconds(30));
         System.exit(closed ? 0 : 1);
+    }
+
+    private static StreamThreadExceptionResponse replaceAfterLateCommit(Throwable error) {
+        for (Throwable one = error; one != null; one = one.getCause()) {
+            if (one.getCause() instanceof InvalidTxnStateException && one.toString().contains("commit a transaction")) {
+                System.out.println("replaced");
+                return StreamThreadExceptionResponse.REPLACE_THREAD;
+            }
+        }
+        return StreamThreadExceptionResponse.SHUTDOWN_CLIENT;
     }
 
     @Override
