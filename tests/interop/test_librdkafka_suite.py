@@ -75,7 +75,6 @@ PASSING = {
     "0063": "the cluster id",
     "0065": "yield",
     "0067": "empty topics",
-    "0068": "produce timeouts, with a socket that stalls",
     "0069": "a topic that grows while it is consumed",
     "0070": "null and empty keys and values",
     "0073": "headers",
@@ -146,7 +145,7 @@ MISSING = {
     ),
     "the runner's noautocreate scenario on three brokers": ("0107",),
     "message formats that Apache Kafka 4 dropped": ("0092",),
-    "only librdkafka's mock cluster": ("0106", "0116", "0120", "0121"),
+    "only librdkafka's mock cluster": ("0068", "0106", "0116", "0120", "0121"),
 }  # fmt: skip
 """The tests that are left out, by reason."""
 
