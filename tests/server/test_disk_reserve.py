@@ -131,6 +131,33 @@ def test_a_compacted_topic_fills_the_disk_twice_and_is_deleted(disk):
         fill(disk / "other")
 
 
+@pytest.mark.parametrize("resource", ["bytes", "inodes"])
+def test_a_disk_that_fills_again_keeps_a_reserve_while_another_program_takes_all_that_is_freed(
+    disk, monkeypatch, resource
+):
+    resize, is_taken = reserve.resize, threading.Event()
+
+    def resize_and_lose_the_room(directory, wanted):
+        resize(directory, wanted)
+        fill(disk / "other", resource)
+        is_taken.set()
+
+    with ThreadedBroker(disk / "data") as broker, Wire(broker.port) as wire:
+        wire.make_topic("t", retention_ms="-1")
+        wire.produce_values("t", [b"kept"])
+    reserve.mark_full(str(disk / "data"), is_full=True)
+    with monkeypatch.context() as patch, ThreadedBroker(disk / "data"):
+        wait_until(lambda: reserve.measure(str(disk / "data")).inodes == 69, "the whole reserve")
+        patch.setattr(reserve, "resize", resize_and_lose_the_room)
+        fill(disk / "other", resource)
+        assert is_taken.wait(SOON_S)
+    fill(disk / "other", resource)
+    with ThreadedBroker(disk / "data") as broker, Wire(broker.port) as wire:
+        assert b"kept" in bytes(wire.fetch("t", 0).records)
+        shutil.rmtree(disk / "other")
+        wait_until_served(wire, "t")
+
+
 def test_a_lower_retention_frees_a_disk_without_inodes(disk):
     with ThreadedBroker(disk / "data") as broker, Wire(broker.port) as wire:
         wire.make_topic("t", segment_ms="1", retention_ms="-1")

@@ -91,9 +91,11 @@ class _Volume:
         self.margin = Room(max(self.floor.size_bytes * 3 // 2, share), 32)
         return self.directory.online
 
-    def release(self) -> None:
+    def release(self, *, keeps_part: bool = False) -> None:
+        """Free the reserve, or all but a part for the next startup. Another program may take what is free."""
         with suppress(OSError):
-            reserve.resize(self.directory.path, Room())
+            kept = reserve.measure(self.directory.path).quarter() if keeps_part else Room()
+            reserve.resize(self.directory.path, kept)
         reserve.mark_full(self.directory.path, is_full=self.was_full)
         self.held = None
         self.look()
@@ -208,7 +210,7 @@ class DiskSpace:
     def _check(self, volume: _Volume) -> None:
         directory = volume.directory
         if volume.was_full and not directory.is_full and not volume.free.covers(volume.floor):
-            volume.release()
+            volume.release(keeps_part=True)
             self._refuse_writes(volume)
         if volume.held is None:
             try:
