@@ -66,7 +66,7 @@ def settings(directory, brokers):
                 "reset_controllers",
             ),
         ),
-        pytest.param(MIXED, KAFKA, (), marks=pytest.mark.slow),  # .ci/run has it
+        pytest.param(MIXED, KAFKA, (), marks=pytest.mark.slow),
     ],
     ids=["ours", "mixed"],
 )
