@@ -18,6 +18,7 @@ from barnabas.launcher.errors import LaunchError
 from barnabas.launcher.kafka_controller import controller_command, pinned_jars
 from barnabas.launcher.local_cluster import HOST, LocalCluster
 from barnabas.launcher.maven import CENTRAL, Repository, central_repository
+from barnabas.system import features
 from harness import toolchain
 from harness.confinement import Confinement
 from harness.kafka import alive
@@ -81,7 +82,7 @@ def test_a_missing_or_old_java_gets_an_error_that_says_so(tmp_path, monkeypatch)
         controller_command()
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the system never assigns a reserved port")
+@pytest.mark.skipif(not features.IS_LINUX, reason="elsewhere the system never assigns a reserved port")
 def test_a_port_stays_reserved_while_its_node_is_not_listening(tmp_path):
     with LocalCluster() as cluster:
         with pytest.raises(LaunchError, match="controller did not start"):

@@ -253,7 +253,8 @@ def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
         assert run_restore(tmp_path, name) == (["stop"] if name == "data" else [])
         assert (tmp_path / "data/newer").exists()
     assert run_restore(tmp_path, f"backups/{new}") == ["stop", "start"]
-    compare = f"diff -r -x '*-stray' -x '*barnabas-backup*' data backups/{new} && ls data/*-stray/newer"
+    no_data = "-x '*barnabas-backup*' -x '.barnabas-reserve*'"  # a broker has a reserve after five seconds
+    compare = f"diff -r -x '*-stray' {no_data} data backups/{new} && ls data/*-stray/newer"
     assert run_shell(compare, tmp_path).returncode == 0
 
 

@@ -170,7 +170,10 @@ def _out_of_reach(target: _Target, pace: Pace, times_of: TimesOf) -> list[Step]:
 def _woken(producer: FetchClient, target: _Target, pace: Pace, times_of: TimesOf) -> Step:
     with FetchClient(target.port, f"{target.topic}-c") as client:
         request = fetch_request(target.topic_id, offset=RECORDS, max_wait_ms=pace.woken_wait_ms)
+        client.ask(messages.ApiVersionsRequest(), 0)  # the connection is accepted
         client.send_fetch(request)
+        for _ in range(2):  # after a whole turn of the broker's loop, the fetch waits
+            producer.ask(messages.ApiVersionsRequest(), 0)
         time.sleep(pace.record_after_ms / 1000)
         producer.append(target.topic, current_batch(1, VALUE_BYTES))
         appended_s = time.perf_counter()
