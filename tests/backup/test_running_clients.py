@@ -14,7 +14,7 @@ from tests.support.efforts import seeds
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 
 
-@pytest.mark.parametrize("seed", seeds(1, 6, 40))
+@pytest.mark.parametrize("seed", seeds(0, 6, 40))
 def test_what_is_acknowledged_after_a_restore_is_stored_once_delivered_and_decoded(tmp_path, seed):
     violations = violations_of(Plan.of(seed), tmp_path)
     if violations:

@@ -20,9 +20,9 @@ from harness.waiting import poll, retry
 from tests.crash.stream import _NUMBER, Stream, make_value
 from tests.fast_path.paths import counts_of_brokers, is_taken
 
-pytestmark = [pytest.mark.interop, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(1800)]
 
-RUN_S = 30, 120, 600
+RUN_S = {1: 120, 2: 600}
 PAUSE_S = 0.025
 """Between each producer's bursts. A soak test needs duration, not two busy cores."""
 FOLLOW_S = 120
