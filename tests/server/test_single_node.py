@@ -21,6 +21,7 @@ from confluent_kafka.admin import AdminClient
 from prometheus_client.parser import text_string_to_metric_families
 
 from barnabas.cli.root import root as commands
+from barnabas.system import reserve
 from harness.console import Visitor, reserved_port
 from harness.toolchain import ToolchainMissingError, promtool
 from harness.waiting import wait_until
@@ -247,14 +248,14 @@ def test_the_guide_neither_keeps_nor_restores_an_incomplete_backup(tmp_path):
     shutil.copytree(folder / new, tmp_path / "part", ignore=shutil.ignore_patterns("__cluster_metadata-0"))
     shutil.copytree(folder / new, tmp_path / "cut")
     os.truncate(next(tmp_path.glob("cut/*/*.log")), 200)
+    reserve.resize(str(tmp_path / "data"), reserve.Room())  # only a run of over five seconds leaves one
     (tmp_path / "data/newer").touch()
     for name in ("", "missing", "cut", "part", "data", "backups", "backups/mine"):
         # `doctor` refuses the data directory only while a broker runs on it.
         assert run_restore(tmp_path, name) == (["stop"] if name == "data" else [])
         assert (tmp_path / "data/newer").exists()
     assert run_restore(tmp_path, f"backups/{new}") == ["stop", "start"]
-    no_data = "-x '*barnabas-backup*' -x '.barnabas-reserve*'"  # a broker has a reserve after five seconds
-    compare = f"diff -r -x '*-stray' {no_data} data backups/{new} && ls data/*-stray/newer"
+    compare = f"diff -r -x '*-stray' -x '*barnabas-backup*' data backups/{new} && ls data/*-stray/newer"
     assert run_shell(compare, tmp_path).returncode == 0
 
 
