@@ -23,7 +23,7 @@ from benchmarks.compare.workloads.raw import frame, sample
 from benchmarks.tables import summary, table
 from benchmarks.traffic import CATCH_UP, Fetch
 from harness.broker import BarnabasBroker
-from harness.kafka import free_ports
+from harness.ports import free_ports
 
 ROUND_S = 1
 PLAIN, BARE = "Catching up, requests/s", "Bare sendfile"

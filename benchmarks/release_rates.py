@@ -23,8 +23,9 @@ from benchmarks.micro.hot_path import Commit
 from benchmarks.tables import table
 from benchmarks.traffic import VERSIONS, Fetch, Produce, checked
 from harness.broker import BarnabasBroker
-from harness.console import Visitor, reserved_port
+from harness.console import Visitor
 from harness.flood import cpu_s
+from harness.ports import reserved_port
 from harness.waiting import wait_until
 from harness.wire import LENGTH_BYTES, Wire, frame_of
 

@@ -37,7 +37,7 @@ from benchmarks.tables import number, table, verdict
 from benchmarks.traffic import BenchmarkError, Fetch, Produce
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
-from harness.kafka import free_ports
+from harness.ports import free_ports
 from harness.wire import Wire
 
 GROWTH_MAX, PAUSE_MS_MAX = 1.5, 100

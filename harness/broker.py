@@ -16,6 +16,7 @@ import psutil
 
 from barnabas.net import local_client
 from harness.confinement import Confinement
+from harness.ports import free_ports
 
 START_TIMEOUT_S = 20
 STOP_TIMEOUT_S = 10
@@ -51,7 +52,7 @@ class BarnabasBroker:
         self.data_dir = data_dir or directory / "data"
         self.log_path = directory / "broker.log"
         self.host = "127.0.0.1"
-        self.port = 0
+        (self.port,) = free_ports(1)
         self.start_s = 0.0
         self._overrides = RECORDS_STAY | dict(overrides or {})
         self._process: subprocess.Popen[bytes] | None = None

@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -21,6 +20,7 @@ from harness.confinement import Confinement
 from harness.jvm import SIMPLE_LOGGER
 from harness.kafka_tools import STORAGE, shared_tools
 from harness.namespaces import Namespaces
+from harness.ports import reserved_port
 from harness.waiting import poll
 
 BARNABAS, KAFKA = "barnabas", "kafka"
@@ -237,11 +237,8 @@ class Cluster:
             self.add_broker(kind)
 
     def reserve_port(self) -> int:
-        """Reserve a loopback port by binding without listening, so that it survives a node's restart."""
-        holder = self._cleanup.enter_context(socket.socket())
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return int(holder.getsockname()[1])
+        """Reserve a loopback port for the life of the cluster, so that it survives a node's restart."""
+        return self._cleanup.enter_context(reserved_port())
 
     def _node(self, kind: str, node_id: int) -> Node:
         directory = self.directory / f"node-{node_id}"

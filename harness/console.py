@@ -2,7 +2,6 @@
 
 import functools
 import http.client
-import socket
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,21 +11,13 @@ from playwright.sync_api import Browser, sync_playwright
 
 from harness import toolchain
 from harness.broker import LONG_RUNNING, BarnabasBroker
+from harness.ports import reserved_port
 
 _OFFLINE = (
     "--disable-background-networking", "--disable-component-update", "--disable-quic", "--disable-sync",
     "--disable-gpu", "--no-first-run", "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 )  # fmt: skip
-
-
-@contextmanager
-def reserved_port() -> Iterator[int]:
-    """Reserve a port by binding it without listening, so that only a server configured for it gets it."""
-    with socket.socket() as holder:
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        yield holder.getsockname()[1]
 
 
 class ConsoleBroker(BarnabasBroker):
@@ -52,7 +43,7 @@ def console_broker(directory: Path, overrides: Mapping[str, str] | None = None) 
         for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
     }
     broker = ConsoleBroker(directory, overrides={**LONG_RUNNING, **quick, **(overrides or {})})
-    with reserved_port() as broker.port, reserved_port() as broker.console_port, broker:
+    with reserved_port() as broker.console_port, broker:
         yield broker
 
 

@@ -18,20 +18,12 @@ from typing import IO
 from harness import toolchain
 from harness.jvm import SIMPLE_LOGGER, java
 from harness.kafka_tools import STORAGE, shared_tools
+from harness.ports import free_ports
 from harness.waiting import wait_until
 
 START_TIMEOUT_S = 90
 STOP_TIMEOUT_S = 30
 LOG_TAIL_CHARS = 6000
-
-
-def free_ports(count: int) -> list[int]:
-    """Return currently free loopback ports, without reserving them."""
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for sock in sockets:
-            sock.bind(("127.0.0.1", 0))
-        return [sock.getsockname()[1] for sock in sockets]
 
 
 class ApacheKafka:

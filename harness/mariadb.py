@@ -3,7 +3,6 @@
 import contextlib
 import getpass
 import secrets
-import socket
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -12,6 +11,7 @@ from pathlib import Path
 import pymysql
 
 from harness import toolchain
+from harness.ports import free_ports
 from harness.waiting import retry
 
 DEBIAN = Path("/usr/sbin/mariadbd")
@@ -33,8 +33,7 @@ def running_mariadb() -> Iterator[dict]:
             f"ALTER USER root@localhost IDENTIFIED BY '{password}';\n"
             f"CREATE USER tests IDENTIFIED BY '{password}';\nGRANT ALL ON *.* TO tests WITH GRANT OPTION;\n"
         )
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
+        (port,) = free_ports(1)
         listener = [
             "--bind-address=127.0.0.1",
             f"--port={port}",

@@ -5,7 +5,6 @@ import os
 import pwd
 import secrets
 import signal
-import socket
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
@@ -16,6 +15,7 @@ from pathlib import Path
 import psycopg2
 
 from harness import toolchain
+from harness.ports import free_ports
 from harness.waiting import retry
 
 DEBIAN = Path("/usr/lib/postgresql")
@@ -75,8 +75,7 @@ def postgres_server() -> Iterator[PostgresServer]:
         login = ["--username=tests", "--pwfile=password", "--auth=scram-sha-256"]
         initdb = [programs / "initdb", *login, "--no-sync", "--no-locale", "--encoding=UTF8", "data"]
         subprocess.run(initdb, check=True, **options)
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
+        (port,) = free_ports(1)
         url = f"postgresql://tests:{password}@127.0.0.1:{port}/postgres"
         command = [programs / "postgres", "-D", "data", "-p", str(port), *(f"--{one}" for one in SETTINGS)]
         server = PostgresServer(url, folder / "log", partial(subprocess.Popen, command, **options))

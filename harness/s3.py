@@ -20,6 +20,7 @@ from obstore.store import S3Store
 
 from barnabas.tiered.store import CloudStore
 from harness import toolchain
+from harness.ports import free_ports
 from harness.waiting import wait_until
 
 BUCKET = "tiered"
@@ -89,22 +90,18 @@ def running(directory: Path) -> Iterator[S3]:
         "MINIO_CI_CD": "on",  # accepts the root file system and preallocates less memory
     }
     log_path = directory / "minio.log"
-    for _ in range(5):  # another process may take the port first
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            port = probe.getsockname()[1]
-        command = [minio, "server", "--address", f"127.0.0.1:{port}", directory / "data"]
-        with (
-            log_path.open("wb") as log,
-            subprocess.Popen(command, env=environment, stdout=log, stderr=log) as process,
-        ):
-            try:
-                wait_until(partial(_is_up_or_gone, process, log_path, port), log_path.read_text, 90)
-                if process.poll() is None:
-                    yield S3(port)
-                    return
-            finally:
-                process.kill()
-    raise AssertionError(f"MinIO did not start:\n{log_path.read_text()}")
+    (port,) = free_ports(1)
+    command = [minio, "server", "--address", f"127.0.0.1:{port}", directory / "data"]
+    with (
+        log_path.open("wb") as log,
+        subprocess.Popen(command, env=environment, stdout=log, stderr=log) as process,
+    ):
+        try:
+            wait_until(partial(_is_up_or_gone, process, log_path, port), log_path.read_text, 90)
+            assert process.poll() is None, f"MinIO did not start:\n{log_path.read_text()}"
+            yield S3(port)
+        finally:
+            process.kill()
 
 
 def _is_ready(port: int) -> bool:

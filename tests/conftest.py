@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-from harness import confinement, toolchain
+from harness import confinement, ports, toolchain
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.kafka import ApacheKafka, running
 from tests.areas import AREAS, area_of
@@ -233,6 +233,12 @@ def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
         reporter.write_line("")
         for report in silent:
             reporter.write_line(f"skipped although BARNABAS_INTEROP=required: {report.nodeid}", red=True)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def port_reservations() -> Iterator[None]:
+    with ports.RESERVATIONS:
+        yield
 
 
 @pytest.fixture(scope="session")

@@ -10,7 +10,8 @@ from harness import toolchain
 from harness.broker import BarnabasBroker
 from harness.certificates import Certificates
 from harness.jvm import SIMPLE_LOGGER
-from harness.kafka import ApacheKafka, free_ports
+from harness.kafka import ApacheKafka
+from harness.ports import free_ports
 
 SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",

@@ -33,8 +33,8 @@ from barnabas.protocol.compression import Codec
 from barnabas.protocol.records import encode_record
 from benchmarks.micro.repeated_requests import loads
 from harness.broker import BarnabasBroker
-from harness.kafka import free_ports
 from harness.large_requests import array_paths, batch_of, filled
+from harness.ports import free_ports
 from harness.security import AUTHORIZER, sasl_listener
 from harness.wire import Wire, frame_of, produce_request
 

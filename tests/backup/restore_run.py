@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import BarnabasBroker
-from harness.console import reserved_port
+from harness.ports import reserved_port
 from harness.waiting import TIMEOUT_S
 from harness.wire import Wire
 from tests.backup.applications import ORDERS, PARTITIONS, Applications, Sent

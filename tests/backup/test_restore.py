@@ -22,7 +22,8 @@ from barnabas.system.disk import OsDisk
 from harness import kafka
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
-from harness.console import Visitor, reserved_port
+from harness.console import Visitor
+from harness.ports import reserved_port
 from harness.releases import release_program
 from harness.threaded_broker import ThreadedBroker
 from harness.tiered import EARLIEST_LOCAL, TIERED, TieredWire, tiered_broker

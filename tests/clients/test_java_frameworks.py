@@ -7,8 +7,8 @@ from contextlib import ExitStack
 import pytest
 
 from harness import toolchain
-from harness.console import reserved_port
 from harness.libraries import ROOT
+from harness.ports import reserved_port
 from tests.clients.java_projects import ONE_FAULT, PROJECTS, spring_project
 
 RECIPES = (ROOT / "docs/guides/testing-containers.md").read_text()

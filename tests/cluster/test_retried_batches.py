@@ -12,7 +12,6 @@ from barnabas.protocol.record_batch import iter_batches
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
-from harness.console import reserved_port
 from harness.wire import ClosedError, Wire, produce_request
 from tests.cluster.client_processes import JavaClients
 from tests.cluster.history import CHECKED, PARTITIONS, TOPIC, History
@@ -162,9 +161,7 @@ def test_after_a_restart_only_kafka_refuses_the_retry_of_a_timed_out_batch(tmp_p
 @pytest.mark.interop
 def test_a_default_java_producer_writes_no_duplicates_across_kills(tmp_path, slow):
     with ExitStack() as stack:
-        broker = BarnabasBroker(tmp_path)
-        broker.port = stack.enter_context(reserved_port())
-        stack.enter_context(broker)
+        broker = stack.enter_context(BarnabasBroker(tmp_path))
         with Wire(broker.port) as wire:
             wire.make_topic(TOPIC, PARTITIONS, flush_messages="1")
         java = stack.enter_context(JavaClients(broker.bootstrap, [TOPIC], tmp_path / "java.log", pause_us=0))

@@ -15,7 +15,8 @@ from barnabas.client.cluster import Cluster
 from barnabas.client.groups import commit_offsets
 from barnabas.web.console.app import PAGES
 from barnabas.web.console.visit import url
-from harness.console import Visitor, console_broker, prometheus, reserved_port
+from harness.console import Visitor, console_broker, prometheus
+from harness.ports import reserved_port
 from harness.waiting import wait_until
 from harness.wire import Wire
 

@@ -18,7 +18,8 @@ from barnabas.storage import log_notes
 from barnabas.system.disk import OsDisk
 from harness.batches import build_batch
 from harness.broker import BarnabasBroker
-from harness.console import Visitor, console_broker, reserved_port
+from harness.console import Visitor, console_broker
+from harness.ports import reserved_port
 from harness.threaded_broker import ThreadedBroker
 from harness.waiting import retry, wait_until
 from harness.wire import Wire

@@ -19,8 +19,9 @@ from barnabas.protocol import messages as m
 from barnabas.replica.fetch import FetchIsolation, FetchParams
 from barnabas.replica.partition_state import PartitionState
 from barnabas.timing.steps import StepRunner, wait_for
-from harness.console import Visitor, console_broker, reserved_port
+from harness.console import Visitor, console_broker
 from harness.flood import cpu_s, slowness
+from harness.ports import reserved_port
 from harness.waiting import poll
 from harness.wire import Wire, fetch_request
 from tests.diagnosis.stage import explain

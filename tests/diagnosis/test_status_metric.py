@@ -28,7 +28,8 @@ from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.web.console.visit import url
 from barnabas.web.scrape import Scraper
 from harness import broker as barnabas_broker
-from harness.console import Visitor, prometheus, reserved_port
+from harness.console import Visitor, prometheus
+from harness.ports import reserved_port
 from harness.security import AUTHORIZER, PASSWORD, sasl_listener
 from harness.share import ShareRequests
 from harness.streams import StreamsMember, subtopology, topology

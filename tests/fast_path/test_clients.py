@@ -15,7 +15,7 @@ from harness.batches import build_batch
 from harness.broker import BarnabasBroker
 from harness.cluster import Cluster, start_together
 from harness.jvm import java
-from harness.kafka import free_ports
+from harness.ports import free_ports
 from harness.security import AUTHORIZER, PASSWORD, add_acls, client_properties, sasl_listener
 from harness.waiting import retry, wait_until
 from harness.wire import Wire

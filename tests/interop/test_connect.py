@@ -9,7 +9,7 @@ import pytest
 
 from barnabas.testing import KafkaBroker
 from harness import toolchain
-from harness.console import reserved_port
+from harness.ports import reserved_port
 from harness.waiting import poll
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.java, pytest.mark.timeout(900)]

@@ -10,8 +10,8 @@ import pytest
 
 from barnabas.image.links import install
 from harness.broker import BarnabasBroker
-from harness.console import reserved_port
 from harness.kafka_tools import run_tool
+from harness.ports import reserved_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -137,7 +137,7 @@ def test_an_unreachable_broker_gives_the_same_exit_codes(script):
 
 def test_both_wait_for_a_broker_that_starts_late(script, tmp_path):
     broker = BarnabasBroker(tmp_path)
-    with reserved_port() as broker.port, ThreadPoolExecutor() as pool:
+    with ThreadPoolExecutor() as pool:
         create = ("topics", "--bootstrap-server", broker.bootstrap, "--create", "--topic")
         futures = [pool.submit(script, *create, "a"), pool.submit(real_script, *create, "b")]
         time.sleep(6)

@@ -14,7 +14,7 @@ import pytest
 
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import free_ports
+from harness.ports import free_ports
 from harness.security import AUTHORIZER
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, pytest.mark.timeout(600)]

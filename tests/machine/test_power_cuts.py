@@ -11,7 +11,7 @@ import pytest
 
 from barnabas.storage.backup_marks import INCOMPLETE
 from harness.broker import BarnabasBroker
-from harness.console import reserved_port
+from harness.ports import reserved_port
 from tests.machine.cuts import Cutter
 from tests.machine.guest import TIMEOUT_S, Guest, overlay
 from tests.machine.operating import (

@@ -9,7 +9,7 @@ import secrets
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -18,6 +18,7 @@ from barnabas.protocol import messages as m
 from barnabas.protocol.record_batch_builder import BatchBuilder
 from harness.broker import BarnabasBroker
 from harness.certificates import Certificates
+from harness.ports import free_ports
 from harness.waiting import wait_until
 from harness.wire import Wire, fetch_request
 from tests.net.slow_peers import (
@@ -78,14 +79,6 @@ class Modes:
             **self.certificates.broker_overrides(),
         }
         self.broker = BarnabasBroker(directory, overrides=overrides)
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as sockets:
-        bound = [sockets.enter_context(socket.socket()) for _ in range(count)]
-        for one in bound:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in bound]
 
 
 @pytest.fixture(scope="module")

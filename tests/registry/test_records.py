@@ -13,7 +13,8 @@ from click.testing import CliRunner
 
 from barnabas.cli.root import root
 from barnabas.testing import KafkaBroker, RegistryError
-from harness.console import Visitor, reserved_port
+from harness.console import Visitor
+from harness.ports import reserved_port
 from tests.registry.memory import proto, record
 
 pytestmark = pytest.mark.timeout(600)

@@ -25,7 +25,8 @@ from barnabas.testing import KafkaBroker, KafkaCluster
 from barnabas.web.console.access import Target
 from barnabas.web.registry_app import RegistryApp
 from harness.broker import LONG_RUNNING, BarnabasBroker
-from harness.console import Visitor, reserved_port
+from harness.console import Visitor
+from harness.ports import reserved_port
 from harness.security import PASSWORD, IdentityProvider, sasl_listener
 from harness.waiting import wait_until
 from tests.registry.memory import record, text

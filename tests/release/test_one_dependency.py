@@ -16,8 +16,8 @@ from xml.etree import ElementTree
 import pytest
 
 from harness import toolchain
-from harness.console import reserved_port
 from harness.libraries import PROGRAMS
+from harness.ports import reserved_port
 from harness.waiting import poll
 from tests.support import release
 from tools.release.libraries import semver

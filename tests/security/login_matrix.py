@@ -20,7 +20,8 @@ from barnabas.handlers.request_log import LOGGER_NAME
 from barnabas.protocol import messages as m
 from barnabas.server.broker import Broker, StartError
 from harness.jvm import SIMPLE_LOGGER
-from harness.kafka import ApacheKafka, free_ports
+from harness.kafka import ApacheKafka
+from harness.ports import free_ports
 from harness.security import write_properties
 from harness.waiting import wait_until
 from harness.wire import ClosedError, Wire

@@ -19,6 +19,7 @@ from barnabas.protocol.structures import Struct
 from harness import kafka
 from harness.batches import build_batch
 from harness.large_requests import batch_of
+from harness.ports import free_ports
 from harness.security import (
     AUTHORIZER,
     acl_request,
@@ -382,7 +383,7 @@ def administration(admin):
 @contextmanager
 def secured_kafka(directory, settings, **options):
     """Yield Apache Kafka's plaintext and SASL ports."""
-    broker, (port,) = kafka.ApacheKafka(directory, **options), kafka.free_ports(1)
+    broker, (port,) = kafka.ApacheKafka(directory, **options), free_ports(1)
     advertised = f"PLAINTEXT://{broker.bootstrap},SASL_PLAINTEXT://127.0.0.1:{port}"
     broker._overrides = settings | {
         "listeners": f"{advertised},CONTROLLER://127.0.0.1:{broker.controller_port}",

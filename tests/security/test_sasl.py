@@ -14,7 +14,8 @@ from barnabas.security.errors import AuthenticationError
 from barnabas.security.sasl.client import Credentials
 from barnabas.server.broker import Broker, StartError
 from harness.batches import build_batch
-from harness.kafka import ApacheKafka, free_ports
+from harness.kafka import ApacheKafka
+from harness.ports import free_ports
 from harness.security import (
     MODULES,
     PASSWORD,

@@ -23,7 +23,7 @@ from barnabas.protocol import messages
 from barnabas.system import local_socket
 from barnabas.system.file_calls import reachable
 from harness.broker import BarnabasBroker
-from harness.kafka import free_ports
+from harness.ports import free_ports
 from harness.waiting import wait_until
 from harness.wire import Wire
 from tests.support.processes import child_pids, is_running

@@ -22,7 +22,8 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from barnabas.cli.root import root as commands
 from barnabas.system import reserve
-from harness.console import Visitor, reserved_port
+from harness.console import Visitor
+from harness.ports import reserved_port
 from harness.toolchain import ToolchainMissingError, promtool
 from harness.waiting import wait_until
 from tests.machine.operating import SET_UP

@@ -16,7 +16,7 @@ import pytest
 from barnabas.config.streams_group import IN_MEMORY_PLUGIN
 from harness.broker import LONG_RUNNING, BarnabasBroker
 from harness.flood import PROBE_TOPIC, cpu_s, flood, slowness
-from harness.kafka import free_ports
+from harness.ports import free_ports
 from harness.security import AUTHORIZER, add_acls, log_in, sasl_listener
 from harness.wire import Wire, decode_response
 from tests.support.route_loads import OWNERS, version_of

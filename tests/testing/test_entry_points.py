@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from barnabas.cli.root import root
 from harness import toolchain
 from harness.broker import BarnabasBroker
-from harness.kafka import free_ports
+from harness.ports import claimable_ports
 from harness.wire import Wire
 from tests.support.user_commands import run, run_pytest
 
@@ -172,7 +172,7 @@ def test_the_documented_script_that_replaces_a_compose_file_serves_the_seeded_re
     script = re.search(r"compose file\n.*?```sh\n(.*?)```", page, re.DOTALL)[1]
     (tmp_path / "seed.toml").write_text(re.search(r"```toml\n(.*?)```", seeds, re.DOTALL)[1])
     tests = "barnabas consume orders -b localhost:9092 --from-beginning --exit-at-end"
-    ports = dict(zip(("9092", "29092"), map(str, free_ports(2)), strict=True))
+    ports = dict(zip(("9092", "29092"), map(str, claimable_ports(2)), strict=True))
     script = re.sub("2?9092", lambda port: ports[port[0]], script.replace("./integration-tests", tests))
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = run("sh", "-ec", script, cwd=tmp_path, PATH=path)
@@ -217,7 +217,7 @@ def test_run_hides_an_inherited_barnabas_command_config_from_its_command(tmp_pat
 
 @pytest.mark.extended
 def test_run_exports_the_client_settings():
-    (port,) = free_ports(1)
+    (port,) = claimable_ports(1)
     options = [
         "--port",
         str(port),

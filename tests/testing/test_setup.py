@@ -15,8 +15,8 @@ from barnabas.metadata.image import ConfigResourceType
 from barnabas.protocol import messages as m
 from barnabas.testing import ClientError, KafkaBroker, KafkaCluster, StartupError
 from barnabas.testing.seed import command_topics, load_seed
-from harness.kafka import free_ports
 from harness.namespaces import Namespaces
+from harness.ports import claimable_ports
 from harness.wire import Wire
 
 pytestmark = pytest.mark.extended
@@ -38,7 +38,7 @@ def alter(client, kind, name, key, value):
 
 
 def test_the_given_port_and_node_ids_are_used_and_a_port_in_use_fails_startup():
-    (port,) = free_ports(1)
+    (port,) = claimable_ports(1)
     with KafkaBroker(port=port, config={"node.id": 0}) as kafka:
         kafka.restart()
         assert Producer(kafka.confluent_config).list_topics(timeout=60).brokers[0].port == port

@@ -5,7 +5,8 @@ from pathlib import Path
 
 from harness import toolchain
 from harness.certificates import Certificates
-from harness.kafka import ApacheKafka, free_ports
+from harness.kafka import ApacheKafka
+from harness.ports import free_ports
 from harness.process_counters import Strace, read_counters
 from tools.demo import experiments
 from tools.demo.experiments import MIB, Pace, Step

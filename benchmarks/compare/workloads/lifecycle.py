@@ -12,8 +12,9 @@ from benchmarks.compare.host import children, resident_mb
 from benchmarks.compare.results import Figures
 from benchmarks.compare.topics import create_topic, wait_for_success, wait_until
 from benchmarks.traffic import BenchmarkError, Fetch
-from harness.console import Visitor, reserved_port
+from harness.console import Visitor
 from harness.kafka import is_serving
+from harness.ports import reserved_port
 from harness.wire import Wire
 
 CASE = "Single node"

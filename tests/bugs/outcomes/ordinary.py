@@ -11,7 +11,7 @@ import subprocess
 import threading
 import time
 import uuid
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.request import urlopen
@@ -19,6 +19,8 @@ from urllib.request import urlopen
 import psycopg2
 import pytest
 from confluent_kafka import Consumer, Producer
+
+from barnabas.system.sockets import reserve_port
 
 pytestmark = pytest.mark.barnabas(
     topics=["payments", "receipts", "billing-price-changelog", "alerts", "dead-letters"]
@@ -84,8 +86,8 @@ def api():
 
 @pytest.fixture
 def port():
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return probe.getsockname()[1]
+    with ExitStack() as held:
+        yield reserve_port(held, "127.0.0.1", 0)
 
 
 @pytest.fixture
