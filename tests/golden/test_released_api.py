@@ -51,6 +51,7 @@ def check_calls(function, released):
         "13dea403",
         "36c4382e",
         "464e570d",
+        "00d2e60e",
     ],
 )
 def test_released_names_resolve_and_take_their_arguments(release):
