@@ -1,5 +1,6 @@
 """A backlog that fills the largest default Fetch response, and real consumers that read it."""
 
+import os
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -27,7 +28,7 @@ def fill(wire: Wire) -> None:
 
 
 def program(client: str) -> list[str]:
-    """Build the consumer of one of CLIENTS, or `java-share`. That may need the package registries."""
+    """Build the consumer of one of CLIENTS, `java-share` or `java-assign`. That may need the registries."""
     if client.startswith("java"):
         return java("Backlog", client, classes=toolchain.compiled_java(_HERE / "java"))
     if client in ("franz-go", "sarama"):
@@ -40,12 +41,15 @@ def program(client: str) -> list[str]:
 class Consumer(ExitStack):
     """Runs a `program` until the exit. `output` gets its records, and has its group's name."""
 
-    def __init__(self, command: Sequence[str], bootstrap: str, output: Path, *settings: str) -> None:
+    def __init__(
+        self, command: Sequence[str], bootstrap: str, output: Path, *settings: str, handler_ms: int = 0
+    ) -> None:
         super().__init__()
         self._output = output
         with output.open("w") as records, open(f"{output}.log", "w") as log:
             self.process = subprocess.Popen(
                 [*command, bootstrap, output.name, *settings],
+                env=os.environ | {"HANDLER_MS": str(handler_ms)},
                 stdin=subprocess.DEVNULL,
                 stdout=records,
                 stderr=log,
@@ -59,3 +63,8 @@ class Consumer(ExitStack):
     def records(self) -> list[tuple[int, ...]]:
         """Return the partition and offset of each record that it has received, in that order."""
         return [tuple(map(int, line.split())) for line in self._output.read_text().split("\n")[:-1]]
+
+    def polls(self) -> list[int]:
+        """Return how many records each poll of a Java consumer has returned, unless it was none."""
+        lines = Path(f"{self._output}.log").read_text().split("\n")[:-1]
+        return [int(line.removeprefix("poll ")) for line in lines if line.startswith("poll ")]

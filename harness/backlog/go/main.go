@@ -1,4 +1,5 @@
-// A group consumer with default settings: CLIENT BOOTSTRAP GROUP. It prints each record's partition and offset.
+// A group consumer with default settings: CLIENT BOOTSTRAP GROUP. It prints each record's partition and offset,
+// sleeps for HANDLER_MS after every 500 records, and closes at SIGTERM.
 package main
 
 import (
@@ -6,27 +7,50 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+var (
+	handling sync.Mutex
+	handled  int
+)
+
 func main() {
+	running, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
 	if os.Args[1] == "sarama" {
-		readWithSarama(os.Args[2], os.Args[3])
+		readWithSarama(running, os.Args[2], os.Args[3])
 	} else {
-		readWithFranz(os.Args[2], os.Args[3])
+		readWithFranz(running, os.Args[2], os.Args[3])
 	}
 }
 
-func readWithFranz(bootstrap, group string) {
+func handle(partition int32, offset int64) {
+	handling.Lock()
+	defer handling.Unlock()
+	fmt.Println(partition, offset)
+	if handled++; handled%500 == 0 {
+		handlerMs, _ := strconv.Atoi(os.Getenv("HANDLER_MS"))
+		time.Sleep(time.Duration(handlerMs) * time.Millisecond)
+	}
+}
+
+func readWithFranz(running context.Context, bootstrap, group string) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumerGroup(group), kgo.ConsumeTopics("backlog"))
 	if err != nil {
 		log.Fatal(err)
 	}
-	for {
-		client.PollFetches(context.Background()).EachRecord(func(record *kgo.Record) {
-			fmt.Println(record.Partition, record.Offset)
+	defer client.Close()
+	for running.Err() == nil {
+		client.PollRecords(running, 500).EachRecord(func(record *kgo.Record) {
+			handle(record.Partition, record.Offset)
 		})
 	}
 }
@@ -38,13 +62,16 @@ func (printer) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 func (printer) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
 	for message := range claim.Messages() {
-		fmt.Println(message.Partition, message.Offset)
+		if session.Context().Err() != nil {
+			break
+		}
+		handle(message.Partition, message.Offset)
 		session.MarkMessage(message, "")
 	}
 	return nil
 }
 
-func readWithSarama(bootstrap, group string) {
+func readWithSarama(running context.Context, bootstrap, group string) {
 	sarama.Logger = log.Default()
 	config := sarama.NewConfig()
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
@@ -52,7 +79,8 @@ func readWithSarama(bootstrap, group string) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for {
-		log.Println("the session ended:", consumer.Consume(context.Background(), []string{"backlog"}, printer{}))
+	defer consumer.Close()
+	for running.Err() == nil {
+		log.Println("the session ended:", consumer.Consume(running, []string{"backlog"}, printer{}))
 	}
 }

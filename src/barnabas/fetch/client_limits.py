@@ -1,9 +1,20 @@
-"""Applies a client's quota and link limit to a Fetch or ShareFetch, on the Python path and the fast path."""
+"""Applies a client's quota and link limit to a Fetch or ShareFetch, on the Python path and the fast path.
+
+It also follows each large response on its socket, because `link_limits.py` decides by what became of them.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final
 
 from barnabas.fetch.context import FetchContext
-from barnabas.fetch.link_limits import LIMIT_BYTES_MIN, MOVING_MS_MIN
+from barnabas.fetch.link_limits import LIMIT_BYTES_MIN, MOVING_MS_MIN, LinkLimits, PartitionT
 from barnabas.net.connection import Connection
-from barnabas.replica.fetch import FetchParams, bounded_limits
+from barnabas.net.transfer import LATE_MS, Transfer
+from barnabas.replica.fetch import FetchParams, FetchPartition, bounded_limits
+from barnabas.replica.partition import Partition
+from barnabas.timing.steps import Steps
+
+WATCH_INTERVAL_MS: Final = 1000
 
 
 def limit_to_client(context: FetchContext, params: FetchParams) -> bool:
@@ -20,18 +31,47 @@ def limit_to_client(context: FetchContext, params: FetchParams) -> bool:
 
 def _link_bytes(context: FetchContext, max_bytes: int) -> int | None:
     links, connection = context.services.link_limits, context.connection
-    if not isinstance(connection, Connection):
+    if not (isinstance(connection, Connection) and connection.is_open):
         return None
     last, now_ms = connection.sent_records, context.received_us // 1000
     if last is not None and connection.id in links.unconfirmed:
-        links.unconfirmed.remove(connection.id)
-        if now_ms - last[0] >= MOVING_MS_MIN and (abandoned := connection.transfer()):
-            links.gave_up(connection.peer_host, abandoned, connection.id)
-    if not (links.clients and connection.is_open):
+        # KafkaJS abandons a response without hanging up. After a short time, the socket need not be read.
+        is_late = now_ms - last[0] >= MOVING_MS_MIN
+        _report(links, connection, connection.transfer() if is_late else None, now_ms)
+    if not links.clients:
         return None
     return links.limit_of(
         connection.id, connection.peer_host, context.client_id, last=last, max_bytes=max_bytes, now_ms=now_ms
     )
+
+
+def in_limited_order(context: FetchContext, partitions: Sequence[PartitionT]) -> list[PartitionT]:
+    """Return the order in which a fetch under a link limit reads its partitions, with or without a session.
+
+    A limited response has room for few partitions, so a rotation would keep a live topic waiting behind a
+    whole backlog. Every second fetch therefore begins with the topics and partitions that have the fewest
+    bytes waiting. The others read in random order, so that a backlog does not starve either.
+    """
+    links, connection_id = context.services.link_limits, context.connection.id
+    if connection_id not in links.shuffled:
+        links.shuffled.add(connection_id)
+        return links.in_random_order(partitions)
+    links.shuffled.remove(connection_id)
+    hosted = context.services.replicas.partitions.by_name
+    waiting = {one: _waiting_bytes(hosted.get((one.topic, one.partition)), one) for one in partitions}
+    of_topic = dict.fromkeys((one.topic for one in partitions), 0)
+    for one, size_bytes in waiting.items():
+        of_topic[one.topic] += size_bytes
+    return sorted(partitions, key=lambda one: (of_topic[one.topic], one.topic, waiting[one]))
+
+
+def _waiting_bytes(partition: Partition | None, request: FetchPartition) -> int:
+    """Estimate the bytes after the fetch offset from the log's average record, without reading."""
+    if partition is None:
+        return 0
+    log = partition.log
+    offsets = max(1, log.log_end_offset - log.local_log_start_offset)
+    return (log.log_end_offset - request.fetch_offset) * log.size // offsets
 
 
 def note_records(context: FetchContext, size_bytes: int) -> None:
@@ -40,3 +80,41 @@ def note_records(context: FetchContext, size_bytes: int) -> None:
         connection.note_records(size_bytes, context.client_id)
         if size_bytes > LIMIT_BYTES_MIN and connection.is_open:
             context.services.link_limits.unconfirmed.add(connection.id)
+
+
+def note_close(links: LinkLimits, connection: Connection, now_ms: int) -> None:
+    """Report what became of the last large response of a connection that its client has closed."""
+    if connection.has_peer_left and connection.id in links.unconfirmed:
+        _report(links, connection, connection.transfer(), now_ms)
+
+
+def watch_transfers(links: LinkLimits, connections: Iterable[Connection], now_ms: int) -> Steps[None]:
+    """Note the large responses that have arrived or stand still. Run this every WATCH_INTERVAL_MS.
+
+    A client that reads nothing while its handler runs can read again just before it hangs up, so its socket
+    no longer shows the pause then.
+    """
+    for connection in connections:
+        if connection.id in links.unconfirmed:
+            transfer = connection.transfer()
+            if transfer is None:
+                _report(links, connection, None, now_ms)
+            elif _stands_still(transfer):
+                links.paused.add(connection.id)
+        yield None
+
+
+def _stands_still(transfer: Transfer) -> bool:
+    return transfer.ended_ms - transfer.received_ms >= LATE_MS
+
+
+def _report(links: LinkLimits, connection: Connection, abandoned: Transfer | None, now_ms: int) -> None:
+    """Stop following a connection's large response, which has arrived unless it is `abandoned`."""
+    assert connection.sent_records is not None
+    _, _, size_bytes, client_id = connection.sent_records
+    if abandoned is None:
+        links.received(connection.peer_host, client_id, size_bytes, now_ms)
+    elif connection.id not in links.paused and not _stands_still(abandoned):
+        links.gave_up(connection.peer_host, abandoned, connection.id if connection.is_open else None)
+    links.unconfirmed.remove(connection.id)
+    links.paused.discard(connection.id)

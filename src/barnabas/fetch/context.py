@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from barnabas.net.contracts import ClientConnection, Part
     from barnabas.protocol import messages
     from barnabas.replica.fetch import FetchOutcome, FetchPartition
+    from barnabas.replica.replica_manager import ReplicaManager
     from barnabas.security.authorizer import Authorizer
     from barnabas.security.resources import Operation, Resource
     from barnabas.timing.steps import Steps
@@ -28,6 +29,7 @@ class _Services(Protocol):
     fetch_history: FetchHistory
     fetch_sessions: FetchSessionCache
     link_limits: LinkLimits
+    replicas: ReplicaManager
 
 
 class _Version(Protocol):

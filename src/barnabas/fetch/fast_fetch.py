@@ -72,9 +72,8 @@ class FastFetches:
         may_be_limited = (
             context.fetch_quota is not None or links.clients or context.connection.id in links.unconfirmed
         )
-        if may_be_limited and limit_to_client(context, params) and not decoded.session_id:
-            listed = self.decode_topics(version, requests) if isinstance(requests, bytes) else requests
-            requests = links.in_random_order(listed)
+        if may_be_limited and limit_to_client(context, params):
+            return Decline.QUOTA  # under a link limit, Python chooses the order of the partitions
         if params.max_wait_ms:
             params.max_wait_ms = context.wait_within_login(params.max_wait_ms)
         permitted = None

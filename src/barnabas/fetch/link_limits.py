@@ -1,23 +1,29 @@
 """Sends smaller responses to a client whose link cannot carry a full one within the client's timeout (F47).
 
-Such a client abandons the response, asks again, and would never get a record. That is the only evidence: its
-response was moving for seconds, and it asked again without having all of it. Most clients hang up first, but
-KafkaJS keeps its connection. What had arrived shows the link's rate, and the client's patience.
+Such a client abandons the response, asks again, and would never get a record. A healthy client with a slow
+handler abandons responses too, at a restart or by its own timeout, but it receives others whole. So a limit
+needs two abandoned responses in a row, from a client that has not lately received more than it took of them.
+What had arrived shows the link's rate, and the client's patience.
+
+Nothing that the broker sees proves that a link is still slow, so every limit expires. If the next full
+response is abandoned too, the limit returns for twice as long.
 
 A client is a host with a client id. Each of its connections begins with the client's limit, and raises its
 own by the rate that it achieves. So a fast connection cannot lift the limit of a slow one of the same name.
+`client_limits.py` watches the sockets, and reports what became of each large response.
 """
 
 import logging
 from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final
+from itertools import takewhile
+from typing import Final, NamedTuple, TypeVar
 
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.net.log_throttle import LogThrottle
-from barnabas.net.transfer import SentRecords, Transfer, TransferState
+from barnabas.net.transfer import SentRecords, Transfer
 from barnabas.replica.fetch import FetchPartition
 
 _log = logging.getLogger(__name__)
@@ -25,14 +31,16 @@ _log = logging.getLogger(__name__)
 SETTING: Final = "fetch.link.limit.enable"
 
 CLIENTS_MAX: Final = 10_000
-"""The oldest limit is forgotten first, which costs its client one more timeout."""
+"""Of those that abandoned a response, and again of those that received one. The oldest is forgotten first."""
 
 MOVING_MS_MIN: Final = 3_000
-RETURN_MS: Final = 120_000
-"""A client that does not fetch again within this time had closed for good."""
 
+RETURN_MS: Final = 600_000
+"""How long a client's whole or abandoned response, or its expired limit, counts as evidence."""
+
+KEEP_MS_MIN: Final = 600_000
 KEEP_MS: Final = 3_600_000
-"""After the last response that was full and slow."""
+"""How long the first limit lasts, and the longest. Each expiry costs a slow link one timeout."""
 
 LIMIT_BYTES_MIN: Final = 64 * 1024
 """Half a second at 1 Mbit/s."""
@@ -46,10 +54,20 @@ _TARGET_MS_MAX: Final = 4_000
 _RISE_MAX: Final = 4
 """For one response. A shaped link lets a short burst pass at any rate."""
 
+_OVERLAP_MS_MAX: Final = 1_000
+"""A retry can reach the broker a little before the hang-up does."""
+
+_Client = tuple[str, str]
+PartitionT = TypeVar("PartitionT", bound=FetchPartition)
+
 
 @dataclass(slots=True, kw_only=True)
 class ClientLimit:
-    """The limit that follows from an abandoned response. `has_returned`: a fetch has had it."""
+    """The limit that follows from a client's last abandoned response.
+
+    Attributes:
+        has_returned: it had abandoned an earlier one too. Otherwise the limit has expired from the start.
+    """
 
     abandoned: Transfer
     expires_ms: int
@@ -65,47 +83,80 @@ class ClientLimit:
         return max(LIMIT_BYTES_MIN, self.abandoned.delivered_bytes * self.target_ms // self.abandoned.age_ms)
 
 
+class _Received(NamedTuple):
+    """A response that a client received whole."""
+
+    size_bytes: int
+    at_ms: int
+
+
+_NOTHING_RECEIVED: Final = _Received(0, 0)
+_Evidence = TypeVar("_Evidence", ClientLimit, _Received)
+
+
 class LinkLimits:
     """The limits of one broker's clients and open connections. Times are monotonic.
 
     Attributes:
         clients: by host and client id. While it is empty, a fetch need not call `limit_of`.
         applied: how many abandoned responses have led to a limit.
-        unconfirmed: the connections that got more than LIMIT_BYTES_MIN, and have not fetched since.
+        unconfirmed: the connections whose response of more than LIMIT_BYTES_MIN is not known to have arrived.
+        paused: those of them whose response has stood still, which a slow link does not explain.
+        shuffled: the limited connections whose last fetch read its partitions in random order.
     """
 
     def __init__(self, *, is_enabled: bool = True, entropy: Entropy | None = None) -> None:
-        self.clients: OrderedDict[tuple[str, str], ClientLimit] = OrderedDict()
+        self.clients: OrderedDict[_Client, ClientLimit] = OrderedDict()
         self.applied = 0
         self.unconfirmed: set[str] = set()
+        self.paused: set[str] = set()
+        self.shuffled: set[str] = set()
         self._is_enabled = is_enabled
+        self._received: OrderedDict[_Client, _Received] = OrderedDict()
         self._connections: dict[str, int] = {}
         self._now_ms = 0
         self._throttle = LogThrottle(lambda: self._now_ms)
         self._entropy = entropy or SystemEntropy()
 
+    def received(self, host: str, client_id: str, size_bytes: int, now_ms: int) -> None:
+        """Note that a response has arrived whole. A much smaller one does not replace a large one."""
+        key = host, client_id[:KEPT_NAME_CHARS_MAX]
+        if 2 * size_bytes >= self._received.get(key, _NOTHING_RECEIVED).size_bytes:
+            _keep(self._received, key, _Received(size_bytes, now_ms))
+
     def gave_up(self, host: str, abandoned: Transfer, open_connection_id: str | None = None) -> None:
         """Note that a client hung up before a response had arrived, or fetched again on that connection."""
-        if (
-            not self._is_enabled
-            or abandoned.moving_ms < MOVING_MS_MIN
-            or abandoned.state is TransferState.UNACKNOWLEDGED
-            or abandoned.size_bytes <= LIMIT_BYTES_MIN
-        ):
-            return
         key = host, abandoned.client_id
-        expires_ms = abandoned.began_ms + abandoned.age_ms + RETURN_MS
-        if earlier := self.clients.pop(key, None):
-            expires_ms = max(expires_ms, earlier.expires_ms)
-        self.clients[key] = ClientLimit(abandoned=abandoned, expires_ms=expires_ms)
+        takes_more = self._received.get(key, _NOTHING_RECEIVED).size_bytes > abandoned.delivered_bytes
+        if not self._is_enabled or abandoned.moving_ms < MOVING_MS_MIN or takes_more:
+            return
+        earlier = self.clients.get(key)
+        if earlier is None:
+            _keep(self.clients, key, ClientLimit(abandoned=abandoned, expires_ms=abandoned.ended_ms))
+            return
+        if abandoned.began_ms < earlier.abandoned.ended_ms - _OVERLAP_MS_MAX:
+            return  # it is no retry, but a namesake's response, as when several consumers stop at once
+        kept_ms = earlier.expires_ms - earlier.abandoned.ended_ms
+        keep_ms = min(max(2 * kept_ms, KEEP_MS_MIN), KEEP_MS)
+        limit = ClientLimit(abandoned=abandoned, expires_ms=abandoned.ended_ms + keep_ms, has_returned=True)
+        _keep(self.clients, key, limit)
         if open_connection_id is not None:
-            self._connections[open_connection_id] = self.clients[key].limit_bytes
-        if len(self.clients) > CLIENTS_MAX:
-            self.clients.popitem(last=False)
+            self._connections[open_connection_id] = limit.limit_bytes
+        self._report(host, limit)
 
     def connection_gone(self, connection_id: str) -> None:
         self._connections.pop(connection_id, None)
         self.unconfirmed.discard(connection_id)
+        self.paused.discard(connection_id)
+        self.shuffled.discard(connection_id)
+
+    def forget_old(self, now_ms: int) -> None:
+        """Forget the evidence that is older than RETURN_MS. Call this about once a second."""
+        old_ms = now_ms - RETURN_MS
+        for key in [key for key, limit in self.clients.items() if limit.expires_ms <= old_ms]:
+            del self.clients[key]
+        for key in list(takewhile(lambda key: self._received[key].at_ms <= old_ms, self._received)):
+            del self._received[key]
 
     def of_client(self, host: str, client_id: str, now_ms: int) -> ClientLimit | None:
         """Return the limit with which a new connection would begin."""
@@ -127,46 +178,37 @@ class LinkLimits:
         Args:
             last: the connection's last response with records.
         """
-        if self.clients and next(iter(self.clients.values())).expires_ms <= now_ms:
-            self.clients.popitem(last=False)
         if (client := self.of_client(host, client_id, now_ms)) is None:
             return None
         limit_bytes = self._connections.get(connection_id)
-        if limit_bytes is None:
-            if last is not None:
-                return None  # it has had full responses, so it is not the one that came back
+        if last is None:
             limit_bytes = client.limit_bytes
-        elif last is not None and last[0] != client.abandoned.began_ms:
+        elif limit_bytes is None:
+            return None  # it has had full responses, so it is not the one that came back
+        elif last[0] != client.abandoned.began_ms:
             limit_bytes = _raised(limit_bytes, last, client.target_ms, now_ms)
         self._connections[connection_id] = limit_bytes
-        if limit_bytes >= max_bytes:
-            return None
-        if not client.has_returned:
-            self._report(host, client, now_ms)
-        # A full response that has not raised the limit shows that the link is still slow.
-        if last is not None and limit_bytes < min(2 * last[2], client.limit_bytes * _MARGIN):
-            client.expires_ms = max(client.expires_ms, last[0] + KEEP_MS)
-            self.clients.move_to_end((host, client.abandoned.client_id))
-        return limit_bytes
+        return limit_bytes if limit_bytes < max_bytes else None
 
-    def _report(self, host: str, client: ClientLimit, now_ms: int) -> None:
-        client.has_returned, client.expires_ms = True, now_ms + KEEP_MS
+    def _report(self, host: str, limit: ClientLimit) -> None:
         self.applied += 1
-        self._now_ms, abandoned = now_ms, client.abandoned
+        abandoned = limit.abandoned
+        self._now_ms = abandoned.ended_ms
         self._throttle.warning(
             _log,
-            "client %r at %s gave up on a fetch response after %.0f s, with %d of %d bytes delivered. Its "
-            "responses are limited to %d bytes until they arrive faster; %s=false turns that off",
+            "client %r at %s gave up on a fetch response again, after %.0f s and with %d of %d bytes "
+            "delivered. Its responses are limited to %d bytes for %d minutes, or until they arrive faster; "
+            "%s=false turns that off",
             abandoned.client_id, host, abandoned.age_ms / 1000, abandoned.delivered_bytes,
-            abandoned.size_bytes, client.limit_bytes, SETTING,
+            abandoned.size_bytes, limit.limit_bytes, (limit.expires_ms - self._now_ms) // 60_000, SETTING,
         )  # fmt: skip
 
-    def in_random_order(self, partitions: Sequence[FetchPartition]) -> list[FetchPartition]:
-        """Return the partitions of a limited fetch without a session, so that each is sometimes first.
+    def in_random_order(self, partitions: Sequence[PartitionT]) -> list[PartitionT]:
+        """Return the partitions of a limited fetch in an order that sometimes has each first.
 
         Those of a topic stay together, because sarama keeps only one entry of a response for each topic.
         """
-        by_topic: dict[str, list[FetchPartition]] = {}
+        by_topic: dict[str, list[PartitionT]] = {}
         for partition in partitions:
             by_topic.setdefault(partition.topic, []).append(partition)
         random = self._entropy.random_bytes(4 * (len(by_topic) + len(partitions)))
@@ -180,3 +222,10 @@ def _raised(limit_bytes: int, last: SentRecords, target_ms: int, now_ms: int) ->
     began_ms, _, size_bytes, _ = last
     carried_bytes = size_bytes * target_ms // max(1, now_ms - began_ms)
     return max(limit_bytes, min(carried_bytes, size_bytes * _RISE_MAX))
+
+
+def _keep(table: OrderedDict[_Client, _Evidence], key: _Client, evidence: _Evidence) -> None:
+    table[key] = evidence
+    table.move_to_end(key)
+    if len(table) > CLIENTS_MAX:
+        table.popitem(last=False)

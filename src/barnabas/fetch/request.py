@@ -13,7 +13,7 @@ from itertools import chain
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.limits import FAILED_SESSION_CHARS_MAX, FAILED_SESSION_PARTITIONS_MAX, FETCH_PARTITIONS_MAX
-from barnabas.fetch.client_limits import limit_to_client, note_records
+from barnabas.fetch.client_limits import in_limited_order, limit_to_client, note_records
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.partitions import PartitionKey, asked_partitions, sort_out
 from barnabas.fetch.permissions import NOTHING, Permitted, log_denials, permitted_topics, without_revoked
@@ -21,6 +21,7 @@ from barnabas.fetch.response import FIRST_WITH_TOPIC_IDS, Failed, write_internal
 from barnabas.fetch.service import Requested, Respond
 from barnabas.fetch.session import FINAL_EPOCH, INITIAL_EPOCH, CachedPartition, FetchSession
 from barnabas.fetch.session_cache import INVALID_SESSION_ID
+from barnabas.fetch.session_partitions import SessionPartitions
 from barnabas.protocol import messages
 from barnabas.replica.fetch import (
     UNKNOWN_CLIENT,
@@ -89,8 +90,8 @@ def serve_fetch(
     if request.isolation_level not in _ISOLATION_LEVELS and len(fetch.readable):
         # Checked this late, as in Apache Kafka: the session epoch advances, and so does the client's.
         raise ApiError(ErrorCode.INVALID_REQUEST, f"unknown isolation level {request.isolation_level}")
-    if is_link_limited and isinstance(fetch.readable, list):  # a session rotates its partitions
-        fetch.readable = context.services.link_limits.in_random_order(fetch.readable)
+    if is_link_limited:
+        fetch.order_for_link_limit()
     respond = counting(fetch.finish) if counting is not None and params.is_from_follower else fetch.finish
     fetches.fetch(params, fetch.readable, respond, context.connection)
 
@@ -223,6 +224,14 @@ class PendingFetch:
         return not has_grown or sessions.make_partition_room(
             0, self._is_privileged, context.received_us // 1000
         )
+
+    def order_for_link_limit(self) -> None:
+        """Replace the order of the request, or the rotation of the session (F47)."""
+        if isinstance(self.readable, SessionPartitions):
+            for partition in in_limited_order(self._context, self.readable.changed()):
+                self.readable.move_to_end(partition)
+        else:
+            self.readable = in_limited_order(self._context, self.readable)
 
     @property
     def _is_privileged(self) -> bool:

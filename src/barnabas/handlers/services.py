@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from barnabas.base.timeline import Timeline, timeline_of
+from barnabas.fetch.client_limits import note_close
 from barnabas.fetch.history import FetchHistory
 from barnabas.fetch.link_limits import LinkLimits
 from barnabas.handlers.refusals import Refusals
@@ -136,13 +137,9 @@ class Services:
         if self.replicas is not None:  # a controller has none
             self.replicas.connection_gone(connection)
             self.fetch_history.connection_gone(connection.id)
+        if isinstance(connection, Connection):
+            note_close(self.link_limits, connection, self.clock.monotonic_ms())
         self.link_limits.connection_gone(connection.id)
-        if (
-            isinstance(connection, Connection)
-            and connection.has_peer_left
-            and (lost := connection.transfer())
-        ):
-            self.link_limits.gave_up(connection.peer_host, lost)
         if self.metering is not None:
             self.metering.connection_gone(connection)
         if self.made_shares is not None:

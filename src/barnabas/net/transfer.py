@@ -70,12 +70,17 @@ class Transfer:
         return self.delivered_bytes * 1000 // max(1, self.age_ms)
 
     @property
+    def ended_ms(self) -> int:
+        """When the socket was read: now, or at the close."""
+        return self.began_ms + self.age_ms
+
+    @property
     def received_ms(self) -> int:
         """When the peer last took bytes. Retransmissions to a silent peer do not count."""
         sent_ms = self.began_ms + self.moving_ms
         if self.tcp is None:
             return sent_ms
-        return min(sent_ms, self.began_ms + self.age_ms - self.tcp.acknowledged_ago_ms)
+        return min(sent_ms, self.ended_ms - self.tcp.acknowledged_ago_ms)
 
 
 def transfer_of(

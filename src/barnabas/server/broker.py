@@ -28,6 +28,7 @@ from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
 from barnabas.controller.source import MetadataSource
 from barnabas.coordinator.transactions.producer_ids import ProducerIds
+from barnabas.fetch.client_limits import WATCH_INTERVAL_MS, watch_transfers
 from barnabas.fetch.link_limits import LinkLimits
 from barnabas.fetch.service import FetchService
 from barnabas.fetch.session_cache import FetchSessionCache
@@ -680,11 +681,18 @@ class Broker:
         high_watermark_ms = self._settings.integer("replica.high.watermark.checkpoint.interval.ms")
         self._every(high_watermark_ms, self._replicas.checkpoint_high_watermarks)
         self._every(CHECK_INTERVAL_MS, self._clock.check)
+        self._every(WATCH_INTERVAL_MS, self._watch_transfers)
         self._space.start(self._replicas.partitions)
         self._logs.steps = self._steps
         self._run_log_tasks()
         if self._listener_tls():
             self._check_certificates([])
+
+    def _watch_transfers(self) -> None:
+        links, now_ms = self.services.link_limits, self._clock.monotonic_ms()
+        links.forget_old(now_ms)
+        if links.unconfirmed:
+            self._steps.run(watch_transfers(links, self._reactor.connections(), now_ms))
 
     def _listener_tls(self) -> dict[str, ListenerTls]:
         return {name: tls for name, listener in self._listeners.items() if (tls := listener.traffic.tls)}

@@ -1,12 +1,12 @@
 """The rules of the limit for slow links, on seeded links and timeouts."""
 
-from itertools import count
+from itertools import count, pairwise
 from random import Random
 
 import pytest
 
 from barnabas.fetch import link_limits
-from barnabas.fetch.link_limits import KEEP_MS, RETURN_MS, LinkLimits
+from barnabas.fetch.link_limits import KEEP_MS, KEEP_MS_MIN, RETURN_MS, LinkLimits
 from barnabas.net.transfer import Transfer, transfer_of
 
 FULL = 50_000_000
@@ -26,6 +26,17 @@ def abandoned(**fields):
     return Transfer(**usual | fields)
 
 
+def limited(limits, host="h", began_ms=-30_000):
+    for at_ms in began_ms, began_ms + 30_000:
+        limits.gave_up(host, abandoned(began_ms=at_ms))
+    return limits
+
+
+def first_limit(limits, now_ms):
+    limits.forget_old(now_ms)
+    return limits.limit_of(next(CONNECTION_IDS), "h", "c", last=None, max_bytes=FULL, now_ms=now_ms)
+
+
 class Client:
     """Fetches an endless backlog. `buffered` bytes look delivered, as behind a proxy."""
 
@@ -40,6 +51,7 @@ class Client:
 
     def fetch(self, host="h", client_id="c"):
         """Return the bytes received, or 0 after a timeout."""
+        self.limits.forget_old(self.now_ms)
         size = (
             self.limits.limit_of(
                 self.connection, host, client_id, last=self.last, max_bytes=FULL, now_ms=self.now_ms
@@ -50,6 +62,7 @@ class Client:
         self.now_ms += min(size // self.bytes_per_ms + 1, self.timeout_ms)
         carried = self.bytes_per_ms * self.timeout_ms
         if size <= carried:
+            self.limits.received(host, client_id, size, self.now_ms)
             return size
         if lost := transfer_of(
             self.last, None, bytes_sent=carried + self.buffered, sent_ms=self.now_ms, now_ms=self.now_ms
@@ -60,16 +73,21 @@ class Client:
         return 0
 
 
-@pytest.mark.parametrize("seed", range(20))
-def test_f47_one_timeout_is_enough_on_a_varying_link_beside_a_fast_namesake(seed):
-    chance, limits = Random(seed), LinkLimits()
+def slow_client(chance):
     rate, timeout_ms = chance.randrange(20, 600), chance.choice([5000, 15_000, 30_000, 60_000])
-    slow = Client(limits, rate, timeout_ms, chance.randrange(rate * timeout_ms))
-    slow.buffered = min(slow.buffered, (FULL - rate * timeout_ms) // 2)
-    assert slow.fetch() == 0
-    while slow.now_ms < 1.1 * KEEP_MS:
+    buffered = min(chance.randrange(rate * timeout_ms), (FULL - rate * timeout_ms) // 2)
+    return Client(LinkLimits(), rate, timeout_ms, buffered)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_f47_two_timeouts_are_enough_on_a_varying_link_beside_a_fast_namesake(seed):
+    chance = Random(seed)
+    slow = slow_client(chance)
+    limits, rate = slow.limits, slow.bytes_per_ms
+    assert (slow.fetch(), limits.applied, slow.fetch()) == (0, 0, 0)
+    while slow.now_ms < KEEP_MS_MIN:
         slow.bytes_per_ms = round(rate * chance.uniform(0.6, 1.8))
-        assert slow.fetch() >= rate * min(timeout_ms // 8, 4000)
+        assert slow.fetch() >= rate * min(slow.timeout_ms // 8, 4000)
         if chance.random() < 0.02:
             fast = Client(limits, 1_000_000)
             fast.now_ms = slow.now_ms
@@ -79,45 +97,96 @@ def test_f47_one_timeout_is_enough_on_a_varying_link_beside_a_fast_namesake(seed
     assert limits.applied == 1
 
 
+@pytest.mark.parametrize("seed", range(10))
+def test_f47_a_link_that_stays_slow_pays_one_timeout_for_each_expiry(seed):
+    slow, timeouts_ms = slow_client(Random(seed)), []
+    while slow.now_ms < 3.5 * KEEP_MS:
+        if not slow.fetch():
+            timeouts_ms.append(slow.now_ms)
+    between = [(later - earlier - slow.timeout_ms) // 60_000 for earlier, later in pairwise(timeouts_ms)]
+    assert between == [0, 10, 20, 40, 60, 60]
+
+
+def test_f47_a_limit_ends_although_a_slow_handler_makes_every_response_look_slow():
+    client = Client(limited(LinkLimits()), 1_000_000)
+    client.now_ms = 30_000
+    while client.fetch() < FULL:
+        client.now_ms += 32_000
+        assert client.now_ms < 30_000 + KEEP_MS_MIN + 33_000
+    assert client.now_ms > KEEP_MS_MIN
+
+
 def test_f47_other_clients_and_connections_that_got_records_are_not_limited():
     limits = LinkLimits()
     earlier = Client(limits, 100_000)
-    earlier.fetch()
-    limits.gave_up("h", abandoned())
+    earlier.last = 0, 0, 100_000, "c"
+    limited(limits)
+    assert Client(limits, 100_000).fetch() == 500_000
     assert (
         earlier.fetch()
         == Client(limits, 100_000).fetch(host="other")
         == Client(limits, 100_000).fetch(client_id="other")
         == FULL
     )
-    assert Client(limits, 100_000).fetch() == 500_000
 
 
 @pytest.mark.parametrize(
-    ("is_enabled", "fields", "returns_ms"),
-    [(False, {}, 30_000), (True, {"moving_ms": 200}, 30_000), (True, {}, 30_000 + RETURN_MS)],
-    ids=["turned off", "it did not read", "it had closed for good"],
+    ("is_enabled", "responses"),
+    [
+        pytest.param(False, [{}, {"began_ms": 30_000}], id="turned off"),
+        pytest.param(True, [{}], id="one hang-up"),
+        pytest.param(True, [{"moving_ms": 200}, {"began_ms": 30_000, "moving_ms": 200}], id="did not read"),
+        pytest.param(True, [{}, {"began_ms": 25_000, "age_ms": 5000}], id="namesakes stop at once"),
+        pytest.param(True, [{}, {"began_ms": 30_000 + RETURN_MS}], id="long after the first"),
+    ],
 )
-def test_f47_no_limit_without_evidence(is_enabled, fields, returns_ms):
+def test_f47_no_limit_without_evidence(is_enabled, responses):
     limits = LinkLimits(is_enabled=is_enabled)
-    limits.gave_up("h", abandoned(**fields))
-    assert limits.limit_of("1", "h", "c", last=None, max_bytes=FULL, now_ms=returns_ms) is None
-    assert (limits.applied, len(limits.clients)) == (0, 0)
+    for fields in responses:
+        response = abandoned(**fields)
+        limits.forget_old(response.ended_ms)
+        limits.gave_up("h", response)
+        assert first_limit(limits, response.began_ms + response.age_ms) is None
+    assert limits.applied == 0
+    limits.forget_old(3 * RETURN_MS)
+    assert not limits.clients
+
+
+def test_f47_a_client_that_received_more_than_it_abandons_is_not_limited_until_that_is_old():
+    limits = LinkLimits()
+    limits.received("h", "c", 24_000_000, 0)
+    limits.received("h", "c", 100_000, 1000)
+    for began_ms in range(0, RETURN_MS, 30_000):
+        assert first_limit(limits, began_ms) is None
+        limits.gave_up("h", abandoned(began_ms=began_ms))
+    assert first_limit(limits, RETURN_MS) is None
+    assert first_limit(limited(limits, began_ms=RETURN_MS), RETURN_MS + 60_000) == 500_000
+
+
+def test_f47_small_responses_do_not_show_that_a_link_is_fast():
+    limits = LinkLimits()
+    limits.received("h", "c", 1_000_000, 0)
+    assert first_limit(limited(limits), 30_000) == 500_000
 
 
 def test_f47_the_limit_of_a_consumer_that_has_caught_up_expires():
-    limits, last = LinkLimits(), None
-    limits.gave_up("h", abandoned())
-    for now_ms in range(30_000, KEEP_MS + 100_000, 10_000):
+    limits, last = limited(LinkLimits()), None
+    for now_ms in range(30_000, KEEP_MS_MIN + RETURN_MS + 100_000, 10_000):
+        limits.forget_old(now_ms)
         limit = limits.limit_of("1", "h", "c", last=last, max_bytes=FULL, now_ms=now_ms)
-        assert limit == (500_000 if now_ms < KEEP_MS + 30_000 else None)
+        assert limit == (500_000 if now_ms < KEEP_MS_MIN + 30_000 else None)
         last = now_ms, 0, 100_000, "c"
     assert not limits.clients
 
 
-def test_f47_the_table_is_bounded(monkeypatch):
+def test_f47_the_tables_are_bounded(monkeypatch):
     monkeypatch.setattr(link_limits, "CLIENTS_MAX", 3)
     limits = LinkLimits()
     for host in "abcde":
+        limits.received(host, "c", FULL, 0)
+    for host in "abcde":
         limits.gave_up(host, abandoned())
-    assert [host for host, _ in limits.clients] == ["c", "d", "e"]
+    assert [host for host, _ in limits.clients] == ["a", "b"]
+    for host in "fg":
+        limits.gave_up(host, abandoned())
+    assert [host for host, _ in limits.clients] == ["b", "f", "g"]
