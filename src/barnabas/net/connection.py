@@ -40,6 +40,7 @@ from barnabas.net.request_budget import RequestBudget
 from barnabas.net.transfer import SentRecords, Transfer, transfer_of
 from barnabas.system.poller import EPOLLERR, EPOLLHUP, EPOLLIN, EPOLLONESHOT, EPOLLOUT, EPOLLRDHUP
 from barnabas.system.region import LeasedFile
+from barnabas.system.tcp_state import TcpState
 
 log = logging.getLogger(__name__)
 
@@ -250,11 +251,22 @@ class Connection:
         return self._read_transfer(self.sent_records)
 
     def _read_transfer(self, sent: SentRecords) -> Transfer | None:
+        tcp, now_ms = self.tcp_state(), self._loop.monotonic_ms()
+        return transfer_of(sent, tcp, bytes_sent=self.bytes_sent, sent_ms=self.active_ms, now_ms=now_ms)
+
+    def tcp_state(self) -> TcpState | None:
+        """Return what the kernel knows about the bytes sent, if it tells. That takes two system calls."""
         tcp_state = getattr(self.transport, "tcp_state", None)  # older transports lack it
-        tcp = tcp_state() if tcp_state else None
-        return transfer_of(
-            sent, tcp, bytes_sent=self.bytes_sent, sent_ms=self.active_ms, now_ms=self._loop.monotonic_ms()
-        )
+        return tcp_state() if tcp_state else None
+
+    def is_idle_since(self, since_ms: int) -> bool:
+        """Return whether no bytes have moved since then, and bring `active_ms` up to date if they have.
+
+        A slow reader can drain the socket's buffer for minutes before the broker may write again.
+        """
+        if self.active_ms <= since_ms and (tcp := self.tcp_state()) is not None:
+            self.active_ms = max(self.active_ms, self._loop.now_ms - tcp.received_ago_ms)
+        return self.active_ms <= since_ms
 
     # Called by the handler
 

@@ -26,11 +26,11 @@ IdlerT = TypeVar("IdlerT", bound=Idler)
 class IdleConnections(Generic[IdlerT]):
     """Connections grouped by idle deadline."""
 
-    __slots__ = ("_buckets", "_max_idle_ms", "_width_ms")
+    __slots__ = ("_buckets", "_width_ms", "max_idle_ms")
 
     def __init__(self, max_idle_ms: int) -> None:
         """`max_idle_ms` must be at least 1."""
-        self._max_idle_ms = max_idle_ms
+        self.max_idle_ms = max_idle_ms
         self._width_ms = max(1, max_idle_ms // BUCKETS_PER_IDLE_TIME)
         self._buckets: dict[int, set[IdlerT]] = {}
 
@@ -56,7 +56,7 @@ class IdleConnections(Generic[IdlerT]):
             for connection in self._buckets.pop(number):
                 if connection.is_busy:
                     self._add_to_bucket(connection, now_ms)
-                elif connection.active_ms + self._max_idle_ms <= now_ms:
+                elif connection.active_ms + self.max_idle_ms <= now_ms:
                     idle.append(connection)
                 else:
                     self._add_to_bucket(connection, connection.active_ms)
@@ -64,6 +64,6 @@ class IdleConnections(Generic[IdlerT]):
         return idle
 
     def _add_to_bucket(self, connection: IdlerT, active_ms: int) -> None:
-        number = (active_ms + self._max_idle_ms) // self._width_ms
+        number = (active_ms + self.max_idle_ms) // self._width_ms
         connection.idle_bucket = number
         self._buckets.setdefault(number, set()).add(connection)

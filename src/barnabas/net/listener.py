@@ -12,13 +12,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from barnabas.net.contracts import ConnectionHandler
-from barnabas.net.listener_config import OS_DEFAULT_BUFFER, ListenerConfig
+from barnabas.net.listener_config import OS_DEFAULT_BUFFER, FetchMode, ListenerConfig
 from barnabas.net.listener_traffic import ListenerTraffic
-from barnabas.system.sockets import fail_when_silent, own_address
+from barnabas.system.sockets import fail_when_silent, limit_unsent_bytes, own_address
 
 log = logging.getLogger(__name__)
 
 _ANY_IPV4 = "0.0.0.0"
+
+UNSENT_BYTES_MAX = 256 * 1024
+"""Of a socket whose records are copied. Otherwise a client that is busy in its handler holds megabytes of
+kernel memory. sendfile only refers to the page cache, and is slower with such a limit."""
 
 
 class ListenError(OSError):
@@ -213,6 +217,8 @@ def _bind_to(config: ListenerConfig, family: int, address: tuple[str, int]) -> s
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, config.socket_receive_buffer_bytes)
         if config.socket_send_buffer_bytes != OS_DEFAULT_BUFFER:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, config.socket_send_buffer_bytes)
+        elif config.tls is not None or config.fetch_mode is FetchMode.HEAP:
+            limit_unsent_bytes(sock, UNSENT_BYTES_MAX)
         sock.setblocking(False)
         sock.bind(address)
     except OSError as error:

@@ -559,6 +559,9 @@ class Reactor:
     def _close_idle(self) -> None:
         assert self._idle is not None
         for connection in self._idle.take_idle(self.now_ms):
+            if not connection.is_idle_since(self.now_ms - self._idle.max_idle_ms):
+                self._idle.add(connection)
+                continue
             self._closed_idle += 1
             connection.close(f"idle for {self.now_ms - connection.active_ms} ms (connections.max.idle.ms)")
         self._set_idle_timer()

@@ -24,11 +24,7 @@ STALL_MS: Final = 50_000
 def close_stalled(blocked: Iterable[Connection], now_ms: int, throttle: LogThrottle) -> None:
     is_unlinked = cache(_is_unlinked)
     for connection in blocked:
-        if now_ms - connection.active_ms < STALL_MS:
-            continue
-        # A slow reader can drain the socket's buffer for minutes before the broker may write again.
-        transfer = connection.transfer()
-        if transfer is not None and now_ms - transfer.received_ms < STALL_MS:
+        if not connection.is_idle_since(now_ms - STALL_MS):
             continue
         if any(map(is_unlinked, connection.leased_files())):
             reason = "its response has stalled, and keeps a deleted segment open"

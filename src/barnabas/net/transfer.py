@@ -14,8 +14,6 @@ SentRecords = tuple[int, int, int, str]
 """Of a response: when it was ready, the connection's bytes before it, its bytes of records, its client id."""
 
 LATE_MS: Final = 3_000
-_TIMEOUTS_MIN: Final = 3
-"""On a lossy link, one retransmission or two can be lost as well."""
 
 
 class TransferState(StrEnum):
@@ -53,7 +51,7 @@ class Transfer:
     def state(self) -> TransferState:
         if self.age_ms < LATE_MS:
             return TransferState.MOVING
-        if self.tcp is not None and self.tcp.timeouts >= _TIMEOUTS_MIN:
+        if self.tcp is not None and self.tcp.is_peer_silent:
             return TransferState.UNACKNOWLEDGED
         if self.tcp is not None and not self.tcp.unacknowledged_bytes:
             return TransferState.STOPPED

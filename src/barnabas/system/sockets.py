@@ -62,6 +62,16 @@ def fail_when_silent(tcp: socket.socket, silence_ms: int) -> None:
             tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
+def limit_unsent_bytes(tcp: socket.socket, size_bytes: int) -> None:
+    """On Linux, accept no more bytes while this many are unsent. Accepted sockets inherit it.
+
+    Unlike SO_SNDBUF, it does not limit the bytes in flight, which a far link needs.
+    """
+    if features.IS_LINUX:
+        with suppress(AttributeError, OSError):  # a sandbox lacks the option
+            tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size_bytes)
+
+
 def host_name() -> str:
     return socket.gethostname()
 

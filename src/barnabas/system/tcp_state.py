@@ -18,6 +18,9 @@ min_rtt and snd_wnd. Linux has the last since 5.4."""
 
 _NEAR_US: Final = 10_000
 
+_TIMEOUTS_MIN: Final = 3
+"""On a lossy link, one retransmission or two can be lost as well."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TcpState:
@@ -41,6 +44,15 @@ class TcpState:
     round_trip_us: int
     retransmissions: int
     is_reader_slow: bool = False
+
+    @property
+    def received_ago_ms(self) -> int:
+        """Since the peer last took bytes. Retransmissions to a silent peer do not count."""
+        return max(self.sent_ago_ms, self.acknowledged_ago_ms)
+
+    @property
+    def is_peer_silent(self) -> bool:
+        return self.timeouts >= _TIMEOUTS_MIN
 
 
 def read_tcp_state(connected: socket.socket) -> TcpState | None:
