@@ -38,6 +38,16 @@ CASES = {
     "without TCP_INFO": ([replace(WAITING, transfer=replace(SLOW, tcp=None))], "network", "too slow"),
     "has just asked again": ([replace(WAITING, is_open=False), JUST_BEGUN], "network", "connection closed"),
     "silent": ([replace(WAITING, transfer=SILENT)], "network", "does not acknowledge"),
+    "silent after a response without records": (
+        [replace(READ_ALL, unanswered_retransmissions=9)],
+        "network",
+        "has not acknowledged 9 retransmissions",
+    ),
+    "a namesake is silent": (
+        [READ_ALL, replace(READ_ALL, unanswered_retransmissions=9)],
+        "stalled",
+        "is blocked",
+    ),
     "does not read": ([replace(WAITING, transfer=NOT_READ)], "not_fetching", "does not read"),
     "blocked, and reads ahead slowly": (
         [replace(READ_ALL, offset=40, transfer=SLOW)],

@@ -2,12 +2,15 @@
 
 import json
 import signal
+import time
 from contextlib import ExitStack
 
 import pytest
 
 from barnabas.net.local_client import ask, socket_path
 from harness import backlog
+from harness.batches import current_batch
+from harness.broker import BarnabasBroker
 from harness.console import Visitor, console_broker
 from harness.waiting import poll
 from harness.wire import Wire
@@ -85,3 +88,29 @@ def test_each_kind_of_late_response_is_named(java, network, tmp_path):
         assert (result["status"], result["findings"][0]["cause"]) == ("stuck", "network")
         assert "dead letter" not in json.dumps(result)
         assert consumers["slow"].count() == 0
+
+
+def test_a_host_that_vanishes_while_it_waits_for_records_is_not_called_blocked(java, network, tmp_path):
+    broker = BarnabasBroker(tmp_path)
+    broker.host = network.address
+    network.add(1)
+    with broker, Wire(broker.port, host=broker.host) as wire:
+        wire.make_topic(backlog.TOPIC)
+        wire.append(backlog.TOPIC, current_batch(5, 100))
+        address = f"{broker.host}:{broker.port}"
+        command = network.prefix(1) + java
+        with backlog.Consumer(command, address, tmp_path / "gone", "session.timeout.ms=20000") as consumer:
+            poll(consumer.count, lambda count: count == 5, "the records", 120)
+            with network.unplugged(1):
+                time.sleep(2)  # the response to its last fetch has no records
+                wire.append(backlog.TOPIC, current_batch(5, 100))
+                for cause in "network", "no_members":
+                    findings = poll(
+                        lambda: explain(address, "gone", "--min-duration", "5")["findings"],
+                        lambda found, cause=cause: found and found[0]["cause"] == cause,
+                        cause,
+                        pause_s=1,
+                    )
+                    assert "has not acknowledged" in json.dumps(findings)
+                    assert "blocked" not in json.dumps(findings)
+                    assert findings[0]["next_step"].startswith(f"Check that {network.address[:-3]}1 is up")

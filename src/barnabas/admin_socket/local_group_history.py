@@ -103,7 +103,12 @@ def client_history(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
         {"is_complete": has_all_fetches(services), "shared_clients": sorted(shared)},
         namesakes=([*key, count] for key, count in namesakes.items()),
         readers=reader_rows(
-            services, clients, topics, asked_for_group, with_transfers=bool(arguments.get("transfers"))
+            services,
+            clients,
+            topics,
+            asked_for_group,
+            with_transfers=bool(arguments.get("transfers")),
+            with_retransmissions=bool(arguments.get("retransmissions")),
         ),
         refusals=_refusal_rows(local, kept_key(group_id), clients, asked_for_group),
         partitions=_partition_rows(local, group_id, topics),
@@ -277,15 +282,19 @@ def reader_rows(
     asked_for_group: Mapping[str, bool],
     *,
     with_transfers: bool = False,
+    with_retransmissions: bool = False,
 ) -> Iterator[Row]:
-    """The commands of earlier releases fail at a field that they do not know, so `transfer` is optional."""
+    """The commands of earlier releases fail at a field that they do not know, so newer ones are optional."""
     to_wall_ms = _to_wall_ms(services)
     for connection, fetcher in list(services.fetch_history.fetchers.items()):
         host = _host(fetcher.host)
         if (fetcher.client_id, host) not in clients:
             continue
-        transfer = fetcher.transfer()
-        in_transit = transfer and asdict(transfer) | {"began_ms": transfer.began_ms + to_wall_ms}
+        optional: Row = {}
+        if (transfer := fetcher.transfer()) and with_transfers:
+            optional["transfer"] = asdict(transfer) | {"began_ms": transfer.began_ms + to_wall_ms}
+        if with_retransmissions and (count := fetcher.unanswered_retransmissions()):
+            optional["unanswered_retransmissions"] = count
         for (topic, number), position in list(fetcher.positions.items()):
             if topic in topics:
                 yield {
@@ -314,7 +323,7 @@ def reader_rows(
                     "repeats": position.repeats,
                     "repeated_offset": position.repeated_offset,
                     "repeated_ms": position.repeated_ms + to_wall_ms,
-                } | ({"transfer": in_transit} if in_transit and with_transfers else {})
+                } | optional
 
 
 def streak_row(services: Services, source: Source, streak: Streak, connections: set[str]) -> Row:

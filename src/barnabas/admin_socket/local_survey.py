@@ -119,7 +119,12 @@ def survey_clients(local: LocalServices, arguments: Mapping[str, Any]) -> Iterat
     yield from history.json_document(
         {"is_complete": history.has_all_fetches(services)},
         readers=history.reader_rows(
-            services, clients, set(arguments.get("topics", ())), {}, with_transfers=True
+            services,
+            clients,
+            set(arguments.get("topics", ())),
+            {},
+            with_transfers=True,
+            with_retransmissions=True,
         ),
         lookups=(
             (source.group, history.streak_row(services, source, streak, connections))

@@ -48,6 +48,7 @@ class Reader:
         is_of_group: whether the connection asked for this group's coordinator, if it asked for any.
         has_records, any_fetch_ms: about all partitions of the connection.
         transfer: the connection's response that has not arrived. The `sent` fields leave it out.
+        unanswered_retransmissions: of any response, with or without records; 0 unless the host is silent.
     """
 
     connection: str
@@ -74,6 +75,7 @@ class Reader:
     repeated_offset: int = -1
     repeated_ms: int = -1
     transfer: Transfer | None = None
+    unanswered_retransmissions: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

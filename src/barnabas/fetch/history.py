@@ -118,6 +118,11 @@ class Fetcher:
             self.confirm()
         return transfer
 
+    def unanswered_retransmissions(self) -> int:
+        """Return how often in a row any response was sent again, if that shows a silent host; else 0."""
+        tcp = self._connection.tcp_state() if self._connection else None
+        return tcp.timeouts if tcp is not None and tcp.is_peer_silent else 0
+
     def note_records(self, position: Position, high_watermark: int) -> None:
         if self._connection or self._lost:
             self.unconfirmed.append((position, high_watermark))

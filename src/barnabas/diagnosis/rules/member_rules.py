@@ -11,6 +11,7 @@ from barnabas.diagnosis import thresholds as limits
 from barnabas.diagnosis.case import Case, about, at, client_of, name_of
 from barnabas.diagnosis.evidence import Change, PartitionEvidence, Refusal
 from barnabas.diagnosis.findings import Cause, Finding, Severity, duration, plural, some
+from barnabas.diagnosis.rules import network_rules
 from barnabas.diagnosis.rules.judgement import Judgement
 from barnabas.diagnosis.rules.pace import pace_of, runs
 
@@ -270,6 +271,10 @@ def absent_members(case: Case, skipped: Set[TopicPartition]) -> Judgement:
     if not group.protocol_type or is_committing:
         evidence.append("A consumer that assigns partitions itself is no member, so one may be running.")
         also_fits = [Cause.STALLED]
+    elif last and (silent := network_rules.silent_reader(case, oldest, last)):
+        evidence.append(network_rules.silence(silent))
+        next_step = network_rules.check_host(silent)
+        also_fits = [Cause.NETWORK]
     elif last and _is_still_connected(case, oldest, last):
         evidence.append(
             f"A client named {name_of(last)} was sent records and is still connected, so it may be blocked."

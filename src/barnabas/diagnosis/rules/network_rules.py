@@ -1,4 +1,4 @@
-"""The cause `network`: records were sent to a member, but have not arrived.
+"""The cause `network`: a response was sent to a member, but has not arrived.
 
 A client that does not read its socket is no fault of the network, so that only adds evidence to other causes.
 """
@@ -34,25 +34,67 @@ def undelivered(case: Case, owned: Sequence[PartitionEvidence]) -> Finding | Non
     """Report the member of these partitions, or the group's last one, if it waits for the network."""
     member = case.owners.get(owned[0].key) or next(reversed(case.evidence.changes), None)
     stuck = [partition for partition in owned if case.is_stuck(partition)]
-    if member is None or (found := _late_response(case, member, stuck)) is None:
+    if member is None:
         return None
+    if (found := _late_response(case, member, stuck)) is None:
+        return _silent_member(case, member, stuck)
     partition, reader, transfer = found
     if transfer.state is TransferState.UNACKNOWLEDGED:
         reason = f"the host of member {name_of(member)} does not acknowledge the records that are sent to it"
-        next_step = (
-            f"Check that {reader.host.lstrip('/')} is up, and that no firewall, NAT or VPN drops this "
-            "connection. If heartbeats still arrive, suspect the path's MTU."
-        )
+        next_step = f"{check_host(reader)} If heartbeats still arrive, suspect the path's MTU."
     elif transfer.state is TransferState.SLOW and not any(_has_work(case, member, one) for one in owned):
         reason = f"the link to member {name_of(member)} is too slow for its Fetch responses"
         name = (reader.software or reader.client_id).lower()
         next_step = next(f"{advice}." for part, advice in _SETTINGS.items() if part in name)
     else:
         return None
+    return _finding(case, member, partition, reason, fact=_described(reader, transfer), next_step=next_step)
+
+
+def _silent_member(
+    case: Case, member: GroupMember | Change, stuck: Sequence[PartitionEvidence]
+) -> Finding | None:
+    """Report a host that does not acknowledge a response without records."""
+    for partition in stuck:
+        if reader := silent_reader(case, partition, member):
+            reason = f"the host of member {name_of(member)} does not acknowledge what is sent to it"
+            return _finding(
+                case, member, partition, reason, fact=silence(reader), next_step=check_host(reader)
+            )
+    return None
+
+
+def silent_reader(case: Case, partition: PartitionEvidence, member: GroupMember | Change) -> Reader | None:
+    """Return an open connection of the member, if all that may be its own lead to a silent host."""
+    readers = [reader for reader in case.readers(partition, member) if reader.is_open]
+    return readers[0] if readers and all(reader.unanswered_retransmissions for reader in readers) else None
+
+
+def silence(reader: Reader) -> str:
+    return (
+        f"The connection of {reader.client_id} is still open, but its host has not acknowledged "
+        f"{plural(reader.unanswered_retransmissions, 'retransmission')} in a row."
+    )
+
+
+def check_host(reader: Reader) -> str:
+    host = reader.host.lstrip("/")
+    return f"Check that {host} is up, and that no firewall, NAT or VPN drops this connection."
+
+
+def _finding(
+    case: Case,
+    member: GroupMember | Change,
+    partition: PartitionEvidence,
+    reason: str,
+    *,
+    fact: str,
+    next_step: str,
+) -> Finding:
     return Finding(
         cause=Cause.NETWORK,
         summary=f"{case.name} has waited for {duration(case.stuck_ms(partition))}: {reason}.",
-        evidence=[case.progress(partition), _described(reader, transfer)],
+        evidence=[case.progress(partition), fact],
         next_step=next_step,
         **at(replace(partition, record=None, other_record=None), partition.next_offset),
         **about(member),
