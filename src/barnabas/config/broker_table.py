@@ -769,7 +769,7 @@ OWN_KEYS: tuple[KeyRow, ...] = (
     ("fetch.verify.crc", BOOLEAN, "false", LOW, "", "own", APPLIED,
      "Whether fetches verify batch CRCs and return CORRUPT_MESSAGE on a mismatch. Implies fetch.mode=heap."),
     ("fetch.link.limit.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
-     "Whether a client that hangs up on a slow Fetch response, and asks again, gets smaller responses."),
+     "Whether a client that keeps abandoning slow Fetch responses gets smaller ones."),
     ("socket.dual.stack.enable", BOOLEAN, "true", LOW, "", "own", APPLIED,
      "Whether a listener on 0.0.0.0, or without a host, also accepts IPv6."),
     ("fetch.tls.read.bytes", INT, "65536", LOW, "1024..131072", "own listener", APPLIED,
