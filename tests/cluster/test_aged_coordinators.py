@@ -132,6 +132,25 @@ def test_large_share_state_is_not_rewritten_for_a_short_history(world):
     assert world.partition(1, SHARE_STATE_TOPIC).log.log_end_offset == 3002
 
 
+def test_a_replica_that_was_away_while_share_state_was_pruned_keeps_no_deleted_state(world):
+    world.share("Initialize", "deleted", start_offset=3)
+    world.stop(3)
+    world.share("Delete", "deleted")
+    world.acknowledge_often()
+    world.run_until(
+        lambda: world.partition(world.leader(SHARE_STATE_TOPIC), SHARE_STATE_TOPIC).log.log_start_offset
+    )
+    world.start(3)
+    world.run_until(world.is_in_sync, every_ms=100)
+    world.ask(1, requests.reassign(SHARE_STATE_TOPIC, 0, [3, 1, 2]))
+    world.ask(1, m.ElectLeadersRequest(topic_partitions=None))
+    assert world.leader(SHARE_STATE_TOPIC) == 3
+    world.check_idle_share_group()
+    assert world.share("Read", "busy").start_offset == 2000
+    (shard,) = world.services(3).shares.runtime.active_shards()
+    assert {group_id for group_id, _, _ in shard.states} == {"busy", "0"}
+
+
 def test_each_replica_syncs_the_new_share_snapshots_before_it_drops_the_old(world):
     world.acknowledge_often()
     logs = [world.partition(node_id, SHARE_STATE_TOPIC).log for node_id in BROKERS]

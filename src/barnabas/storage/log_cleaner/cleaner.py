@@ -82,7 +82,7 @@ class LogCleaner:
     ) -> None:
         self._isr_source = isr_source or IsrSource()
         self._hold = ReplicaHold(self._isr_source, clock.wall_ms, timeline_of(clock).expiry_ms)
-        self._coordinator_logs = CoordinatorLogs(clock.monotonic_ms)
+        self._coordinator_logs = CoordinatorLogs(clock.monotonic_ms, self._isr_source)
         self._registry = manager
         self._expire = expire
         self._config = config

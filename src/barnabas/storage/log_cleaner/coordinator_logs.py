@@ -6,12 +6,16 @@ what was appended. Each replica does this by itself, and neither appends nor the
 
 That rule misses state that shrinks, because tombstones are smaller than what they delete, and expire only
 in a later run. So a log is also rolled and compacted after startup and then daily, whatever its dirty ratio.
+
+The cleaner does neither while an assigned replica is outside the ISR. That replica would append compacted
+records to its uncompacted ones, and Apache Kafka can fail to load such a log.
 """
 
 from collections.abc import Callable
 from typing import Final
 
 from barnabas.storage.log import Log
+from barnabas.storage.log_cleaner.replica_hold import IsrSource
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.topic_partition import TopicPartition
 
@@ -31,8 +35,9 @@ def is_slow_to_load(log: Log) -> bool:
 class CoordinatorLogs:
     """Decides when the coordinators' logs are rolled and compacted early."""
 
-    def __init__(self, monotonic_ms: Callable[[], int]) -> None:
+    def __init__(self, monotonic_ms: Callable[[], int], isr_source: IsrSource | None = None) -> None:
         self._monotonic_ms = monotonic_ms
+        self._isr_source = isr_source or IsrSource()
         self._next_roll_ms: dict[TopicPartition, int] = {}
         self._next_run_ms: dict[TopicPartition, int] = {}
         self._due: set[TopicPartition] = set()
@@ -44,7 +49,7 @@ class CoordinatorLogs:
             backoff_ms: the least time between two rolls. A scan follows each run at once, so a busy log would
                 otherwise be compacted without a pause.
         """
-        if not is_slow_to_load(log) or log.damage is not None:
+        if not is_slow_to_load(log) or log.damage is not None or self._isr_source.out_of_sync(key):
             return
         now_ms = self._monotonic_ms()
         if now_ms < self._next_roll_ms.get(key, now_ms):
