@@ -149,7 +149,8 @@ def test_a_simple_groups_offset_retention_counts_from_the_commit(driver: Classic
     group = driver.classic.make_empty("simple")
     assert group.offsets_expire_since_ms(COMMIT_MS) == COMMIT_MS
     assert isinstance(group, ClassicGroup)
-    assert group.is_simple
+    assert group.is_empty
+    assert not group.pending_join
     assert (group.type, group.state_name, group.protocol_type) == (GroupType.CLASSIC, "Empty", "")
     assert driver.groups["simple"] is group
 

@@ -199,14 +199,12 @@ def test_tombstones_for_an_unknown_group_are_skipped() -> None:
     assert not groups
 
 
-def test_a_tombstone_for_a_member_with_an_assignment_or_a_group_with_members_is_rejected() -> None:
-    groups: dict[str, Group] = {"g": ConsumerGroup("g")}
-    replay_all(
-        groups, [records.member_record("g", CONSUMER), records.current_assignment_record("g", CONSUMER)]
-    )
-    for record in (records.member_tombstone("g", "a"), records.group_epoch_tombstone("g")):
-        with pytest.raises(ValueError, match="which still has"):
-            replay_all(groups, [record])
+def test_the_tombstone_of_a_member_or_group_also_removes_what_it_still_has(group: ConsumerGroup) -> None:
+    groups: dict[str, Group] = {"g": group}
+    replay_all(groups, [records.member_tombstone("g", "a")])
+    assert (list(group.members), group.partition_epoch(T, 0)) == (["b"], -1)
+    replay_all(groups, [records.group_epoch_tombstone("g")])
+    assert not groups
 
 
 def test_a_member_is_read_back_as_it_was_written(group: ConsumerGroup) -> None:

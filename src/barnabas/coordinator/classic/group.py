@@ -183,11 +183,6 @@ class ClassicGroup:
         return len(self.members)
 
     @property
-    def is_simple(self) -> bool:
-        """Whether the group only stores offsets for consumers that assign partitions manually."""
-        return not self.protocol_type and self.is_empty and not self.pending_join
-
-    @property
     def speaks_consumer_protocol(self) -> bool:
         return self.protocol_type == CONSUMER_PROTOCOL_TYPE
 

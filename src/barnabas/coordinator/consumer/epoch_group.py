@@ -42,11 +42,11 @@ class EpochGroup(ABC, Generic[Member, Target]):
     Attributes:
         group_epoch: bumped when members or topics change.
         metadata_hash: of the group's topics at the last bump.
-        assignment_epoch: the group epoch that the target assignments were computed for; -1 after its
-            tombstone.
+        assignment_epoch: the group epoch that the target assignments were computed for.
         assigned_at_ms: wall time when the targets were computed; 0 allows immediate reassignment.
         static_members: member id by instance id.
-        targets: target assignment by member id; a missing entry means an empty one.
+        targets: target assignment by member id, in the order of their records; a missing entry means an
+            empty one.
     """
 
     __slots__ = (
@@ -136,6 +136,10 @@ class EpochGroup(ABC, Generic[Member, Target]):
             targets[member.member_id] = targets.pop(replaced)
         return targets
 
+    @abstractmethod
+    def other_owners(self, member: Member) -> list[Member]:
+        """Return the other members that own a partition or active task that `member` has or is revoking."""
+
     def was_assigned_within(self, interval_ms: int, now_ms: int) -> bool:
         # A clock that was set back must not keep the group waiting until it has caught up.
         return 0 <= now_ms - self.assigned_at_ms < interval_ms
@@ -177,6 +181,8 @@ class EpochGroup(ABC, Generic[Member, Target]):
     def set_group_epoch(self, epoch: int, metadata_hash: int) -> None:
         self.group_epoch = epoch
         self.metadata_hash = metadata_hash
+        if self.assignment_epoch > epoch:  # stale, from a deleted group with this id
+            self.set_assignment_epoch(FIRST_EPOCH, 0)
         self._state = None
 
     def set_assignment_epoch(self, epoch: int, assigned_at_ms: int) -> None:
@@ -185,6 +191,7 @@ class EpochGroup(ABC, Generic[Member, Target]):
         self._state = None
 
     def set_target(self, member_id: str, target: Target) -> None:
+        self.targets.pop(member_id, None)
         self.targets[member_id] = target
 
     def remove_target(self, member_id: str) -> None:

@@ -16,7 +16,7 @@ from barnabas.coordinator.assignors.assignments import Partitions
 from barnabas.coordinator.consumer import records
 from barnabas.coordinator.consumer.commits import check_commit
 from barnabas.coordinator.consumer.epoch_group import NO_EPOCH, EpochGroup
-from barnabas.coordinator.consumer.member import ConsumerGroupMember, PartitionEpochs
+from barnabas.coordinator.consumer.member import ConsumerGroupMember
 from barnabas.coordinator.consumer.regex import ResolvedRegex
 from barnabas.coordinator.consumer.subscriptions import Counts, Subscriptions
 from barnabas.coordinator.model.group import GroupType, OffsetCommitCheck
@@ -40,7 +40,7 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
     """
 
     __slots__ = (
-        "_partition_epochs",
+        "_owners",
         "checked_at_epoch",
         "classic_member_count",
         "classic_protocols",
@@ -63,7 +63,7 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
         self.has_partition_metadata_record = False
         self.checked_at_epoch: int | None = None
         self.resolved_topics_created: int | None = None
-        self._partition_epochs: dict[bytes, dict[int, int]] = {}
+        self._owners: dict[bytes, dict[int, str]] = {}  # topic id -> partition -> member id
 
     # Queries
 
@@ -86,7 +86,16 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
 
     def partition_epoch(self, topic_id: bytes, partition: int) -> int:
         """Return the epoch of the member that owns or is revoking a partition; -1 if there is none."""
-        return self._partition_epochs.get(topic_id, {}).get(partition, NO_EPOCH)
+        owner = self._owners.get(topic_id, {}).get(partition)
+        return NO_EPOCH if owner is None else self.members[owner].member_epoch
+
+    def other_owners(self, member: ConsumerGroupMember) -> list[ConsumerGroupMember]:
+        member_ids: set[str | None] = set()
+        for topic_id, partitions in _owned(member):
+            member_ids.update(map(self._owners.get(topic_id, {}).get, partitions))
+        return [
+            self.members[owner] for owner in member_ids if owner is not None and owner != member.member_id
+        ]
 
     def waits_for_others(self, member: ConsumerGroupMember) -> bool:
         """Whether another member still owns a partition of this member's target assignment."""
@@ -149,6 +158,19 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
             frozenset() if resolved is None else resolved.topics,
         )
 
+    def drop_stale_targets(self) -> None:
+        """Drop each target that shares a partition with a later one, since the assignors assume that none do.
+
+        Call this after the last record of a load: targets also overlap in the middle of a batch.
+        """
+        taken: dict[bytes, set[int]] = {}
+        for member_id, target in reversed(list(self.targets.items())):
+            if any(not numbers.isdisjoint(taken.get(topic_id, ())) for topic_id, numbers in target.items()):
+                self.remove_target(member_id)
+                continue
+            for topic_id, numbers in target.items():
+                taken.setdefault(topic_id, set()).update(numbers)
+
     def _update_counts(self, before: ConsumerGroupMember | None, after: ConsumerGroupMember | None) -> None:
         self.subscriptions.count_member(before, after)
         old_classic = None if before is None else before.classic
@@ -160,32 +182,32 @@ class ConsumerGroup(EpochGroup[ConsumerGroupMember, Partitions]):
                     for name in {protocol.name for protocol in classic.protocols}:
                         self.classic_protocols.add(name, step)
         if before is not None:
-            self._release_partitions(before.assigned, before.member_epoch)
-            self._release_partitions(before.pending_revocation, before.member_epoch)
+            self._release_partitions(before)
         if after is not None:
-            self._claim_partitions(after.assigned, after.member_epoch)
-            self._claim_partitions(after.pending_revocation, after.member_epoch)
+            self._claim_partitions(after)
 
-    def _release_partitions(self, partitions: PartitionEpochs, epoch: int) -> None:
-        for topic_id, epochs in partitions.items():
-            held = self._partition_epochs.get(topic_id)
-            if held is None:
-                continue
-            for partition in epochs:
-                # The next owner may be registered already: records in a batch come in any order.
-                if held.get(partition) == epoch:
-                    del held[partition]
-            if not held:
-                del self._partition_epochs[topic_id]
+    def _release_partitions(self, member: ConsumerGroupMember) -> None:
+        for topic_id, partitions in _owned(member):
+            owners = self._owners.get(topic_id, {})
+            for partition in partitions:
+                if owners.get(partition) == member.member_id:
+                    del owners[partition]
+            if not owners:
+                self._owners.pop(topic_id, None)
 
-    def _claim_partitions(self, partitions: Mapping[bytes, Mapping[int, int]], epoch: int) -> None:
-        for topic_id, epochs in partitions.items():
-            held = self._partition_epochs.setdefault(topic_id, {})
-            for partition in epochs:
-                before = held.get(partition)
-                if before is not None and before >= epoch:
+    def _claim_partitions(self, member: ConsumerGroupMember) -> None:
+        for topic_id, partitions in _owned(member):
+            owners = self._owners.setdefault(topic_id, {})
+            for partition in partitions:
+                if partition in owners and self.partition_epoch(topic_id, partition) >= member.member_epoch:
                     raise ValueError(
-                        f"group {self.group_id}: partition {partition} cannot be held at epoch {epoch}, "
-                        f"it is still held at epoch {before}"
+                        f"group {self.group_id}: partition {partition} cannot be held at epoch "
+                        f"{member.member_epoch}, it is still held at epoch "
+                        f"{self.partition_epoch(topic_id, partition)}"
                     )
-                held[partition] = epoch
+                owners[partition] = member.member_id
+
+
+def _owned(member: ConsumerGroupMember) -> list[tuple[bytes, Mapping[int, int]]]:
+    """Return (topic id, partition -> epoch) of what a member has or is revoking. A topic can occur twice."""
+    return [*member.assigned.items(), *member.pending_revocation.items()]

@@ -138,11 +138,7 @@ class ConsumerGroups:
     # Shard lifecycle
 
     def replay(self, key: Message, value: Message | None) -> None:
-        """Apply a consumer group record (types 3 to 8 and 16), during loading or right after its append.
-
-        Raises:
-            ValueError: the record contradicts earlier ones.
-        """
+        """Apply a consumer group record (types 3 to 8 and 16), during loading or right after its append."""
         consumer_group_replay.replay(self._core.groups, key, value)
         if self._is_loaded and isinstance(value, messages.ConsumerGroupMetadataValue):
             self._rebalances += 1
@@ -153,6 +149,7 @@ class ConsumerGroups:
         """Restart every member's session and revocation timeout; none could heartbeat during loading."""
         self._is_loaded = True
         for group in self._core.all():
+            group.drop_stale_targets()
             for member in group.members.values():
                 classic = member.classic
                 self._core.start_session(

@@ -147,7 +147,7 @@ def regex_tombstone(group_id: str, regex: str) -> CoordinatorRecord:
 
 
 def member_tombstones(group_id: str, member_id: str) -> list[CoordinatorRecord]:
-    """Return the tombstones that remove a member, in the order that replay requires."""
+    """Return the tombstones that remove a member, in the order that Apache Kafka's replay requires."""
     return [
         current_assignment_tombstone(group_id, member_id),
         target_tombstone(group_id, member_id),

@@ -1,7 +1,11 @@
 """Applies consumer group records, the only way that these groups' persistent state changes.
 
-Records arrive in log order, but compaction may have removed some. Tombstones for unknown entries are
-therefore skipped, and any record of a group may be its first. Streams groups use the public functions too.
+Records arrive in log order, but compaction may have removed any that a later one supersedes, even while older
+ones remain. That happens when a replica catches up from a compacted leader, or a log is compacted during its
+load. So any record of a group may be its first, and the record that ended some earlier state may be missing.
+
+One rule covers that: a record was true when it was written, so earlier state that contradicts it is stale and
+is dropped. Replay never rejects a record. Streams groups and share groups follow the same rule.
 """
 
 from __future__ import annotations
@@ -10,12 +14,11 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, Final
 
-from barnabas.coordinator.classic.group import ClassicGroup
-from barnabas.coordinator.consumer.epoch_group import NO_EPOCH, EpochGroup
+from barnabas.coordinator.consumer.epoch_group import FIRST_EPOCH, EpochGroup
 from barnabas.coordinator.consumer.group import ConsumerGroup
-from barnabas.coordinator.consumer.member import LEAVE_EPOCH
 from barnabas.coordinator.consumer.regex import ResolvedRegex
 from barnabas.coordinator.model.group import Group
+from barnabas.coordinator.runtime.copies import replace
 from barnabas.protocol import messages
 from barnabas.protocol.structures import Message
 
@@ -25,47 +28,34 @@ Replays = Mapping[int, Callable[[Any, Any, Any], None]]
 
 
 def replay(groups: Groups, key: Any, value: Message | None) -> None:
-    """Apply a consumer group record (types 3 to 8 and 16) to the shard's groups.
-
-    Raises:
-        ValueError: the record contradicts earlier ones, so the log is inconsistent.
-    """
+    """Apply a consumer group record (types 3 to 8 and 16) to the shard's groups."""
     replay_into(groups, ConsumerGroup, _REPLAYS, key, value)
 
 
 def replay_into(groups: Groups, kind: type[Any], replays: Replays, key: Any, value: Message | None) -> None:
     """Apply a record to a group of class `kind`. The lowest type in `replays` is that of the group epoch."""
-    group = _group(groups, kind, key.group_id, value)
+    group = group_to_replay(groups, kind, key.group_id, value)
     if group is None:
         return
     if value is None and key.api_key == min(replays):
-        _check_empty(group)
         del groups[group.group_id]
     else:
         replays[key.api_key](group, key, value)
 
 
-def _group(groups: Groups, kind: type[Any], group_id: str, value: Message | None) -> Any:
-    """Return the record's group, creating it if needed; None for a tombstone of an unknown group."""
+def group_to_replay(groups: Groups, kind: type[Any], group_id: str, value: Message | None) -> Any:
+    """Return the group of class `kind` that a record belongs to; None for a tombstone if there is none.
+
+    Any other record creates the group. It replaces a group of another class, which is either stale or the
+    placeholder that earlier offset records created.
+    """
     found = groups.get(group_id)
     if isinstance(found, kind):
         return found
-    if found is None or (isinstance(found, ClassicGroup) and found.is_simple):
-        if value is None:
-            return None
-        # Earlier offset records may have created a simple group as a placeholder.
-        made = groups[group_id] = kind(group_id)
-        return made
     if value is None:
         return None
-    raise ValueError(f"group {group_id} is not a {kind.protocol} group")
-
-
-def _check_empty(group: EpochGroup[Any, Any]) -> None:
-    if group.members or group.targets or group.assignment_epoch != NO_EPOCH:
-        raise ValueError(
-            f"tombstone for group {group.group_id}, which still has members or target assignments"
-        )
+    made = groups[group_id] = kind(group_id)
+    return made
 
 
 def _replay_group_epoch(
@@ -85,27 +75,21 @@ def _replay_partition_metadata(
 
 
 def replay_member(group: EpochGroup[Any, Any], key: Any, value: Any) -> None:
-    member = group.members.get(key.member_id)
-    if value is not None:
-        member = member or group.member_class(member_id=key.member_id)
-        group.update_member(member.with_metadata(value))
-    elif member is not None:
-        if member.member_epoch != LEAVE_EPOCH or key.member_id in group.targets:
-            raise ValueError(
-                f"tombstone for member {key.member_id} of group {key.group_id}, which still has assignments"
-            )
+    if value is None:
         group.remove_member(key.member_id)
-
-
-def replay_target_epoch(group: EpochGroup[Any, Any], key: Any, value: Any) -> None:
-    if value is not None:
-        group.set_assignment_epoch(value.assignment_epoch, value.assignment_timestamp)
         return
-    if group.targets:
-        raise ValueError(
-            f"tombstone for the target assignment of group {key.group_id}, whose members still have theirs"
-        )
-    group.set_assignment_epoch(NO_EPOCH, 0)
+    namesake = group.static_member(value.instance_id)
+    if namesake is not None and namesake.member_id != key.member_id:
+        group.update_member(replace(namesake, instance_id=None))
+    member = group.members.get(key.member_id) or group.member_class(member_id=key.member_id)
+    group.update_member(member.with_metadata(value))
+
+
+def replay_target_epoch(group: EpochGroup[Any, Any], key: Any, value: Any) -> None:  # noqa: ARG001
+    if value is None:
+        group.set_assignment_epoch(FIRST_EPOCH, 0)
+    else:
+        group.set_assignment_epoch(value.assignment_epoch, value.assignment_timestamp)
 
 
 def _replay_target(
@@ -124,7 +108,10 @@ def replay_current_assignment(group: EpochGroup[Any, Any], key: Any, value: Any)
     member = group.members.get(key.member_id)
     if value is not None:
         member = member or group.member_class(member_id=key.member_id)
-        group.update_member(member.with_current_assignment(value))
+        member = member.with_current_assignment(value)
+        for stale in group.other_owners(member):
+            group.update_member(stale.without_current_assignment())
+        group.update_member(member)
     elif member is not None:
         group.update_member(member.without_current_assignment())
 

@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from barnabas.coordinator.assignors.assignments import Partitions
-from barnabas.coordinator.classic.group import ClassicGroup
+from barnabas.coordinator.consumer.epoch_group import FIRST_EPOCH
+from barnabas.coordinator.consumer.replay import group_to_replay
 from barnabas.coordinator.model.group import Group
 from barnabas.coordinator.runtime.outcome import CoordinatorRecord
 from barnabas.coordinator.share.group import ShareGroup, ShareMember, Subscription
@@ -96,18 +97,10 @@ def state_record(group: ShareGroup, image: MetadataImage) -> CoordinatorRecord:
 
 
 def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
-    """Apply a share group record. After compaction any record may come first, so each can create the group.
-
-    Raises:
-        ValueError: the id belongs to a group of another type.
-    """
-    group = groups.get(key.group_id)
-    if not isinstance(group, ShareGroup):
-        if value is None:
-            return
-        if group is not None and not (isinstance(group, ClassicGroup) and group.is_simple):
-            raise ValueError(f"group {key.group_id} is not a share group")
-        group = groups[key.group_id] = ShareGroup(key.group_id)
+    """Apply a share group record, by the rule in `consumer/replay.py`."""
+    group: ShareGroup | None = group_to_replay(groups, ShareGroup, key.group_id, value)
+    if group is None:
+        return
     if value is None:
         _replay_tombstone(groups, group, key)
     elif isinstance(value, messages.ShareGroupCurrentMemberAssignmentValue):
@@ -121,6 +114,8 @@ def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
         )
     elif isinstance(value, messages.ShareGroupMetadataValue):
         group.epoch, group.metadata_hash = value.epoch, value.metadata_hash
+        if group.assignment_epoch > group.epoch:  # stale, from a deleted group with this id
+            group.assignment_epoch, group.assigned_ms = FIRST_EPOCH, 0
     elif isinstance(value, messages.ShareGroupTargetAssignmentMetadataValue):
         group.assignment_epoch, group.assigned_ms = value.assignment_epoch, value.assignment_timestamp
     elif isinstance(value, messages.ShareGroupTargetAssignmentMemberValue):
@@ -135,6 +130,8 @@ def replay(groups: dict[str, Group], key: Any, value: Any) -> None:
 def _replay_tombstone(groups: dict[str, Group], group: ShareGroup, key: Any) -> None:
     if isinstance(key, messages.ShareGroupMemberMetadataKey):
         group.members.pop(key.member_id, None)
+    elif isinstance(key, messages.ShareGroupTargetAssignmentMetadataKey):
+        group.assignment_epoch, group.assigned_ms = FIRST_EPOCH, 0
     elif isinstance(key, messages.ShareGroupTargetAssignmentMemberKey):
         group.targets.pop(key.member_id, None)
     elif isinstance(key, messages.ShareGroupStatePartitionMetadataKey):

@@ -16,6 +16,8 @@ from barnabas.protocol import messages
 
 NOT_READY: Final = "NotReady"
 
+_ACTIVE: Final = Tasks._fields.index("active")
+
 Holders = Mapping[Task, Sequence[tuple[int, str]]]
 """Task -> (index of the role in `Tasks`, process id) of each member that has it or is closing it."""
 
@@ -113,6 +115,13 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
         reader = None if self.topology is None else self.topology.readers.get(topic)
         return None if reader is None else member.epochs.get((reader, number))
 
+    def other_owners(self, member: StreamsGroupMember) -> list[StreamsGroupMember]:
+        before = self.members.get(member.member_id)
+        gained = _active(member) if before is None else _active(member) - _active(before)
+        if not any(role == _ACTIVE for task in gained for role, _ in self.holders.get(task, ())):
+            return []
+        return [other for other in self.members.values() if not gained.isdisjoint(_active(other))]
+
     def is_subscribed_to(self, topic: str) -> bool:
         return bool(self.members) and self.topology is not None and topic in self.topology.readers
 
@@ -143,6 +152,10 @@ class StreamsGroup(EpochGroup[StreamsGroupMember, Tasks]):
                 holders[task] = holders.get(task, ()) + alone
         if not self.members:
             self.shutdown_requester = None
+
+
+def _active(member: StreamsGroupMember) -> frozenset[Task]:
+    return member.assigned.active | member.pending_revocation.active
 
 
 def _holding(member: StreamsGroupMember) -> tuple[object, ...]:

@@ -63,7 +63,7 @@ class StreamsGroups(EpochGroups[StreamsGroup]):
     # Shard lifecycle
 
     def replay(self, key: Any, value: Any) -> None:
-        """Apply a record of types 17 to 23. Raises ValueError if it contradicts earlier ones."""
+        """Apply a record of types 17 to 23."""
         replay_into(self.groups, StreamsGroup, records.REPLAYS, key, value)
         if value is None and isinstance(key, messages.StreamsGroupMemberMetadataKey):
             if isinstance(group := self.groups.get(key.group_id), StreamsGroup):

@@ -132,7 +132,7 @@ def topology_record(group_id: str, topology: Topology) -> CoordinatorRecord:
 
 
 def member_tombstones(group_id: str, member_id: str) -> list[CoordinatorRecord]:
-    """Return the tombstones that remove a member, in the order that replay requires."""
+    """Return the tombstones that remove a member, in the order that Apache Kafka's replay requires."""
     keys = (
         m.StreamsGroupCurrentMemberAssignmentKey,
         m.StreamsGroupTargetAssignmentMemberKey,
