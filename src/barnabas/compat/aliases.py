@@ -364,7 +364,10 @@ NAMES: dict[str, dict[str, str]] = {
         ".coordinator.consumer.epoch_groups": "JOIN REBALANCE SESSION SYNC",
         _LONG: "may_lag",
     },
-    "coordinator.consumer.group": {".coordinator.consumer.epoch_group": "ConsumerGroupState FIRST_EPOCH"},
+    "coordinator.consumer.group": {
+        ".coordinator.consumer.epoch_group": "ConsumerGroupState FIRST_EPOCH",
+        ".coordinator.consumer.member": "PartitionEpochs",
+    },
     "coordinator.consumer.migration": {"": "staying=remaining_members held=owned_partitions"},
     "handlers.authorization.ahead": {_LONG: "decide_ahead=no_steps"},
     "storage.producer_state.draft": {_LONG: "SnapshotDraft"},
@@ -622,6 +625,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
             "when_log_starts_are_written retention_high_watermark"
         }
     },
+    "coordinator.classic.group": {"ClassicGroup": {".compat.coordinators": "is_simple"}},
     "coordinator.classic.rebalance": {"ClassicRebalances": {"": "answer_syncs=respond_to_syncs"}},
     "coordinator.consumer.core": {"ConsumerGroupCore": {"": "start_rebalance=start_rebalance_timeout"}},
     "coordinator.consumer.member": {"ConsumerGroupMember": {"": "away=temporarily_left"}},
