@@ -1,5 +1,6 @@
 """Lookups and tokens that arrive late, fail or change."""
 
+import errno
 import socket
 from contextlib import closing
 from functools import partial
@@ -35,6 +36,22 @@ def test_addresses_keep_their_order_and_outlast_an_outage_but_not_their_name():
         cache.refresh(NODE, Mock())
         assert cache.known(NODE) == list(expected)
         cache.demote(NODE, "a")
+
+
+@pytest.mark.parametrize(
+    ("error", "known"),
+    [
+        (OSError(errno.EMFILE, "how Python raises EAI_SYSTEM"), ["a"]),
+        (socket.gaierror(socket.EAI_MEMORY, "out of memory"), ["a"]),
+        (socket.gaierror(socket.EAI_FAIL, "the name server failed"), ["a"]),
+        (socket.gaierror(socket.EAI_NODATA, "no address"), []),
+    ],
+)
+def test_addresses_are_forgotten_only_if_the_resolver_says_that_they_are_gone(error, known):
+    cache = AddressCache(run_inline, Mock(side_effect=["a", error]))
+    for _ in range(2):
+        cache.refresh(NODE, Mock())
+    assert cache.known(NODE) == known
 
 
 def test_the_cache_drops_its_oldest_node(monkeypatch):

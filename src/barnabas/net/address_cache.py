@@ -21,6 +21,9 @@ NODES_MAX: Final = 4096
 
 _FRESH_MS: Final = 10_000
 
+_NAME_IS_GONE: Final = (socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME))
+"""Other errors come from the name servers or from this process, and say nothing about the name."""
+
 
 def look_up(address: Address) -> list[Candidate]:
     """Return the TCP addresses of a host. It may block for many seconds, and raises OSError."""
@@ -81,7 +84,7 @@ class AddressCache:
             self._known[address] = kept + [candidate for candidate in found if candidate not in kept]
             if len(self._known) > NODES_MAX:
                 del self._known[next(iter(self._known))]
-        elif error.errno != socket.EAI_AGAIN:  # an outage of the name servers says nothing about the name
+        elif isinstance(error, socket.gaierror) and error.errno in _NAME_IS_GONE:
             self._known.pop(address, None)
         for done in self._waiting.pop(address):
             done(error)
