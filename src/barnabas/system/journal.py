@@ -3,11 +3,15 @@
 import logging
 import os
 import sys
+import threading
 from contextlib import suppress
 from typing import Final
 
 _STDERR: Final = 2
 _PREFIXES: Final = {logging.WARNING: "<4>", logging.ERROR: "<3>", logging.CRITICAL: "<2>"}
+_INFO_PREFIX: Final = "<6>"
+_LINE_CHARS_MAX: Final = 12_000
+"""At four bytes each, these fit journald's default LineMax of 48 KiB, after which it begins a new line."""
 
 
 def is_journal() -> bool:
@@ -20,10 +24,23 @@ def is_journal() -> bool:
 
 
 def with_priority(text: str, level: int) -> str:
-    """Return text for standard error. In the journal, each line gets the priority of a logging level."""
-    if level not in _PREFIXES or not is_journal():
+    """Return text for standard error. In the journal, each line gets the priority of a logging level.
+
+    journald also ends a line at NUL and at a maximum length. The text after either must not choose its own
+    priority, so NUL is escaped and long lines are split.
+    """
+    if not is_journal():
         return text
-    return "\n".join(_PREFIXES[level] + line for line in text.split("\n"))
+    lines = []
+    for whole in text.replace("\0", "\\x00").split("\n"):
+        for start in range(0, max(len(whole), 1), _LINE_CHARS_MAX):
+            line = whole[start : start + _LINE_CHARS_MAX]
+            if level in _PREFIXES:
+                line = _PREFIXES[level] + line
+            elif line.lstrip().startswith("<"):
+                line = _INFO_PREFIX + line
+            lines.append(line)
+    return "\n".join(lines)
 
 
 class PriorityFormatter(logging.Formatter):
@@ -40,3 +57,10 @@ def log_to_stderr(formatter: PriorityFormatter, level: int) -> None:
     logging.basicConfig(level=level, handlers=[handler])
     if is_journal():
         sys.excepthook = lambda *error: logging.root.critical("internal error", exc_info=error)
+        threading.excepthook = _log_thread_crash
+
+
+def _log_thread_crash(crash: threading.ExceptHookArgs) -> None:
+    if crash.exc_type is not SystemExit:
+        name = crash.thread.name if crash.thread else "unknown"
+        logging.root.critical("internal error in thread %s", name, exc_info=crash.exc_value)
