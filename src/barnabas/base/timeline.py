@@ -1,7 +1,7 @@
 """Notices steps of the wall clock, so that they falsify no duration and delete nothing.
 
 A step is a change of the wall clock that the monotonic clock does not share: it was set, or the machine
-slept. There are two rules.
+slept. (On Windows both clocks count a sleep.) There are two rules.
 
 - A duration within one run comes from the monotonic clock. Such times are kept as *steady* times, which are
   wall times without this run's steps.
