@@ -77,7 +77,6 @@ def _make_apps(inherited: set[int], broker_socket: str, broker_pid: int) -> dict
         options = json.loads(read_inherited(REGISTRY_TARGET_FD))
         store, parser = Store(options["replicas"], options["history"]), Parser()
         app = RegistryApp(Target(**options["target"]), store, parser, checks_host=options["checks_host"])
-        # Idle time counts towards BoundedProtocol's limit, and a request needs the rest of it.
         apps[REGISTRY_FD] = {"app": app, "limit_concurrency": CONNECTIONS_MAX, "timeout_keep_alive": 10}
     if CONSOLE_FD in inherited:
         from barnabas.web.console.access import Target

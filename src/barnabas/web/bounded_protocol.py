@@ -10,20 +10,31 @@ import asyncio
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
 REQUEST_TIMEOUT_S = 30.0
-"""From the connect or the previous response to the end of the next response."""
+"""From the first byte of a request to the end of its response. The wait for that byte has the same limit."""
 
 
 class BoundedProtocol(H11Protocol):
     _due: asyncio.TimerHandle
+    _is_idle = True
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._due = self.loop.call_later(REQUEST_TIMEOUT_S, transport.abort)
 
+    def data_received(self, data: bytes) -> None:
+        if self._is_idle:
+            self._is_idle = False
+            self._restart_timeout()
+        super().data_received(data)
+
     def on_response_complete(self) -> None:
+        self._is_idle = True
+        self._restart_timeout()
+        super().on_response_complete()
+
+    def _restart_timeout(self) -> None:
         self._due.cancel()
         self._due = self.loop.call_later(REQUEST_TIMEOUT_S, self.transport.abort)
-        super().on_response_complete()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._due.cancel()

@@ -76,6 +76,18 @@ def test_a_response_restarts_the_request_timeout():
     assert not transport.is_aborted
 
 
+def test_only_the_first_bytes_of_each_request_restart_the_timeout():
+    protocol, loop, _ = opened()
+    for _ in range(2):
+        [idle] = loop.waiting
+        protocol.data_received(b"GET")
+        [request] = loop.waiting
+        assert request is not idle
+        protocol.data_received(b"T")
+        assert loop.waiting == [request]
+        protocol.on_response_complete()
+
+
 def test_a_lost_connection_cancels_its_timer():
     protocol, loop, _ = opened()
     protocol.connection_lost(None)
