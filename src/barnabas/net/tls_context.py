@@ -45,15 +45,16 @@ class ListenerTls:
     """A listener's current TLS settings and the context for its new connections.
 
     Attributes:
+        key: as it was when the listener accepted it. The key store may have changed since.
         chain: the validity of each certificate that the listener presents, its own first.
     """
 
-    __slots__ = ("_stamps", "chain", "config", "context")
+    __slots__ = ("_stamps", "chain", "config", "context", "key")
 
     def __init__(self, config: TlsConfig) -> None:
         """Load the stores, or raise TlsConfigError."""
         self.config = config
-        self.context, self.chain = _load(config)
+        self.context, self.key, self.chain = _load(config)
         self._stamps = _stamps(config)
 
     def check(self, config: TlsConfig, now_ms: int | None = None) -> None:
@@ -72,20 +73,17 @@ class ListenerTls:
         stamps = _stamps(config)
         if config == self.config and stamps == self._stamps:
             return False
-        self.context, self.chain = self._load_replacement(config, now_ms)
+        self.context, self.key, self.chain = self._load_replacement(config, now_ms)
         self.config, self._stamps = config, stamps
         return True
 
     def _load_replacement(
         self, config: TlsConfig, now_ms: int | None
-    ) -> tuple[ssl.SSLContext, list[Validity]]:
-        context, chain = _load(config)
-        is_new = bool(chain) and chain[:1] != self.chain[:1]
-        if is_new and now_ms is not None and not chain[0].includes(now_ms):
-            source = config.keystore.location or "ssl.keystore.certificate.chain"
-            has_expired = chain[0].not_after.timestamp() < now_ms // 1000
-            raise CertificateDateError(f"{source}: {chain[0].problem(now_ms)}", has_expired=has_expired)
-        return context, chain
+    ) -> tuple[ssl.SSLContext, KeyPem, list[Validity]]:
+        context, key, chain = _load(config)
+        if now_ms is not None:
+            check_replacement(config, key, self.key, now_ms)
+        return context, key, chain
 
     def problems(self, now_ms: int) -> list[str]:
         """Describe the presented certificates that are not valid now, or expire soon."""
@@ -94,6 +92,21 @@ class ListenerTls:
     def is_valid(self, now_ms: int) -> bool:
         """Whether the listener's own certificate is valid. Clients may not need the rest of its chain."""
         return not self.chain or self.chain[0].includes(now_ms)
+
+
+def check_replacement(config: TlsConfig, new: KeyPem, old: KeyPem, now_ms: int) -> None:
+    """Raise CertificateDateError if the key from `config` has another certificate, which is not valid now."""
+    try:
+        certificates = _certificates(new.text)
+        if not certificates or certificates[:1] == _certificates(old.text)[:1]:
+            return
+        validity = Validity.of(certificates[0])
+    except ValueError:
+        return  # OpenSSL judges a certificate whose dates cannot be read
+    if not validity.includes(now_ms):
+        source = config.keystore.location or "ssl.keystore.certificate.chain"
+        has_expired = validity.not_after.timestamp() < now_ms // 1000
+        raise CertificateDateError(f"{source}: {validity.problem(now_ms)}", has_expired=has_expired)
 
 
 def _stamps(config: TlsConfig) -> tuple[tuple[int, int, int] | None, ...]:
@@ -112,7 +125,7 @@ def make_context(config: TlsConfig) -> ssl.SSLContext:
     return _load(config)[0]
 
 
-def _load(config: TlsConfig) -> tuple[ssl.SSLContext, list[Validity]]:
+def _load(config: TlsConfig) -> tuple[ssl.SSLContext, KeyPem, list[Validity]]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_COMPRESSION
     _set_versions_and_suites(context, config)
@@ -122,19 +135,27 @@ def _load(config: TlsConfig) -> tuple[ssl.SSLContext, list[Validity]]:
         _set_trust(context, config)
     context.verify_mode = _VERIFY[config.client_auth]
     try:
-        return context, [Validity.of(certificate) for certificate in _certificates(key.text)]
+        return context, key, [Validity.of(certificate) for certificate in _certificates(key.text)]
     except ValueError as error:
         _log.warning("the certificate's expiry cannot be read, so it is not monitored: %s", error)
-        return context, []
+        return context, key, []
 
 
-def make_client_context(config: TlsConfig, *, check_hostname: bool) -> ssl.SSLContext:
-    """Read the stores and return a client's context, or raise TlsConfigError."""
+def make_client_context(
+    config: TlsConfig, *, check_hostname: bool, key: KeyPem | None = None
+) -> ssl.SSLContext:
+    """Read the stores and return a client's context, or raise TlsConfigError.
+
+    Args:
+        key: used in place of the key store.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = check_hostname
     _set_versions_and_suites(context, config)
     _set_trust(context, config)
-    if config.keystore.is_set:
+    if key is not None:
+        _load_key(context, key)
+    elif config.keystore.is_set:
         _load_key(context, read_key(config.keystore, config.key_password))
     return context
 

@@ -17,9 +17,11 @@ from barnabas.security.sasl.exchange import OAUTHBEARER, check_mechanism
 if TYPE_CHECKING:
     import ssl
 
+    from barnabas.net.tls_stores import KeyPem
     from barnabas.security.sasl.client import Credentials
 
 Lookup = Callable[[str], str | None]
+ChooseKey = Callable[[TlsConfig], "KeyPem | None"]
 _OAUTH: Final = "sasl.oauthbearer."
 _TOKEN_URL: Final = f"{_OAUTH}token.endpoint.url"
 
@@ -42,17 +44,21 @@ class ClientSecurity:
         return cls.from_lookup(properties.get)
 
     @classmethod
-    def from_lookup(cls, get: Lookup, options: Mapping[str, str] | None = None) -> "ClientSecurity":
+    def from_lookup(
+        cls, get: Lookup, options: Mapping[str, str] | None = None, choose_key: ChooseKey | None = None
+    ) -> "ClientSecurity":
         """Read the client's security properties through `get`, or raise SecurityConfigError.
 
-        `options` are those of a login module, in place of `sasl.jaas.config`.
+        Args:
+            options: those of a login module, in place of `sasl.jaas.config`.
+            choose_key: returns the key to present, in place of the key store's.
         """
         protocol = SecurityProtocol.__members__.get((get("security.protocol") or "PLAINTEXT").upper())
         if protocol is None:
             raise SecurityConfigError(
                 f"security.protocol must be one of {', '.join(SecurityProtocol.__members__)}"
             )
-        tls = _tls(get) if protocol.has_tls else None
+        tls = _tls(get, choose_key) if protocol.has_tls else None
         if not protocol.has_sasl:
             return cls(tls)
         mechanism = get("sasl.mechanism") or get("sasl.mechanisms") or "GSSAPI"
@@ -76,14 +82,14 @@ def provider_tls(url: str, options: Mapping[str, str]) -> "ssl.SSLContext | None
     return _tls({**options, "ssl.endpoint.identification.algorithm": "https"}.get)
 
 
-def _tls(get: Lookup) -> "ssl.SSLContext":
+def _tls(get: Lookup, choose_key: ChooseKey | None = None) -> "ssl.SSLContext":
     try:
-        return _client_context(get)
+        return _client_context(get, choose_key)
     except TlsConfigError as error:
         raise SecurityConfigError(str(error)) from None
 
 
-def _client_context(get: Lookup) -> "ssl.SSLContext":
+def _client_context(get: Lookup, choose_key: ChooseKey | None) -> "ssl.SSLContext":
     from barnabas.net.tls_context import make_client_context  # noqa: PLC0415 - ssl is slow to import
 
     def store(prefix: str, certificates: str) -> StoreConfig:
@@ -111,7 +117,9 @@ def _client_context(get: Lookup) -> "ssl.SSLContext":
         cipher_suites=names("ssl.cipher.suites"),
     )
     return make_client_context(
-        config, check_hostname=get("ssl.endpoint.identification.algorithm") not in ("", "none")
+        config,
+        check_hostname=get("ssl.endpoint.identification.algorithm") not in ("", "none"),
+        key=choose_key(config) if choose_key else None,
     )
 
 

@@ -254,6 +254,7 @@ class Broker:
                 clock=self._clock,
                 entropy=self._entropy,
                 run_blocking=self._threads.run,
+                listener_tls=self._listener_tls(),
             )
             self._routes |= self._cluster.routes
             progress = partial(self._cluster.keep_alive, progress)
@@ -399,6 +400,7 @@ class Broker:
         self._dynamic = DynamicConfigs(
             settings,
             wall_ms=self._clock.wall_ms,
+            renew_outbound_tls=self._cluster.renew_tls if self._cluster else None,
             reactor=self._reactor,
             listeners=self._listeners,
             logs=self._logs,

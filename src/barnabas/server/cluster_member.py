@@ -8,9 +8,10 @@ renamed before the registration is accepted.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
@@ -25,27 +26,27 @@ from barnabas.cluster.quorum import Quorum
 from barnabas.cluster.remote_controller import RemoteController
 from barnabas.cluster.replication import Replication
 from barnabas.config.cluster import controller_addresses, inter_broker_listener, static_voters
-from barnabas.config.definitions import ConfigError
 from barnabas.config.settings import Settings
 from barnabas.controller.node_records import NodeIdentity
 from barnabas.fetch.reader import SelectReplica
 from barnabas.handlers.forwarding import forwarded_routes
 from barnabas.metadata.formatting import LogDirsPlan
-from barnabas.metadata.image import ConfigResourceType, MetadataDelta
 from barnabas.metadata.records import MetadataError
 from barnabas.net.outbound import OutboundConnection
 from barnabas.net.reactor import Reactor
 from barnabas.replica.replica_manager import ReplicaManager
 from barnabas.replica.replica_selector import select_in_rack
-from barnabas.security.client_config import ClientSecurity
 from barnabas.server.component_configs import socket_buffer_bytes
-from barnabas.server.peer_security import peer_security
+from barnabas.server.peer_security import PeerSecurity
 from barnabas.server.start_directories import StartDirectories
 from barnabas.storage.checkpoints.directory_checkpoints import clean_marker_epoch
 from barnabas.storage.loading.scans import RecoveryProgress
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.log_manager import LogManager
 from barnabas.system.worker import RunBlocking, run_inline
+
+if TYPE_CHECKING:
+    from barnabas.net.tls_context import ListenerTls
 
 _log = logging.getLogger(__name__)
 
@@ -68,6 +69,7 @@ class ClusterMember:
         clock: Clock,
         entropy: Entropy,
         run_blocking: RunBlocking = run_inline,
+        listener_tls: Mapping[str, ListenerTls] | None = None,
     ) -> None:
         self._run_blocking = run_blocking
         self._settings = settings
@@ -77,7 +79,8 @@ class ClusterMember:
         self._is_serving = False
         self._incarnations: list[bytes] = []
         self._last_run: LastRunWriter
-        self._security: dict[tuple[str, str], ClientSecurity] = {}
+        self._listener_tls = listener_tls or {}
+        self._security: list[PeerSecurity] = []
         self.failure: str | None = None
         quorum = Quorum(
             self._connector(
@@ -99,39 +102,35 @@ class ClusterMember:
             timeout_ms=settings.integer("request.timeout.ms"),
         )
         self.controller.subscribe(self.peers.metadata_changed)
-        self.controller.subscribe(self._renew_tls)
         self.replication: Replication | None = None
         self.select_replica: SelectReplica | None = None
         if settings.text("replica.selector.class"):
             self.select_replica = partial(select_in_rack, self.controller.image)
 
-    def _renew_tls(self, delta: MetadataDelta, _: object) -> None:
-        """After a broker config change, reload the certificates for new outbound connections."""
-        if any(kind is ConfigResourceType.BROKER for kind, _ in delta.configs_changed):
-            configs = self.controller.broker_configs()
-            settings = self._settings.with_dynamic(configs.cluster, configs.broker)
-            try:
-                self._security |= {
-                    key: peer_security(settings, *key) for key, old in self._security.items() if old.tls
-                }
-            except ConfigError as error:
-                _log.error("%s; they keep their previous TLS configuration", error)
+    def renew_tls(self, settings: Settings) -> None:
+        """Reload the certificates for new outbound connections. Call it after the listeners have done so."""
+        for security in self._security:
+            security.renew_tls(settings)
 
     def _connector(self, listener: str, mechanism_key: str) -> Connector:
         settings = self._settings
-        security = self._security[listener, mechanism_key] = peer_security(settings, listener, mechanism_key)
+        security = PeerSecurity(
+            settings, listener, mechanism_key, self._listener_tls.get(listener), self._clock
+        )
+        self._security.append(security)
+        credentials = security.current.credentials
         buffer_bytes = socket_buffer_bytes(settings, "replica.socket.receive.buffer.bytes")
         return Connector(
             listener=listener,
             dial=lambda *link: OutboundConnection(
                 self._reactor,
                 *link,
-                tls=self._security[listener, mechanism_key].tls,
+                tls=security.current.tls,
                 receive_buffer_bytes=buffer_bytes,
                 silence_ms=settings.integer("socket.connection.setup.timeout.ms"),
             ),
-            authenticate=security.credentials.login if security.credentials else None,
-            run_blocking=self._reactor.logins.run if security.credentials else run_inline,
+            authenticate=credentials.login if credentials else None,
+            run_blocking=self._reactor.logins.run if credentials else run_inline,
             call_later=self._reactor.call_later,
             setup_timeout_ms=settings.integer("socket.connection.setup.timeout.ms"),
         )

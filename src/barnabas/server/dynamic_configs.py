@@ -42,6 +42,7 @@ class DynamicConfigs:
 
     Args:
         wall_ms: the time at which a new certificate must be valid. Without it, dates are not checked.
+        renew_outbound_tls: called once the listeners have accepted or refused their new key stores.
     """
 
     __slots__ = (
@@ -52,6 +53,7 @@ class DynamicConfigs:
         "_moves",
         "_policy",
         "_reactor",
+        "_renew_outbound_tls",
         "_settings",
         "_stored_tls",
         "_wall_ms",
@@ -68,7 +70,9 @@ class DynamicConfigs:
         controller: MetadataSource,
         directory_ids: Mapping[str, bytes],
         wall_ms: Callable[[], int | None] = lambda: None,
+        renew_outbound_tls: Callable[[Settings], None] | None = None,
     ) -> None:
+        self._renew_outbound_tls = renew_outbound_tls
         self._wall_ms = wall_ms
         self._stored_tls: dict[str, TlsConfig] = {}  # one that is not in use must not block other changes
         self._settings = settings
@@ -188,6 +192,8 @@ class DynamicConfigs:
                         f"applied: {error}"
                     ) from None
                 _log.error("%s; the listener keeps its previous TLS configuration", error)
+        if self._renew_outbound_tls is not None:
+            self._renew_outbound_tls(now)
 
     def _with_valid_certificate(self, listener: str, static: ListenerTls, stored: TlsConfig) -> TlsConfig:
         """Return `stored`, but with a valid static key store if its own certificate has expired.
