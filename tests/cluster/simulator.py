@@ -174,6 +174,9 @@ class Link:
             self.requests.send(data[4:end], int.from_bytes(data[4:6]))
             data = data[end:]
 
+    def since_progress_ms(self):
+        return float("inf")  # frames arrive whole
+
     def receive(self, frame):
         if self.is_closed:
             return

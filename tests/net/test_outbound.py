@@ -2,7 +2,9 @@
 
 import random
 import socket
-from contextlib import closing
+import threading
+import time
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 
 import pytest
@@ -11,6 +13,7 @@ from barnabas.base.clock import SystemClock
 from barnabas.cluster.channel import Channel, Connector
 from barnabas.net.outbound import OutboundConnection
 from barnabas.net.reactor import Reactor
+from barnabas.protocol import frames
 from barnabas.protocol import messages as m
 from barnabas.system.poller import EPOLLIN
 from barnabas.timing.timer_wheel import TimerWheel
@@ -72,3 +75,60 @@ def test_a_garbage_response_fails_the_request_without_logging_anything(reactor, 
         for _ in range(200):
             assert exchange(reactor, server.getsockname(), [m.MetadataRequest()])[0] == [None]
     assert not caplog.records
+
+
+def response_to(request, response):
+    key, version, correlation_id, *_ = frames.decode_request_header(memoryview(request))
+    body = frames.response_header_packer(key, version)(correlation_id) + response.encode(version)
+    return len(body).to_bytes(4) + body
+
+
+@contextmanager
+def slow_peer(*, before_reading_s=0, between_reads_s=0, between_writes_s=0, pieces_sent=20):
+    """Yield the address of a node that serves one Envelope, and responds in 20 pieces."""
+
+    def serve():
+        with server.accept()[0] as peer, peer.makefile("rb") as reader, suppress(OSError):
+            versions = m.ApiVersionsResponse(api_keys=[m.ApiVersionsResponseApiVersion(api_key=58)])
+            peer.sendall(response_to(reader.read(int.from_bytes(reader.read(4))), versions))
+            time.sleep(before_reading_s)
+            size, request = int.from_bytes(reader.read(4)), bytearray()
+            while piece := reader.read(min(size - len(request), 1 << 20)):
+                request += piece
+                time.sleep(between_reads_s)
+            response = response_to(request, m.EnvelopeResponse(response_data=bytes(19_900)))
+            for start in range(0, pieces_sent * 1000, 1000):
+                peer.sendall(response[start : start + 1000])
+                time.sleep(between_writes_s)
+            reader.read()
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+        thread = threading.Thread(target=serve, daemon=True)
+        thread.start()
+        yield server.getsockname()
+        thread.join()
+
+
+def envelope(size=0):
+    return m.EnvelopeRequest(request_data=bytes(size))
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("size", "pace"),
+    [(0, {"between_writes_s": 0.1}), (40 << 20, {"between_reads_s": 0.05})],
+    ids=["in", "out"],
+)
+def test_a_frame_that_keeps_moving_outlasts_the_timeout(reactor, size, pace):
+    with slow_peer(**pace) as address:
+        [response], failure = exchange(reactor, address, [envelope(size)], 1000)
+    assert response is not None, failure
+    assert len(response.response_data) == 19_900
+
+
+def test_a_response_that_stops_times_out_after_its_last_bytes(reactor):
+    with slow_peer(pieces_sent=5) as address:
+        began_s = time.monotonic()
+        assert exchange(reactor, address, [envelope()], 1000) == ([None], "no response in time")
+        assert time.monotonic() - began_s < 1.9, "not a second whole timeout"

@@ -3,11 +3,13 @@
 import json
 import subprocess
 import sys
+import time
 from contextlib import closing
 from http.client import HTTPConnection
 
 import pytest
 
+from barnabas.protocol import messages as m
 from harness import toolchain
 from harness.batches import current_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
@@ -93,3 +95,46 @@ def test_a_broker_says_that_it_is_cut_off_until_it_is_back(network, tmp_path):
                 console.request("GET", "/")
                 assert notice in console.getresponse().read().decode()
         eventually(lambda: states() == ["active", "active"], "the return")
+
+
+def add_metadata(broker, megabytes):
+    """Each request stores a megabyte, in the names of users with a quota."""
+    rate = m.AlterClientQuotasRequestOpData(key="producer_byte_rate", value=1000.0)
+    for megabyte in range(megabytes):
+        users = [
+            m.AlterClientQuotasRequestEntityData(
+                entity_type="user", entity_name=f"{megabyte}-{n}".ljust(5000, "x")
+            )
+            for n in range(200)
+        ]
+        entries = [m.AlterClientQuotasRequestEntryData(entity=[user], ops=[rate]) for user in users]
+        assert not any(
+            one.error_code for one in broker.ask(m.AlterClientQuotasRequest(entries=entries)).entries
+        )
+
+
+@pytest.mark.parametrize("source", ["log", "snapshot"])
+def test_a_broker_starts_although_its_metadata_takes_longer_than_each_timeout(network, tmp_path, source):
+    cluster = Cluster(tmp_path, [BARNABAS], [KAFKA], defaults={}, namespaces=network)
+    (controller,), broker = cluster.controllers, cluster.brokers[1]
+    if source == "snapshot":
+        controller.properties |= {
+            "metadata.log.max.record.bytes.between.snapshots": "100000",
+            "metadata.log.segment.ms": "1000",
+            "metadata.max.retention.bytes": "1",
+        }
+    with cluster:
+        add_metadata(broker, 3)
+        broker.stop()
+        if source == "snapshot":
+            first_segment = controller.data_dir / "__cluster_metadata-0" / f"{0:020}.log"
+            eventually(lambda: not first_segment.exists(), "the deletion of the log's start")
+        network.limit(broker.node_id, 2)
+        broker.properties["initial.broker.registration.timeout.ms"] = "8000"
+        broker.start()
+        assert "no response in time" not in broker.log_path.read_text()
+
+        controller.pause()
+        paused_s = time.monotonic()
+        eventually(lambda: "no response in time" in broker.log_path.read_text(), "the timeout")
+        assert time.monotonic() - paused_s < 4, "a fetch has 2.5 s"

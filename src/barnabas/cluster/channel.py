@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Callable, Generator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -33,6 +34,9 @@ class Link(Protocol):
 
     def send(self, frame: bytes) -> None: ...
 
+    def since_progress_ms(self) -> float:
+        """Return the time since a frame was last sent or received in part; infinite if none ever was."""
+
     def close(self) -> None: ...
 
 
@@ -55,6 +59,13 @@ class Connector:
     run_blocking: RunBlocking = run_inline
 
 
+@dataclass(slots=True)
+class _Request:
+    message: Message
+    on_response: OnResponse
+    timer: Timer = field(init=False)
+
+
 class Channel:
     """Pipelines requests over one connection. A failure fails all of them; the next request reconnects.
 
@@ -71,19 +82,30 @@ class Channel:
         self._setup: tuple[_Setup, Timer] | None = None
         self._session: Timer | None = None
         self._is_expiring = False
-        self._requests: deque[tuple[Message, OnResponse, Timer]] = deque()
+        self._requests: deque[_Request] = deque()
         self._late_result: dict[Callable[[], object], object] = {}
 
     @property
     def in_flight(self) -> int:
         return len(self._requests)
 
+    def since_progress_ms(self) -> float:
+        """Return the time since part of a large request or response moved on the present connection."""
+        return math.inf if self._link is None else self._link.since_progress_ms()
+
     def send(self, address: Address, request: Message, on_response: OnResponse, timeout_ms: int) -> None:
-        """Send in the newest version both sides support; call `on_response` later, with None on failure."""
+        """Send in the newest version both sides support; call `on_response` later, with None on failure.
+
+        Args:
+            timeout_ms: counts from now, or from the last progress of a large frame, which a slow link may
+                take much longer to carry.
+        """
         if address != self._address:
             self.reset("the node has a new address")
             self._address = address
-        self._requests.append((request, on_response, self._connector.call_later(timeout_ms, self._timed_out)))
+        sent = _Request(request, on_response)
+        sent.timer = self._connector.call_later(timeout_ms, partial(self._check_progress, sent, timeout_ms))
+        self._requests.append(sent)
         if self._link is None:
             self._connect(address)
         elif self._is_expiring:
@@ -97,14 +119,14 @@ class Channel:
     def reset(self, why: str) -> None:
         """Drop the connection; the callbacks of the requests in flight soon get None."""
         self.failure = why
-        for _, on_response, _ in self._requests:
-            self._connector.call_later(0, partial(on_response, None))
+        for request in self._requests:
+            self._connector.call_later(0, partial(request.on_response, None))
         self.close()
 
     def close(self) -> None:
         """Drop the connection and the requests in flight, without calling their callbacks."""
         while self._requests:
-            self._requests.pop()[2].cancel()
+            self._requests.pop().timer.cancel()
         if self._setup is not None:
             self._setup[1].cancel()
         if self._link is not None:
@@ -112,6 +134,14 @@ class Channel:
         if self._session is not None:
             self._session.cancel()
         self._link = self._setup = self._session = None
+
+    def _check_progress(self, request: _Request, timeout_ms: int) -> None:
+        left_ms = timeout_ms - self.since_progress_ms()
+        if left_ms > 0:
+            check = partial(self._check_progress, request, timeout_ms)
+            request.timer = self._connector.call_later(int(left_ms), check)
+        else:
+            self._timed_out()
 
     def _timed_out(self) -> None:
         self.reset("no response in time")
@@ -186,7 +216,7 @@ class Channel:
         except StopIteration:
             self._setup[1].cancel()
             self._setup = None
-            parts = [part for request, _, _ in self._requests for part in self._frame(request)]
+            parts = [part for request in self._requests for part in self._frame(request.message)]
         if callable(parts):
             self._run_blocking(parts)
         else:
@@ -204,8 +234,8 @@ class Channel:
         except (ClientError, AuthenticationError) as error:
             self.reset(str(error))
             return
-        _, on_response, timer = self._requests.popleft()
-        timer.cancel()
+        request = self._requests.popleft()
+        request.timer.cancel()
         if self._is_expiring:
             self._renew()
-        on_response(response)
+        request.on_response(response)

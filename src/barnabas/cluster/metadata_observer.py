@@ -7,6 +7,7 @@ that are not committed yet. They are held back until the high watermark passes t
 from __future__ import annotations
 
 import logging
+import math
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -86,6 +87,8 @@ class MetadataObserver:
         self._high_watermark = -1
         self._uncommitted: deque[LogRecord] = deque()
         self._backoff_ms = 0
+        self._furthest = (0, 0)  # an offset, and the bytes of a snapshot after it
+        self._progress_ms = -math.inf
         self._waiting: dict[Callable[[], None], int] = {}
 
     @property
@@ -95,6 +98,19 @@ class MetadataObserver:
         Inside a snapshot only its offset can be checked.
         """
         return self.end_offset > self.expected.offset and not self._has_diverged
+
+    def since_progress_ms(self) -> float:
+        """Return the time since the observer last got further in a backlog of metadata.
+
+        The records that a caught-up observer receives do not count: Apache Kafka writes some all the time.
+        """
+        since_ms = self._quorum.clock.monotonic_ms() - self._progress_ms
+        return since_ms if self.failures else min(since_ms, self._channel.since_progress_ms())
+
+    def _note_progress(self, offset: int, snapshot_bytes: int = 0) -> None:
+        if (offset, snapshot_bytes) > self._furthest:  # a download that starts again is no progress
+            self._furthest = offset, snapshot_bytes
+            self._progress_ms = self._quorum.clock.monotonic_ms()
 
     def start(self, cluster_id: str | None) -> None:
         """Start fetching the metadata of the cluster with this id; with None, adopt the controllers' id."""
@@ -263,6 +279,8 @@ class MetadataObserver:
                 self._has_diverged = self.expected.timestamp not in (-1, entry.timestamp)
         if delta.record_count:
             self._publish(delta)
+        if self.end_offset < data.high_watermark:
+            self._note_progress(self.end_offset)
         self.is_caught_up |= self.end_offset >= data.high_watermark > 0 and bool(self.image.features)
         for release in [one for one, offset in self._waiting.items() if offset <= self.end_offset]:
             release()
@@ -298,6 +316,7 @@ class MetadataObserver:
                 return
             piece = response.topics[0].partitions[0]
             content.extend(piece.unaligned_records)
+            self._note_progress(self.end_offset, len(content))
             if len(content) < piece.size:
                 self._fetch_snapshot(end_offset, epoch, content)
                 return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
@@ -55,6 +56,7 @@ class OutboundConnection:
         self._candidates: list[Candidate] = []
         self._chosen: Candidate | None = None
         self._has_response = False
+        self._progress_ms = -math.inf
         self._socket: socket.socket | Transport | None = None
         self._transport: Transport | None = None  # once frames can be sent
         self._interest = 0
@@ -73,6 +75,10 @@ class OutboundConnection:
                 self._flush(self._transport)
             except OSError:
                 self._watch(EPOLLOUT, self._exchange)  # which hits the error again and reports it
+
+    def since_progress_ms(self) -> float:
+        """Return the time since a frame was last sent or received in part; infinite if none ever was."""
+        return self._reactor.monotonic_ms() - self._progress_ms
 
     def close(self) -> None:
         """Drop the connection and whatever is unsent."""
@@ -172,12 +178,15 @@ class OutboundConnection:
     def _exchange(self) -> None:
         transport = self._transport
         assert transport is not None
+        unsent_bytes = len(self._unsent)
         try:
             frames = self._receive(transport)
             self._flush(transport)
         except OSError as error:
             self._fail(error)
             return
+        if 0 < len(self._unsent) < unsent_bytes:
+            self._progress_ms = self._reactor.now_ms
         for frame in frames:
             self._has_response = True
             if not self._is_closed:
@@ -195,10 +204,13 @@ class OutboundConnection:
         if direct is not None:
             direct.release()
             frame = reader.direct_filled(count)
-            return [] if frame is None else [frame]
-        frames = reader.feed(shared, 0, count)
+            frames = [] if frame is None else [frame]
+        else:
+            frames = reader.feed(shared, 0, count)
         if reader.failure is not None:
             raise ConnectionError("the peer does not speak the Kafka protocol")
+        if not frames:
+            self._progress_ms = self._reactor.now_ms
         return frames
 
     def _flush(self, transport: Transport) -> None:

@@ -32,6 +32,7 @@ from barnabas.fetch.reader import SelectReplica
 from barnabas.handlers.forwarding import forwarded_routes
 from barnabas.metadata.formatting import LogDirsPlan
 from barnabas.metadata.records import MetadataError
+from barnabas.net.contracts import Timer
 from barnabas.net.outbound import OutboundConnection
 from barnabas.net.reactor import Reactor
 from barnabas.replica.replica_manager import ReplicaManager
@@ -258,8 +259,19 @@ class ClusterMember:
             self.replication.fetchers.close()
 
     def _run_until(self, is_done: Callable[[], bool]) -> None:
+        """Run the event loop for a step of startup. Its timeout does not run while metadata is loading."""
         timeout_ms = self._settings.integer("initial.broker.registration.timeout.ms")
-        timer = self._reactor.call_later(timeout_ms, self._timed_out)
+        timer: Timer
+
+        def check_progress() -> None:
+            nonlocal timer
+            left_ms = timeout_ms - self.controller.observer.since_progress_ms()
+            if left_ms > 0:
+                timer = self._reactor.call_later(int(left_ms), check_progress)
+            else:
+                self._timed_out()
+
+        timer = self._reactor.call_later(timeout_ms, check_progress)
         while self.failure is None and not self._reactor.is_stopping and not is_done():
             self._reactor.run_turn()
         timer.cancel()
