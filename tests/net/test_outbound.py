@@ -132,3 +132,10 @@ def test_a_response_that_stops_times_out_after_its_last_bytes(reactor):
         began_s = time.monotonic()
         assert exchange(reactor, address, [envelope()], 1000) == ([None], "no response in time")
         assert time.monotonic() - began_s < 1.9, "not a second whole timeout"
+
+
+@pytest.mark.slow
+def test_a_live_peer_may_leave_a_large_request_unread_for_longer_than_a_silent_one(reactor):
+    with slow_peer(before_reading_s=14) as address:
+        [response], failure = exchange(reactor, address, [envelope(8 << 20)], 30_000)
+    assert response is not None, failure

@@ -1,6 +1,7 @@
 """Brokers whose way to the controller has a dead name server, a silent address or a silent cut."""
 
 import json
+import socket
 import subprocess
 import sys
 import time
@@ -9,7 +10,12 @@ from http.client import HTTPConnection
 
 import pytest
 
+from barnabas.base.clock import SystemClock
+from barnabas.net.outbound import OutboundConnection
+from barnabas.net.reactor import Reactor
 from barnabas.protocol import messages as m
+from barnabas.system.poller import EPOLLIN
+from barnabas.timing.timer_wheel import TimerWheel
 from harness import toolchain
 from harness.batches import current_batch
 from harness.cluster import BARNABAS, KAFKA, Cluster, eventually
@@ -138,3 +144,26 @@ def test_a_broker_starts_although_its_metadata_takes_longer_than_each_timeout(ne
         paused_s = time.monotonic()
         eventually(lambda: "no response in time" in broker.log_path.read_text(), "the timeout")
         assert time.monotonic() - paused_s < 4, "a fetch has 2.5 s"
+
+
+def test_a_request_to_a_host_that_has_vanished_fails_long_before_its_timeout(network):
+    host = network.add(2)
+    with network.inside(2):
+        server = socket.create_server((host, 9092))
+    lost = []
+    with server, closing(Reactor(timers=TimerWheel(SystemClock().monotonic_ms()))) as reactor:
+        link = OutboundConnection(reactor, (host, 9092), lambda _: None, lost.append)
+        reactor.watch_socket(server.fileno(), EPOLLIN, lambda: lost.append("connected"))
+        while not lost:
+            reactor.run_turn()
+        reactor.unwatch_socket(server.fileno())
+        lost.clear()
+        with network.unplugged(2):
+            began_s = time.monotonic()
+            link.send(bytes(100))
+            reactor.call_later(15_000, lambda: lost.append("still open"))
+            while not lost:
+                reactor.run_turn()
+        link.close()
+    assert lost == ["Connection timed out"]
+    assert 9 < time.monotonic() - began_s < 12

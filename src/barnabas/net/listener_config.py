@@ -41,7 +41,8 @@ class ListenerConfig:
         socket_send_buffer_bytes, socket_receive_buffer_bytes: -1 for the system default.
         max_connections, connection_creation_rate (per second): excess connections wait in the backlog.
         tls_read_bytes: read from a slice at a time for encryption; at most STAGING_BYTES.
-        silence_ms: a peer that acknowledges nothing for this long is disconnected; -1 for the system default.
+        silence_ms: a peer that acknowledges nothing for this long is disconnected, and on Linux also one
+            that takes no byte of a response; -1 for the system default.
     """
 
     name: str = "PLAINTEXT"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import math
 import socket
 from collections.abc import Callable
@@ -12,7 +13,7 @@ from barnabas.net.contracts import Transport
 from barnabas.net.frame_reader import FrameReader
 from barnabas.net.transport import PlaintextTransport
 from barnabas.system.poller import EPOLLIN, EPOLLOUT
-from barnabas.system.sockets import CONNECTING, error_of, fail_when_silent
+from barnabas.system.sockets import CONNECTING, bounded_silence_ms, error_of, probe_when_idle
 
 if TYPE_CHECKING:
     import ssl
@@ -23,6 +24,8 @@ _RESPONSE_BYTES_MAX: Final = 2**31 - 1
 
 _LOOKUP_WAIT_MS: Final = 200
 """After this long without the result of its lookup, a connection uses the last known addresses."""
+
+_SILENCE_CHECK_MS_MIN: Final = 500
 
 
 class OutboundConnection:
@@ -52,7 +55,7 @@ class OutboundConnection:
         self._on_lost = on_lost
         self._tls = tls
         self._receive_buffer_bytes = receive_buffer_bytes
-        self._silence_ms = silence_ms
+        self._silence_ms = bounded_silence_ms(silence_ms)
         self._candidates: list[Candidate] = []
         self._chosen: Candidate | None = None
         self._has_response = False
@@ -64,6 +67,7 @@ class OutboundConnection:
         self._reader = FrameReader(_RESPONSE_BYTES_MAX, reactor.frame_memory)
         self._is_closed = False
         self._lookup_timer = reactor.call_later(_LOOKUP_WAIT_MS, self._use_known_addresses)
+        self._silence_timer = reactor.call_later(self._silence_ms, self._check_silence)
         if not reactor.addresses.has_just_moved(address, reactor.now_ms):
             reactor.addresses.refresh(address, self._looked_up)
 
@@ -83,6 +87,7 @@ class OutboundConnection:
     def close(self) -> None:
         """Drop the connection and whatever is unsent."""
         self._is_closed = True
+        self._silence_timer.cancel()
         self._lookup_timer.cancel()
         self._reactor.addresses.stop_waiting(self._address, self._looked_up)
         self._reader.discard()
@@ -100,6 +105,20 @@ class OutboundConnection:
         if not self._is_closed:
             self.close()
             self._on_lost(getattr(error, "strerror", None) or str(error))
+
+    def _check_silence(self) -> None:
+        """Fail if the peer's host does not acknowledge what was sent. Keepalives cover only an idle socket.
+
+        TCP_USER_TIMEOUT would also close a live peer that leaves a large request unread, as a node does
+        during a pause or while it serves the previous request.
+        """
+        state = self._transport.tcp_state() if self._transport else None
+        left_ms = self._silence_ms - (state.acknowledged_ago_ms if state else 0)
+        if state and left_ms <= 0 and state.timeouts and state.sent_ago_ms < state.acknowledged_ago_ms:
+            self._fail(error_of(errno.ETIMEDOUT))
+        else:
+            wait_ms = max(left_ms, _SILENCE_CHECK_MS_MIN)
+            self._silence_timer = self._reactor.call_later(wait_ms, self._check_silence)
 
     def _watch(self, interest: int, on_ready: Callable[[], None]) -> None:
         assert self._socket is not None
@@ -133,7 +152,7 @@ class OutboundConnection:
                 self._socket = opened = socket.socket(family, kind, protocol)
                 opened.setblocking(False)
                 opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                fail_when_silent(opened, self._silence_ms)
+                probe_when_idle(opened, self._silence_ms)
                 if self._receive_buffer_bytes > 0:
                     opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, self._receive_buffer_bytes)
                 code = opened.connect_ex(address)

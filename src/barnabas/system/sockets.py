@@ -42,24 +42,37 @@ def reset_on_close(connected: socket.socket) -> None:
         connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
 
+def bounded_silence_ms(silence_ms: int) -> int:
+    """Return the time that the functions below apply: whole seconds, between 10 seconds and 12 hours."""
+    return min(max(silence_ms // 1000, 10), 12 * 3600) * 1000
+
+
 def fail_when_silent(tcp: socket.socket, silence_ms: int) -> None:
+    """Like `probe_when_idle`. On Linux, also fail the connection if its bytes make no progress for this long.
+
+    That includes a live peer that reads nothing, so that its window stays closed.
+    """
+    probe_when_idle(tcp, silence_ms)
+    _set_if_supported(tcp, "TCP_USER_TIMEOUT", bounded_silence_ms(silence_ms))
+
+
+def probe_when_idle(tcp: socket.socket, silence_ms: int) -> None:
     """Let the system probe an idle peer, and fail the connection once it acknowledges nothing for this long.
 
-    The time is kept between 10 seconds and 12 hours. Accepted sockets inherit it from their listener. Only
-    Linux also applies it while bytes wait to be sent or acknowledged.
+    Accepted sockets inherit this from their listener.
     """
-    silence_s = min(max(silence_ms // 1000, 10), 12 * 3600)
+    silence_s = bounded_silence_ms(silence_ms) // 1000
     interval_s, probes = silence_s // 10, 5
     idle_option = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
     tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (
-        (idle_option, silence_s - probes * interval_s),
-        ("TCP_KEEPINTVL", interval_s),
-        ("TCP_KEEPCNT", probes),
-        ("TCP_USER_TIMEOUT", silence_s * 1000),
-    ):
-        with suppress(AttributeError, OSError):  # the platform or a sandbox lacks the option
-            tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    _set_if_supported(tcp, idle_option, silence_s - probes * interval_s)
+    _set_if_supported(tcp, "TCP_KEEPINTVL", interval_s)
+    _set_if_supported(tcp, "TCP_KEEPCNT", probes)
+
+
+def _set_if_supported(tcp: socket.socket, option: str, value: int) -> None:
+    with suppress(AttributeError, OSError):  # the platform or a sandbox lacks the option
+        tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), value)
 
 
 def limit_unsent_bytes(tcp: socket.socket, size_bytes: int) -> None:
