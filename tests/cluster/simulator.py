@@ -332,6 +332,9 @@ class ClusterSimulator(ExitStack):
 
     # Nodes
 
+    def clock_of(self, _node_id):
+        return self.clock
+
     def start(self, node_id, **overrides):
         role, listener = ("controller", "CONTROLLER") if node_id == CONTROLLER else ("broker", "PLAINTEXT")
         own = {"node.id": node_id, "process.roles": role, "listeners": f"{listener}://localhost:{node_id}"}
@@ -341,7 +344,7 @@ class ClusterSimulator(ExitStack):
             overrides=[f"{name}={value}" for name, value in (self.settings | own).items()],
             environ={"CLUSTER_ID": CLUSTER_ID} if node_id == CONTROLLER and not disk.exists("/data") else {},
         )
-        parts = {"clock": self.clock, "disk": disk, "entropy": SeededEntropy(self.random)}
+        parts = {"clock": self.clock_of(node_id), "disk": disk, "entropy": SeededEntropy(self.random)}
         if node_id == CONTROLLER:
             loop = Loop(self, node_id, TimerWheel(self.now_ms))
             self.controller = ControllerNode(settings, wheel=loop.timers, **parts)

@@ -7,6 +7,9 @@ slept. (On Windows both clocks count a sleep.) There are two rules.
   wall times without this run's steps.
 - Whatever expires by age ignores a forward step until it has lasted for an hour: see `Timeline.expiry_ms`.
 
+A clock that is ahead at startup shows no step. In a cluster, its lead over the controller's clock counts as
+one: see `Timeline.note_lead`.
+
 Timestamps that are stored or sent, and the validity of credentials, follow the wall clock.
 """
 
@@ -27,6 +30,9 @@ STEP_MS_MIN: Final = 2_000
 
 HOLD_MS: Final = 3_600_000
 CHECK_INTERVAL_MS: Final = 5_000
+
+LEAD_MS_MIN: Final = 60_000
+"""A smaller lead over another node's clock is ordinary skew."""
 
 _LOGGED_STEP_MS_MIN: Final = 60_000
 _PERIODS_MAX: Final = 100
@@ -90,6 +96,20 @@ class Timeline:
             if now_ms - oldest.ended_ms < HOLD_MS:  # it still holds expiry back
                 periods[0].stepped_ms = min(periods[0].stepped_ms, oldest.stepped_ms)
 
+    def note_lead(self, lead_ms: int, since_ms: int) -> None:
+        """Treat a lead over another clock as a forward step, and log it.
+
+        Args:
+            since_ms: the wall time at which the lead was first seen, which may be in an earlier run.
+        """
+        stepped_ms, wall_ms = self.stepped_ms(), self.wall_ms()
+        ended_ms = since_ms - stepped_ms
+        # The period is empty, because this run dated nothing by the other clock.
+        before = _Period(began_ms=ended_ms + 1, ended_ms=ended_ms, stepped_ms=stepped_ms - lead_ms)
+        with self._checking:
+            self._periods = [before, *self._periods]
+        _log_lead(wall_ms, lead_ms, since_ms + HOLD_MS)
+
     def steady_ms(self) -> int:
         """Return the present as a steady time."""
         self.check()
@@ -151,6 +171,17 @@ def utc_text(timestamp_ms: int) -> str:
         return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(timestamp_ms // 1000))
     except (OverflowError, OSError, ValueError):
         return str(timestamp_ms)
+
+
+def _log_lead(wall_ms: int, lead_ms: int, held_until_ms: int) -> None:
+    if wall_ms < held_until_ms:
+        effect = f"ignore the difference until {utc_text(held_until_ms)}. Correct the wrong clock before then"
+    else:
+        effect = "follow this broker's clock, because the difference has lasted for over an hour"
+    _log.warning(
+        "the wall clock shows %s, ahead of the controller's %s. Retention and expiration %s",
+        utc_text(wall_ms), utc_text(wall_ms - lead_ms), effect,
+    )  # fmt: skip
 
 
 def _log_step(wall_ms: int, step_ms: int) -> None:

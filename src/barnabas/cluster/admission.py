@@ -54,6 +54,11 @@ class Admission:
         return max((run.position for run in self._runs.values()), default=MetadataPosition())
 
     @property
+    def ahead_since_ms(self) -> int:
+        """Since when the previous runs have had a clock ahead of the controller's, or -1."""
+        return max((run.ahead_since_ms for run in self._runs.values()), default=-1)
+
+    @property
     def _registration(self) -> BrokerRegistration | None:
         return self._image.brokers.get(self._node_id)
 

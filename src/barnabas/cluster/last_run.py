@@ -35,11 +35,14 @@ class LastRun:
     Attributes:
         incarnations: the incarnation ids for which the directory is current; two during a registration.
         broker_epoch: of the newest registration that the broker has seen.
+        ahead_since_ms: the wall time since which the broker's clock has been ahead of the controller's, or
+            -1. Without it, frequent restarts could suspend retention for ever.
     """
 
     incarnations: Sequence[str] = ()
     broker_epoch: int = -1
     position: MetadataPosition = MetadataPosition()  # noqa: RUF009 - immutable
+    ahead_since_ms: int = -1
 
 
 def read_last_run(directory: LogDirectory) -> LastRun:
@@ -50,6 +53,7 @@ def read_last_run(directory: LogDirectory) -> LastRun:
             incarnations=[str(one) for one in fields["incarnations"]],
             broker_epoch=int(fields["broker_epoch"]),
             position=MetadataPosition(*map(int, fields["position"])),
+            ahead_since_ms=int(fields.get("ahead_since_ms", -1)),
         )
     except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return LastRun()
@@ -74,11 +78,15 @@ class LastRunWriter:
         broker_epoch: int,
         position: MetadataPosition,
         *,
+        ahead_since_ms: int = -1,
         now_in: Iterable[LogDirectory] | None = None,
     ) -> None:
         """Write the file to all online directories asynchronously, or synchronously to only `now_in`."""
         run = LastRun(
-            incarnations=list(map(uuid_text, incarnations)), broker_epoch=broker_epoch, position=position
+            incarnations=list(map(uuid_text, incarnations)),
+            broker_epoch=broker_epoch,
+            position=position,
+            ahead_since_ms=ahead_since_ms,
         )
         self._content = json.dumps(asdict(run)).encode() + b"\n"
         for directory in self._directories if now_in is None else now_in:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.timeline import HOLD_MS, LEAD_MS_MIN, timeline_of
 from barnabas.base.uuids import random_uuid
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
@@ -80,6 +81,7 @@ class ClusterMember:
         self._is_serving = False
         self._incarnations: list[bytes] = []
         self._last_run: LastRunWriter
+        self._ahead_since_ms = -1
         self._listener_tls = listener_tls or {}
         self._security: list[PeerSecurity] = []
         self.failure: str | None = None
@@ -156,18 +158,40 @@ class ClusterMember:
         before = observer.image.brokers.get(node.node_id)
         self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
         self._last_run = LastRunWriter(logs.directories, self._run_blocking)
+        self._ahead_since_ms = admission.ahead_since_ms
         self._write_last_run(admission.formatted)
         logs.require_online_directory()
         online = [plan.log_dirs.directory_ids[one.path] for one in logs.directories if one.online]
         node = replace(node, log_dirs=tuple(online))
+        registering_ms = self._clock.monotonic_ms()
         membership.register(
             node, self._incarnations[0], epochs.pop() if has_all_records and len(epochs) == 1 else -1
         )
         self._run_until(lambda: membership.is_in_image)
+        self._compare_clocks(self._clock.monotonic_ms() - registering_ms)
         self.controller.request_producer_ids()
         logs.lock_directories()
         assert observer.cluster_id is not None
         return replace(plan, log_dirs=replace(plan.log_dirs, cluster_id=observer.cluster_id))
+
+    def _lead_ms(self) -> int | None:
+        """Return the most by which this clock can be ahead of the controller's; None after a snapshot."""
+        timestamp_ms = self.controller.observer.position.timestamp
+        return None if timestamp_ms < 0 else self._clock.wall_ms() - timestamp_ms
+
+    def _compare_clocks(self, registration_took_ms: int) -> None:
+        """Hold back expiry if this clock is ahead of the controller's.
+
+        The controller dated the newest metadata record during this broker's registration. Any earlier record
+        may simply be old.
+        """
+        lead_ms, now_ms = self._lead_ms(), self._clock.wall_ms()
+        if lead_ms is None or lead_ms - registration_took_ms < LEAD_MS_MIN:
+            return
+        if not 0 <= self._ahead_since_ms <= now_ms:
+            self._ahead_since_ms = now_ms
+        timeline_of(self._clock).note_lead(lead_ms, self._ahead_since_ms)
+        self._reactor.call_later(HOLD_MS, self._write_last_run)  # to store a correction on an idle cluster
 
     def _admit(self, admission: Admission) -> bool:
         """Raise if joining may lose data, unless accepted (R22); return whether all replicas are intact."""
@@ -199,8 +223,15 @@ class ClusterMember:
     def _write_last_run(self, now_in: Iterable[LogDirectory] | None = None) -> None:
         observer = self.controller.observer
         own = observer.image.brokers.get(self._settings.node_id)
+        lead_ms = self._lead_ms()
+        if lead_ms is not None and lead_ms < LEAD_MS_MIN:
+            self._ahead_since_ms = -1
         self._last_run.write(
-            self._incarnations, own.broker_epoch if own else -1, observer.position, now_in=now_in
+            self._incarnations,
+            own.broker_epoch if own else -1,
+            observer.position,
+            ahead_since_ms=self._ahead_since_ms,
+            now_in=now_in,
         )
 
     def use(self, directories: Iterable[LogDirectory]) -> None:
