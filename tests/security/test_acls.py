@@ -212,3 +212,9 @@ def test_a_large_fetch_is_authorized_correctly_when_the_acl_cache_overflows(secu
     expected = dict.fromkeys([*map(str, range(3000)), "b"], (DENIED, False)) | {"a": (0, True)}
     request = m.FetchRequest(topics=[fetch_request(name, 0).topics[0] for name in expected])
     assert received(secured.connect("alice").ask(request, 12)) == expected
+
+
+@pytest.mark.parametrize("host", ["::ffff:127.0.0.0/104", "::ffff:7f00:1/128", "::ffff:127.0.0.0/8"])
+def test_an_ipv4_mapped_range_is_refused(secured, host):
+    [result] = secured.admin.ask(acl_request(f"alice deny read topic a {host}"), 3).results
+    assert result.error_code == ErrorCode.INVALID_REQUEST

@@ -62,3 +62,11 @@ def test_the_work_of_an_authorization_does_not_grow_with_the_number_of_host_acls
         return len(events)
 
     assert lines(1000) <= 2 * lines(1)
+
+
+def test_stored_acls_for_ipv4_mapped_hosts_apply_to_ipv4_clients():
+    image = MetadataImage()
+    add(image, 0, "::ffff:10.0.0.0/112")
+    add(image, 1, "::ffff:10.0.1.1", Permission.DENY)
+    authorizer = Authorizer(image, ManualClock())
+    assert [one for one in CLIENTS if authorizer.access("User:u", one).readable["t"]] == ["10.0.0.1"]

@@ -265,6 +265,20 @@ def test_an_address_over_its_connection_rate_is_rejected(secured):
     assert all(is_admitted() for _ in range(20))
 
 
+def test_a_quota_for_an_ipv4_mapped_address_applies_unless_the_plain_address_has_one(secured):
+    def is_admitted():
+        with secured.connect() as wire:
+            wire.send(m.ApiVersionsRequest(), 0)
+            return wire.receive_or_none() is not None
+
+    set_quota(secured.admin, {"ip": "::ffff:127.0.0.1"}, connection_creation_rate=1)
+    assert not all(is_admitted() for _ in range(40))
+    set_quota(secured.admin, {"ip": "127.0.0.1"}, connection_creation_rate=1_000_000)
+    set_quota(secured.admin, {"ip": "::ffff:7f00:1"}, connection_creation_rate=1)
+    secured.skip(10)
+    assert all(is_admitted() for _ in range(40))
+
+
 def test_automatic_topic_creation_counts_against_the_controller_mutation_quota(secured):
     set_quota(secured.admin, ADMIN, controller_mutation_rate=0.01)
     request = m.MetadataRequest(topics=[m.MetadataRequestMetadataRequestTopic(name=name) for name in "cd"])

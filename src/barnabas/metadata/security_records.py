@@ -38,7 +38,9 @@ def _host_key(host: str) -> HostKey:
     except ValueError:
         return host
     host_bits = network.max_prefixlen - network.prefixlen
-    return network.max_prefixlen, host_bits, int(network.network_address) >> host_bits
+    first = network.network_address
+    first = getattr(first, "ipv4_mapped", None) or first  # listeners report such clients as IPv4
+    return first.max_prefixlen, host_bits, int(first) >> host_bits
 
 
 def _count(counts: Counter[Any], key: object, step: int) -> None:

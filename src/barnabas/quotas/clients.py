@@ -145,5 +145,5 @@ class ClientQuotas:
                 address = name and canonical_address(name)
                 if name and not address:
                     _log.warning("the connection quota of %r is ignored: it is not an IP address", name)
-                else:
+                elif address == name or address not in self._address_rates:  # the usual spelling wins
                     self._address_rates[address] = values[CONNECTION]

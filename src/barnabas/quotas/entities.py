@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Collection, Iterator, Sequence
-from ipaddress import ip_address
+from ipaddress import IPv6Address, ip_address
 from typing import Final
 
 from barnabas.base.errors import ApiError, ErrorCode
@@ -41,11 +41,14 @@ def entity_text(entity: QuotaEntity) -> str:
 
 
 def canonical_address(text: str) -> str | None:
-    """Return an IP address as sockets report it; None for anything else."""
+    """Return an IP address as a listener reports it, so never IPv4-mapped; None for anything else."""
     try:
-        return str(ip_address(text))
+        address = ip_address(text)
     except ValueError:
         return None
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
+        return str(address.ipv4_mapped)
+    return str(address)
 
 
 def check_types(types: Sequence[str]) -> None:

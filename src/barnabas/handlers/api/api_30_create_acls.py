@@ -6,7 +6,7 @@ Creating one that exists succeeds and changes nothing.
 
 from __future__ import annotations
 
-from ipaddress import ip_network
+from ipaddress import IPv6Interface, ip_interface
 
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError, ErrorCode
@@ -76,7 +76,11 @@ def _check(acl: Acl, image: MetadataImage) -> None:
                 ErrorCode.UNSUPPORTED_VERSION, "CIDR ranges need metadata.version 4.4-IV1 or higher"
             )
         try:
-            ip_network(acl.host, strict=False)
+            cidr = ip_interface(acl.host)
             int(acl.host.partition("/")[2])  # Kafka reads no netmasks
         except ValueError:
             raise ApiError(ErrorCode.INVALID_REQUEST, f"{acl.host!r} is not a CIDR range") from None
+        if isinstance(cidr, IPv6Interface) and cidr.ipv4_mapped is not None:
+            raise ApiError(
+                ErrorCode.INVALID_REQUEST, f"{acl.host!r} is IPv4-mapped; write it as an IPv4 range"
+            )
