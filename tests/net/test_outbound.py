@@ -29,7 +29,13 @@ def reactor():
 
 def exchange(reactor, address, requests, timeout_ms=60_000):
     dial = partial(OutboundConnection, reactor)
-    connector = Connector(listener="", dial=dial, call_later=reactor.call_later, setup_timeout_ms=timeout_ms)
+    connector = Connector(
+        listener="",
+        dial=dial,
+        call_later=reactor.call_later,
+        setup_timeout_ms=timeout_ms,
+        waits_while_moving=True,
+    )
     responses = []
     with closing(Channel(connector, "test")) as channel:
         for request in requests:

@@ -40,8 +40,7 @@ def test_a_follower_catches_up_although_a_full_response_outlasts_its_timeout(net
         for partition in partitions:
             assert len(leader.log_bytes("t", partition)) > 1_000_000
             assert follower.log_bytes("t", partition) == leader.log_bytes("t", partition)
-        assert "no response in time" not in follower.log_path.read_text()
-        assert "gave up on a fetch response" not in leader.log_path.read_text()
+        assert "gave up on a fetch response" in leader.log_path.read_text()
 
 
 @pytest.fixture

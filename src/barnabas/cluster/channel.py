@@ -49,6 +49,8 @@ class Connector:
         setup_timeout_ms: for connecting, TLS, ApiVersions and authentication together.
         authenticate: starts a SASL login.
         run_blocking: runs the login's key derivation or token request.
+        waits_while_moving: a request's timeout counts from the last progress of a large frame, which a slow
+            link may take much longer to carry.
     """
 
     listener: str
@@ -57,6 +59,7 @@ class Connector:
     setup_timeout_ms: int
     authenticate: Callable[[], Login] | None = None
     run_blocking: RunBlocking = run_inline
+    waits_while_moving: bool = False
 
 
 @dataclass(slots=True)
@@ -91,15 +94,12 @@ class Channel:
 
     def since_progress_ms(self) -> float:
         """Return the time since part of a large request or response moved on the present connection."""
-        return math.inf if self._link is None else self._link.since_progress_ms()
+        if self._link is None or not self._connector.waits_while_moving:
+            return math.inf
+        return self._link.since_progress_ms()
 
     def send(self, address: Address, request: Message, on_response: OnResponse, timeout_ms: int) -> None:
-        """Send in the newest version both sides support; call `on_response` later, with None on failure.
-
-        Args:
-            timeout_ms: counts from now, or from the last progress of a large frame, which a slow link may
-                take much longer to carry.
-        """
+        """Send in the newest version both sides support; call `on_response` later, with None on failure."""
         if address != self._address:
             self.reset("the node has a new address")
             self._address = address

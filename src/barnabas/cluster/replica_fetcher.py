@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
@@ -125,7 +125,10 @@ class ReplicaFetcher:
         self._settings = settings
         self._count_bytes = count_bytes
         self._call_later = peers.connector.call_later
-        self._channel = Channel(peers.connector, f"broker-{replicas.local_id}-fetcher")
+        # Waiting for a slow response would keep the in-sync partitions beside a backlog from fetching for
+        # longer than replica.lag.time.max.ms. After timeouts, the leader sends smaller ones instead (F47).
+        connector = replace(peers.connector, waits_while_moving=False)
+        self._channel = Channel(connector, f"broker-{replicas.local_id}-fetcher")
         self._request = m.FetchRequest(
             replica_state=m.FetchRequestReplicaState(
                 replica_id=replicas.local_id, replica_epoch=broker_epoch

@@ -134,6 +134,7 @@ class ClusterMember:
             ),
             authenticate=credentials.login if credentials else None,
             run_blocking=self._reactor.logins.run if credentials else run_inline,
+            waits_while_moving=True,
             call_later=self._reactor.call_later,
             setup_timeout_ms=settings.integer("socket.connection.setup.timeout.ms"),
         )
