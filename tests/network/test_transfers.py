@@ -104,13 +104,18 @@ def test_a_host_that_vanishes_while_it_waits_for_records_is_not_called_blocked(j
             with network.unplugged(1):
                 time.sleep(2)  # the response to its last fetch has no records
                 wire.append(backlog.TOPIC, current_batch(5, 100))
-                for cause in "network", "no_members":
-                    findings = poll(
-                        lambda: explain(address, "gone", "--min-duration", "5")["findings"],
-                        lambda found, cause=cause: found and found[0]["cause"] == cause,
-                        cause,
+
+                def findings():
+                    return explain(address, "gone", "--min-duration", "5")["findings"]
+
+                for causes in ["network"], ["network", "no_members"]:
+                    found = poll(
+                        findings,
+                        lambda found, causes=causes: [one["cause"] for one in found] == causes,
+                        str(causes),
                         pause_s=1,
                     )
-                    assert "has not acknowledged" in json.dumps(findings)
-                    assert "blocked" not in json.dumps(findings)
-                    assert findings[0]["next_step"].startswith(f"Check that {network.address[:-3]}1 is up")
+                    assert "blocked" not in json.dumps(found)
+                    for finding in found:
+                        assert "has not acknowledged" in finding["evidence"][-1]
+                        assert finding["next_step"].startswith(f"Check that {network.address[:-3]}1 is up")
