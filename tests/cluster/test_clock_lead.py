@@ -99,6 +99,22 @@ def test_a_clock_that_is_corrected_after_each_boot_expires_nothing():
         assert not world.has_record()
 
 
+def test_a_lead_that_has_changed_gets_an_hour_of_its_own():
+    with World() as world:
+        world.restart(error_ms=2 * MINUTE_MS)
+        world.restart(error_ms=DAY_MS, down_ms=2 * HOUR_MS)
+        assert world.has_record()
+
+
+def test_a_correction_survives_a_kill_in_an_idle_cluster():
+    with World() as world:
+        world.restart(error_ms=DAY_MS)
+        world.errors_ms[1] = 0
+        world.run_for(10_000)
+        world.restart(error_ms=DAY_MS, down_ms=HOUR_MS, is_killed=True)
+        assert world.has_record()
+
+
 def test_a_controller_whose_clock_is_behind_delays_retention_only_once():
     with World({CONTROLLER: -YEAR_MS}) as world:
         world.restart(down_ms=13 * HOUR_MS)

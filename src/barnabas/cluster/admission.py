@@ -13,7 +13,7 @@ from functools import cached_property
 from typing import Final
 
 from barnabas.base.uuids import uuid_text
-from barnabas.cluster.last_run import MetadataPosition, read_last_run
+from barnabas.cluster.last_run import ClockLead, MetadataPosition, read_last_run
 from barnabas.controller.directory_changes import directory_of
 from barnabas.controller.partition_changes import all_partitions
 from barnabas.metadata.features import DURABLE_BATCHES
@@ -54,9 +54,10 @@ class Admission:
         return max((run.position for run in self._runs.values()), default=MetadataPosition())
 
     @property
-    def ahead_since_ms(self) -> int:
-        """Since when the previous runs have had a clock ahead of the controller's, or -1."""
-        return max((run.ahead_since_ms for run in self._runs.values()), default=-1)
+    def clock_lead(self) -> ClockLead | None:
+        """The newest lead over the controller's clock that the previous runs have stored."""
+        leads = [run.clock_lead for run in self._runs.values() if run.clock_lead is not None]
+        return max(leads, key=lambda lead: lead.since_ms, default=None)
 
     @property
     def _registration(self) -> BrokerRegistration | None:

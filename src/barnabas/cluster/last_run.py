@@ -28,6 +28,13 @@ class MetadataPosition(NamedTuple):
     timestamp: int = -1
 
 
+class ClockLead(NamedTuple):
+    """By how much the broker's clock is ahead of the controller's, and since when by the controller's."""
+
+    lead_ms: int
+    since_ms: int
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LastRun:
     """The content of `.barnabas-last-run`.
@@ -35,14 +42,13 @@ class LastRun:
     Attributes:
         incarnations: the incarnation ids for which the directory is current; two during a registration.
         broker_epoch: of the newest registration that the broker has seen.
-        ahead_since_ms: the wall time since which the broker's clock has been ahead of the controller's, or
-            -1. Without it, frequent restarts could suspend retention for ever.
+        clock_lead: without it, frequent restarts could suspend retention for ever.
     """
 
     incarnations: Sequence[str] = ()
     broker_epoch: int = -1
     position: MetadataPosition = MetadataPosition()  # noqa: RUF009 - immutable
-    ahead_since_ms: int = -1
+    clock_lead: ClockLead | None = None
 
 
 def read_last_run(directory: LogDirectory) -> LastRun:
@@ -53,7 +59,7 @@ def read_last_run(directory: LogDirectory) -> LastRun:
             incarnations=[str(one) for one in fields["incarnations"]],
             broker_epoch=int(fields["broker_epoch"]),
             position=MetadataPosition(*map(int, fields["position"])),
-            ahead_since_ms=int(fields.get("ahead_since_ms", -1)),
+            clock_lead=ClockLead(*map(int, lead)) if (lead := fields.get("clock_lead")) else None,
         )
     except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return LastRun()
@@ -78,7 +84,7 @@ class LastRunWriter:
         broker_epoch: int,
         position: MetadataPosition,
         *,
-        ahead_since_ms: int = -1,
+        lead: ClockLead | None = None,
         now_in: Iterable[LogDirectory] | None = None,
     ) -> None:
         """Write the file to all online directories asynchronously, or synchronously to only `now_in`."""
@@ -86,7 +92,7 @@ class LastRunWriter:
             incarnations=list(map(uuid_text, incarnations)),
             broker_epoch=broker_epoch,
             position=position,
-            ahead_since_ms=ahead_since_ms,
+            clock_lead=lead,
         )
         self._content = json.dumps(asdict(run)).encode() + b"\n"
         for directory in self._directories if now_in is None else now_in:

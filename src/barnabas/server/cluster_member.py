@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
-from barnabas.base.timeline import HOLD_MS, LEAD_MS_MIN, timeline_of
+from barnabas.base.timeline import CHECK_INTERVAL_MS, LEAD_MS_MIN, timeline_of
 from barnabas.base.uuids import random_uuid
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
 from barnabas.cluster.isr_source import ClusterIsrSource
-from barnabas.cluster.last_run import LastRunWriter
+from barnabas.cluster.last_run import ClockLead, LastRunWriter
 from barnabas.cluster.metadata_observer import TOO_OLD
 from barnabas.cluster.peers import Peers
 from barnabas.cluster.quorum import Quorum
@@ -81,7 +81,7 @@ class ClusterMember:
         self._is_serving = False
         self._incarnations: list[bytes] = []
         self._last_run: LastRunWriter
-        self._ahead_since_ms = -1
+        self._lead: ClockLead | None = None
         self._listener_tls = listener_tls or {}
         self._security: list[PeerSecurity] = []
         self.failure: str | None = None
@@ -159,7 +159,7 @@ class ClusterMember:
         before = observer.image.brokers.get(node.node_id)
         self._incarnations = [random_uuid(self._entropy), *([before.incarnation_id] if before else [])]
         self._last_run = LastRunWriter(logs.directories, self._run_blocking)
-        self._ahead_since_ms = admission.ahead_since_ms
+        self._lead = admission.clock_lead
         self._write_last_run(admission.formatted)
         logs.require_online_directory()
         online = [plan.log_dirs.directory_ids[one.path] for one in logs.directories if one.online]
@@ -175,24 +175,36 @@ class ClusterMember:
         assert observer.cluster_id is not None
         return replace(plan, log_dirs=replace(plan.log_dirs, cluster_id=observer.cluster_id))
 
-    def _lead_ms(self) -> int | None:
-        """Return the most by which this clock can be ahead of the controller's; None after a snapshot."""
-        timestamp_ms = self.controller.observer.position.timestamp
-        return None if timestamp_ms < 0 else self._clock.wall_ms() - timestamp_ms
-
     def _compare_clocks(self, registration_took_ms: int) -> None:
         """Hold back expiry if this clock is ahead of the controller's.
 
         The controller dated the newest metadata record during this broker's registration. Any earlier record
-        may simply be old.
+        may simply be old, and one from a snapshot has no date.
         """
-        lead_ms, now_ms = self._lead_ms(), self._clock.wall_ms()
-        if lead_ms is None or lead_ms - registration_took_ms < LEAD_MS_MIN:
+        controller_ms = self.controller.observer.position.timestamp
+        if controller_ms < 0:
             return
-        if not 0 <= self._ahead_since_ms <= now_ms:
-            self._ahead_since_ms = now_ms
-        timeline_of(self._clock).note_lead(lead_ms, self._ahead_since_ms)
-        self._reactor.call_later(HOLD_MS, self._write_last_run)  # to store a correction on an idle cluster
+        lead_ms, earlier = self._clock.wall_ms() - controller_ms, self._lead
+        if lead_ms - registration_took_ms < LEAD_MS_MIN:
+            self._lead = None
+        else:
+            since_ms = controller_ms
+            if earlier is not None and abs(lead_ms - earlier.lead_ms) < LEAD_MS_MIN:
+                since_ms = min(since_ms, earlier.since_ms)
+            self._lead = ClockLead(lead_ms, since_ms)
+            timeline = timeline_of(self._clock)
+            timeline.note_lead(lead_ms, since_ms + lead_ms)
+            self._await_correction(timeline.stepped_ms() - lead_ms)
+        if self._lead != earlier:
+            self._write_last_run()
+
+    def _await_correction(self, right_step_ms: int) -> None:
+        """Forget the lead once the clock is set back, so that it gets a new hour if a boot brings it back."""
+        if timeline_of(self._clock).stepped_ms() - right_step_ms < LEAD_MS_MIN:
+            self._lead = None
+            self._write_last_run()
+        else:
+            self._reactor.call_later(CHECK_INTERVAL_MS, partial(self._await_correction, right_step_ms))
 
     def _admit(self, admission: Admission) -> bool:
         """Raise if joining may lose data, unless accepted (R22); return whether all replicas are intact."""
@@ -224,16 +236,8 @@ class ClusterMember:
     def _write_last_run(self, now_in: Iterable[LogDirectory] | None = None) -> None:
         observer = self.controller.observer
         own = observer.image.brokers.get(self._settings.node_id)
-        lead_ms = self._lead_ms()
-        if lead_ms is not None and lead_ms < LEAD_MS_MIN:
-            self._ahead_since_ms = -1
-        self._last_run.write(
-            self._incarnations,
-            own.broker_epoch if own else -1,
-            observer.position,
-            ahead_since_ms=self._ahead_since_ms,
-            now_in=now_in,
-        )
+        epoch = own.broker_epoch if own else -1
+        self._last_run.write(self._incarnations, epoch, observer.position, lead=self._lead, now_in=now_in)
 
     def use(self, directories: Iterable[LogDirectory]) -> None:
         """Write `.barnabas-last-run` to the formatted directories, now and after each metadata change."""
