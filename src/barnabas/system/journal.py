@@ -10,8 +10,9 @@ from typing import Final
 _STDERR: Final = 2
 _PREFIXES: Final = {logging.WARNING: "<4>", logging.ERROR: "<3>", logging.CRITICAL: "<2>"}
 _INFO_PREFIX: Final = "<6>"
-_LINE_CHARS_MAX: Final = 12_000
-"""At four bytes each, these fit journald's default LineMax of 48 KiB, after which it begins a new line."""
+_LINE_CHARS_MAX: Final = 8_000
+"""These fit journald's default LineMax of 48 KiB, after which it begins a new line. An escaped surrogate
+takes six bytes."""
 
 
 def is_journal() -> bool:
