@@ -1,5 +1,6 @@
 """Real clients with default settings read a backlog that their link cannot carry in one response's time."""
 
+import time
 from contextlib import ExitStack
 from itertools import product
 
@@ -89,3 +90,22 @@ def test_each_client_gets_each_record_once(programs, network, tmp_path):
             assert sorted(records) == backlog.RECORDS, name
     near_enough = cases.index(("librdkafka", "50ms")) + 1
     assert f".{near_enough} gave up" not in broker.log_path.read_text()
+
+
+def test_a_link_that_stalls_now_and_then_is_limited_too(programs, network, tmp_path):
+    broker = BarnabasBroker(tmp_path)
+    broker.host = network.address
+    network.add(1)
+    network.limit(1, 5)
+    with broker, Wire(broker.port, host=broker.host) as wire:
+        wire.make_topic(backlog.TOPIC, backlog.PARTITIONS)
+        backlog.fill(wire)
+        command, address = network.prefix(1) + programs["java"], f"{broker.host}:{broker.port}"
+        with backlog.Consumer(command, address, tmp_path / "stalling") as consumer:
+
+            def count_after_a_stall():
+                with network.unplugged(1):
+                    time.sleep(4)
+                return consumer.count()
+
+            poll(count_after_a_stall, lambda count: count > 500, "records", 240, pause_s=16)

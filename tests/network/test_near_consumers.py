@@ -3,6 +3,7 @@
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from itertools import product
 from statistics import median
 
@@ -18,7 +19,7 @@ from harness.wire import Wire
 
 pytestmark = [pytest.mark.slow, pytest.mark.interop, pytest.mark.timeout(900)]
 
-PARTITIONS, PARTITION_BYTES, BATCH_BYTES = 24, 20_000_000, 100_000
+BATCH_BYTES = 100_000
 CASES = [*product((*backlog.CLIENTS, "java-assign"), (0, 5000)), ("java-assign", 32_000)]
 """A client, and the ms that its handler takes for a poll or for 500 records."""
 
@@ -30,13 +31,13 @@ def programs():
     return {client: backlog.program(client) for client, _ in CASES}
 
 
-def fill(cluster, record_bytes):
-    leaders = [cluster.live[partition % len(cluster.live)] for partition in range(PARTITIONS)]
+def fill(cluster, record_bytes, partitions=24, partition_bytes=20_000_000):
+    leaders = [cluster.live[partition % len(cluster.live)] for partition in range(partitions)]
     cluster.create_topic(backlog.TOPIC, [(leader.node_id,) for leader in leaders])
     batch = current_batch(BATCH_BYTES // record_bytes, record_bytes)
     for partition, leader in enumerate(leaders):
         with Wire(leader.port, host=leader.host) as wire:
-            for _ in range(PARTITION_BYTES // BATCH_BYTES):
+            for _ in range(partition_bytes // BATCH_BYTES):
                 wait_until(lambda: not wire.produce(backlog.TOPIC, batch, partition).error_code, "a leader")  # noqa: B023
 
 
@@ -80,3 +81,21 @@ def test_no_client_is_limited(programs, network, tmp_path, brokers, record_bytes
     if brokers == 1:
         for case in ("java", 5000), ("java-assign", 5000), ("java-assign", 32_000):
             assert median(polls[case]) == 480, case
+
+
+@pytest.mark.usefixtures("network")
+def test_a_consumer_that_is_busy_with_one_brokers_records_is_not_limited_by_the_others(programs, tmp_path):
+    """Each poll reads a little of the other responses, as a proxy before a slow link would."""
+    settings = {"offsets.topic.replication.factor": "1"}
+    with Cluster(tmp_path, overrides=settings) as cluster, ExitStack() as running:
+        fill(cluster, 1000, partitions=144, partition_bytes=1_200_000)
+        consumers = [
+            running.enter_context(
+                backlog.Consumer(
+                    programs["java-assign"], cluster.live[0].bootstrap, tmp_path / f"{ms}ms", handler_ms=ms
+                )
+            )
+            for ms in (2000, 1000)
+        ]
+        poll(consumers[0].polls, lambda polls: len(polls) > 55, "three timeouts", 300, pause_s=1)
+        assert not any("gave up" in broker.log_path.read_text() for broker in cluster.live)

@@ -9,7 +9,7 @@ from typing import Final
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.link_limits import LIMIT_BYTES_MIN, MOVING_MS_MIN, LinkLimits, PartitionT
 from barnabas.net.connection import Connection
-from barnabas.net.transfer import LATE_MS, Transfer
+from barnabas.net.transfer import LATE_MS, Transfer, TransferState
 from barnabas.replica.fetch import FetchParams, FetchPartition, bounded_limits
 from barnabas.replica.partition import Partition
 from barnabas.timing.steps import Steps
@@ -88,24 +88,26 @@ def note_close(links: LinkLimits, connection: Connection, now_ms: int) -> None:
         _report(links, connection, connection.transfer(), now_ms)
 
 
-def watch_transfers(links: LinkLimits, connections: Iterable[Connection], now_ms: int) -> Steps[None]:
-    """Note the large responses that have arrived or stand still. Run this every WATCH_INTERVAL_MS.
+def watch_transfers(
+    links: LinkLimits, connections: Iterable[Connection], now_ms: int, *, is_only_broker: bool
+) -> Steps[None]:
+    """Note the large responses that have arrived or wait for their client. Run this every WATCH_INTERVAL_MS.
 
     A client that reads nothing while its handler runs can read again just before it hangs up, so its socket
-    no longer shows the pause then.
+    no longer shows that then.
+
+    Args:
+        is_only_broker: a proxy before a slow link also makes a response wait, for a short time. That is
+            accepted unless the client may be busy with the records of another broker.
     """
     for connection in connections:
         if connection.id in links.unconfirmed:
             transfer = connection.transfer()
             if transfer is None:
                 _report(links, connection, None, now_ms)
-            elif _stands_still(transfer):
+            elif transfer.has_waited_for_client(LATE_MS if is_only_broker else 0):
                 links.paused.add(connection.id)
         yield None
-
-
-def _stands_still(transfer: Transfer) -> bool:
-    return transfer.ended_ms - transfer.received_ms >= LATE_MS
 
 
 def _report(links: LinkLimits, connection: Connection, abandoned: Transfer | None, now_ms: int) -> None:
@@ -114,7 +116,7 @@ def _report(links: LinkLimits, connection: Connection, abandoned: Transfer | Non
     _, _, size_bytes, client_id = connection.sent_records
     if abandoned is None:
         links.received(connection.peer_host, client_id, size_bytes, now_ms)
-    elif connection.id not in links.paused and not _stands_still(abandoned):
+    elif connection.id not in links.paused and abandoned.state is not TransferState.UNACKNOWLEDGED:
         links.gave_up(connection.peer_host, abandoned, connection.id if connection.is_open else None)
     links.unconfirmed.remove(connection.id)
     links.paused.discard(connection.id)

@@ -101,7 +101,7 @@ class LinkLimits:
         clients: by host and client id. While it is empty, a fetch need not call `limit_of`.
         applied: how many abandoned responses have led to a limit.
         unconfirmed: the connections whose response of more than LIMIT_BYTES_MIN is not known to have arrived.
-        paused: those of them whose response has stood still, which a slow link does not explain.
+        paused: those of them whose response has waited for the client, which a slow link does not explain.
         shuffled: the limited connections whose last fetch read its partitions in random order.
     """
 

@@ -63,6 +63,11 @@ class Transfer:
             return TransferState.STOPPED
         return TransferState.NOT_READ
 
+    def has_waited_for_client(self, duration_ms: int) -> bool:
+        """Return whether nothing has been sent for this long, although the link has no packet to deliver."""
+        is_on_link = self.tcp is not None and (self.tcp.packets_in_flight > 0 or self.tcp.timeouts > 0)
+        return not is_on_link and self.age_ms - self.moving_ms >= duration_ms
+
     @property
     def bytes_per_s(self) -> int:
         return self.delivered_bytes * 1000 // max(1, self.age_ms)

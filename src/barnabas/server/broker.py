@@ -694,7 +694,8 @@ class Broker:
         links, now_ms = self.services.link_limits, self._clock.monotonic_ms()
         links.forget_old(now_ms)
         if links.unconfirmed:
-            self._steps.run(watch_transfers(links, self._reactor.connections(), now_ms))
+            connections, is_only_broker = self._reactor.connections(), len(self.image.brokers) <= 1
+            self._steps.run(watch_transfers(links, connections, now_ms, is_only_broker=is_only_broker))
 
     def _listener_tls(self) -> dict[str, ListenerTls]:
         return {name: tls for name, listener in self._listeners.items() if (tls := listener.traffic.tls)}
