@@ -127,15 +127,39 @@ def test_r6_the_high_watermark_waits_for_a_follower_that_is_about_to_join(outsid
     assert outsider.produce(b"d", timeout_ms=3 * LAG_MS) == E.NONE
 
 
-def test_r6_r9_a_new_epoch_of_the_same_leader_fails_waiting_requests_and_replication_goes_on(stage):
+def test_r6_r9_a_new_epoch_of_the_same_leader_fails_no_waiting_request_and_replication_goes_on(stage):
     with stage.holding(3, 1):
         pending = stage.send(1, stage.request(b"b", timeout_ms=20_000))
         stage.run_for(50)
         stage.ask(2, requests.reassign(TOPIC, 0, [1, 2]))
         stage.run_until(lambda: pending)
     assert (stage.state.leader, stage.state.leader_epoch) == (1, 1)
-    assert requests.result(pending[0]).error_code == E.NOT_LEADER_OR_FOLLOWER
+    assert requests.result(pending[0]).error_code == E.NONE
+    assert stage.values(2) == [b"a", b"b"]
     assert stage.produce(b"c") == E.NONE
+
+
+@pytest.mark.parametrize(
+    ("leaders", "error"),
+    [
+        ({1: 1, 2: 1}, E.NONE),
+        ({2: 1}, E.NOT_LEADER_OR_FOLLOWER),
+        ({1: 2, 2: 1}, E.NOT_LEADER_OR_FOLLOWER),
+    ],
+    ids=["led both epochs", "skipped an epoch", "followed in between"],
+)
+def test_r6_a_waiting_request_succeeds_only_if_its_broker_led_in_every_epoch(stage, leaders, error):
+    partition = stage.replica(1)
+    with stage.isolated(1):
+        pending = stage.send(1, stage.request(b"b", timeout_ms=1000))
+        stage.run_for(50)
+        for epoch, leader in leaders.items():
+            partition.apply_leadership(
+                leader_id=leader, leader_epoch=epoch, partition_epoch=epoch, replicas=[1], isr=[1], now_ms=0
+            )
+        stage.run_until(lambda: pending)
+    assert requests.result(pending[0]).error_code == error
+    assert partition.has_led_since(1) == (leaders.get(1) == 1)
 
 
 def test_r8_an_uncleanly_elected_leader_without_followers_reports_itself_recovered(stage):

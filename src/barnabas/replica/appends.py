@@ -242,7 +242,7 @@ class Appends:
                 result, partition, required_offset = entry
                 if result.error_code:
                     continue
-                if partition.leader_epoch != append_epoch:
+                if not partition.has_led_since(append_epoch):
                     result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER  # R6
                 elif (decided := partition.has_replicated(required_offset)) is None:
                     unreplicated.append(entry)

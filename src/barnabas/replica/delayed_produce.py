@@ -58,7 +58,7 @@ class DelayedProduce(DelayedOperation):
         for entry in self._waiting:
             result, partition, required_offset = entry
             error = partition.has_replicated(required_offset)
-            if not error and partition.leader_epoch != self._epochs[partition]:
+            if not error and not partition.has_led_since(self._epochs[partition]):
                 error = ErrorCode.NOT_LEADER_OR_FOLLOWER  # other records may have taken these offsets (R6)
             if error is None:
                 still_waiting.append(entry)

@@ -59,6 +59,7 @@ class Partition:
     """
 
     __slots__ = (
+        "_first_led_epoch",
         "_high_watermark",
         "_rules",
         "_rules_config",
@@ -95,7 +96,7 @@ class Partition:
         self.log = log
         self.state = PartitionState.ONLINE
         self.leader_id = NO_LEADER
-        self.leader_epoch = NO_LEADER_EPOCH
+        self.leader_epoch = self._first_led_epoch = NO_LEADER_EPOCH
         self.leader_epoch_start_offset = 0
         self.partition_epoch = -1
         self.is_stuck: Callable[[], bool] | None = None
@@ -149,6 +150,9 @@ class Partition:
         if partition_epoch > self.partition_epoch:
             self.replica_set.proposed = ()  # the controller can no longer accept it
         is_new_epoch = leader_epoch > self.leader_epoch
+        skips_no_epoch = leader_epoch in (self.leader_epoch, self.leader_epoch + 1)
+        if not (self.is_leader and leader_id == self.local_id and skips_no_epoch):
+            self._first_led_epoch = leader_epoch
         self.leader_id = leader_id
         self.leader_epoch = leader_epoch
         self.partition_epoch = partition_epoch
@@ -163,6 +167,14 @@ class Partition:
             self.log.leader_epochs.assign(leader_epoch, log_end_offset)
         self.replica_set.lead(self.local_id, log_end_offset, now_ms, is_new_epoch=is_new_epoch)
         return self.maybe_advance_high_watermark()
+
+    def has_led_since(self, leader_epoch: int) -> bool:
+        """Return whether this replica has led in that epoch and in every later one (R6).
+
+        Only then are the records that it appended in that epoch certain to be at their offsets. Another
+        broker may have led in an epoch that this one skipped, for example in a metadata snapshot.
+        """
+        return self.is_leader and self._first_led_epoch <= leader_epoch <= self.leader_epoch
 
     @property
     def min_insync_replicas(self) -> int:

@@ -49,11 +49,16 @@ def test_p1_an_append_is_acknowledged_when_it_is_synced_and_not_before(acks: int
     assert outcomes[0].answered_us - outcomes[0].parked_us == 60_000_000
 
 
-@pytest.mark.parametrize(("acks", "error"), [(1, ErrorCode.NONE), (-1, ErrorCode.NOT_LEADER_OR_FOLLOWER)])
-def test_r6_acks_all_fails_if_the_leader_epoch_changes_during_the_sync(acks: int, error: ErrorCode) -> None:
+@pytest.mark.parametrize(
+    ("acks", "epoch", "error"),
+    [(1, 2, ErrorCode.NONE), (-1, 1, ErrorCode.NONE), (-1, 2, ErrorCode.NOT_LEADER_OR_FOLLOWER)],
+)
+def test_r6_acks_all_fails_if_a_leader_epoch_is_skipped_during_the_sync(
+    acks: int, epoch: int, error: ErrorCode
+) -> None:
     broker = FlushedBroker()
     outcomes = broker.append(acks=acks)
-    broker.replay(broker.partition_record(0, leader_epoch=1, partition_epoch=1))
+    broker.replay(broker.partition_record(0, leader_epoch=epoch, partition_epoch=1))
     broker.end_syncs()
     assert code(outcomes) is error
 
