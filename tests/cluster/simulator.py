@@ -50,6 +50,7 @@ SETTINGS = {
     "offsets.commit.timeout.ms": 200,
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1,
     "min.insync.replicas": 2,
     "cold.read.threads": 0,
     "log.cleaner.enable": "false",

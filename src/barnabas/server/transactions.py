@@ -87,7 +87,7 @@ def transaction_config(settings: Settings) -> TransactionConfig:
         remove_expired_interval_ms=settings.integer(
             "transaction.remove.expired.transaction.cleanup.interval.ms"
         ),
-        # Apache Kafka sends markers from another thread, and looks for timeouts every ten seconds.
+        # Apache Kafka sends markers from another thread.
         marker_delay_ms=25 if settings.is_strict else 0,
-        timeout_check_ms=10_000 if settings.is_strict else 1,
+        timeout_check_ms=settings.integer("transaction.abort.timed.out.transaction.cleanup.interval.ms"),
     )

@@ -35,6 +35,7 @@ DEFAULTS: Final = {
     "group.streams.heartbeat.interval.ms": 100,
     "group.streams.assignment.interval.ms": 0,
     "group.streams.initial.rebalance.delay.ms": 0,
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": 1,
     # An application under a frozen clock writes timestamps far in the past or the future.
     "log.retention.hours": -1,
     "log.message.timestamp.after.max.ms": 2**63 - 1,

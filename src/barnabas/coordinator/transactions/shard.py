@@ -5,8 +5,8 @@ in the background, and the transaction is complete when every partition has one.
 
 Loading resumes prepared transactions. A partition may then get a duplicate marker, which is harmless.
 
-Each transaction has its own timer, instead of Apache Kafka's sweep over all ids every ten seconds. A timer
-costs two timer wheel operations and aborts the transaction on time.
+Each transaction has its own timer, which costs two timer wheel operations, instead of Apache Kafka's periodic
+sweep over all ids. It fires when such a sweep would, so a commit that is slightly late usually succeeds.
 """
 
 from __future__ import annotations
