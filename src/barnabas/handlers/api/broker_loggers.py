@@ -53,6 +53,7 @@ MODULES: Final = (
     "barnabas.coordinator.share.membership",
     "barnabas.fetch.share.dead_letters",
     "barnabas.fetch.share.delivery",
+    "barnabas.server.peer_security",
     "barnabas.server.shares",
     "barnabas.coordinator.streams.groups",
     "barnabas.coordinator.transactions.coordinator",
