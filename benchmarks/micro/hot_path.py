@@ -124,6 +124,13 @@ def repeat_idle(broker: Broker, request: m.FetchRequest, count: int) -> float:
     return spent_s / count * 1e6
 
 
+def open_logs(broker: Broker) -> None:
+    """On a slow machine, the logs of a new topic open over several iterations."""
+    count = sum(len(topic.partitions) for topic in broker.image.topics.values())
+    while sum(partition.is_leader for partition in broker.services.replicas.partitions) < count:
+        broker._reactor.run_turn()
+
+
 @contextmanager
 def prepared(shape: Produce | Fetch | Commit) -> Iterator[tuple[Broker, m.Message]]:
     with tempfile.TemporaryDirectory() as directory:
@@ -133,11 +140,13 @@ def prepared(shape: Produce | Fetch | Commit) -> Iterator[tuple[Broker, m.Messag
         broker.start()
         try:
             broker._controller.create_topics([TopicCreation(name="orders", num_partitions=shape.partitions)])
+            open_logs(broker)
             topic_id = broker.image.topics["orders"].topic_id
             for request in shape.contents(topic_id) if isinstance(shape, Fetch) else ():
                 repeat(broker, request, 1)
             if isinstance(shape, Commit):
                 repeat(broker, m.FindCoordinatorRequest(key="billing"), 1)
+                open_logs(broker)
             yield broker, shape.request(topic_id)
         finally:
             broker.stop(now=True)
