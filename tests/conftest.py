@@ -76,7 +76,7 @@ def worker_group(path: Path) -> str:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--tier", choices=["quick", "extended"], help="only this tier; see tests/tiers.py")
+    parser.addoption("--tier", choices=["quick", "extended", "all"], help="see tests/tiers.py")
     parser.addoption("--cpu-times", type=int, metavar="N", help="show the N tests that use most CPU time")
     parser.addoption("--slow", action="store_true", help="full-size runs too")
     parser.addoption("--area", action="append", choices=list(AREAS), help="only the slow tests of this area")
@@ -88,6 +88,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     if config.getoption("--area") or config.getoption("--exhaustive"):
         config.option.slow = True
+    if config.option.tier == "all":
+        config.option.tier = None
+    elif config.args_source is not config.ArgsSource.ARGS and not config.option.slow:
+        config.option.tier = config.option.tier or "quick"  # plain `pytest`, which needs only Python
     EFFORT.set(config.getoption("--slow") + config.getoption("--exhaustive"))
     toolchain.PYTHON_ONLY.set(config.getoption("--tier") == "quick")
     if shown := config.getoption("--cpu-times"):

@@ -214,8 +214,7 @@ def main(arguments: list[str]) -> int:
     else:
         toolchains = toolchains_for(chosen or paths_of_areas(arguments))
         prepare([one for one in toolchains if is_slow or not one.is_slow])
-    if "--extended" in flags:
-        arguments.insert(0, "--tier=extended")
+        arguments.insert(0, "--tier=extended" if "--extended" in flags else "--tier=all")
     status = run_pytest(arguments, workers, is_portable="--portable" in flags)
     for line in left_out:
         print(line)

@@ -1,5 +1,7 @@
 """Divides the tests that are not slow into two tiers: `./dev test` runs one, and `--extended` the other.
 
+Without paths, `pytest` runs the quick tier too. With paths, `--slow` or `--tier=all`, it runs both.
+
 The quick tier needs only Python and little CPU time. The mark closest to a test decides:
 
 - `extended`, `java` and `interop` take it out of the quick tier.

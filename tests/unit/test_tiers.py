@@ -1,5 +1,6 @@
 """The quick and the extended tier divide the tests between them."""
 
+import os
 import re
 import subprocess
 import sys
@@ -47,3 +48,16 @@ def test_each_test_runs_in_one_tier_and_quick_ones_get_no_toolchain(tmp_path, ti
     done = subprocess.run(command, cwd=toolchain.TESTS.parent, capture_output=True, text=True, check=False)
     assert re.findall(r"(?m)^PASSED \S*::test_(\S+)", done.stdout) == passed.split(), done
     assert re.findall(r"(?m)^FAILED \S*::test_(\S+)", done.stdout) == failed.split()
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("arguments", "has_extended"), [([], False), (["test_all.py"], True), (["--tier=all"], True)]
+)
+def test_pytest_without_paths_selects_the_quick_tier(tmp_path, arguments, has_extended):
+    (tmp_path / "test_all.py").write_text(TESTS)
+    command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "--collect-only", "-q", *arguments]
+    environment = os.environ | {"PYTHONPATH": str(toolchain.TESTS.parent)}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=True)
+    assert "test_plain" in done.stdout
+    assert ("test_tool" in done.stdout) == has_extended
