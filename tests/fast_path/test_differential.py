@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from barnabas.sim.disk import MemoryDisk
-from tests.fast_path.traffic import compare
+from tests.fast_path.traffic import CONFIGS, compare
 from tests.support.efforts import seeds
 
 
@@ -40,3 +40,11 @@ def test_the_fast_path_changes_no_result_while_cold_reads_are_pending(seed, monk
     paths = compare(seed, 1500, cold_steps=range(0, 1500, 3))
     assert paths["Fetch"][""] > 50
     assert operations["refuse"], "no nonblocking read missed the page cache"
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("name", CONFIGS)
+def test_both_paths_agree_under_each_topic_setting(name, slow):
+    values = CONFIGS[name]
+    for seed, value in enumerate(values if slow else [values[len(values) // 2]]):
+        assert compare(seed, 200, setting=(name, value))["Fetch"][""] > 5

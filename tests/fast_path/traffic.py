@@ -5,6 +5,7 @@ runs send the same requests for as long as the two brokers are in the same state
 """
 
 import random
+import re
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -12,11 +13,14 @@ from unittest import mock
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.config.definitions import TOPIC
+from barnabas.config.value_types import ConfigError
 from barnabas.protocol import messages as m
 from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec
 from barnabas.protocol.control_records import ControlType, build_end_txn_batch
 from barnabas.protocol.record_batch_builder import BatchBuilder
+from barnabas.replica.fast_settings import WITHOUT_EFFECT
 from barnabas.replica.produce import AppendPartition
 from barnabas.storage.indexes import index_pages
 from barnabas.storage.producer_state.states import AppendOrigin
@@ -35,19 +39,23 @@ AUTHORIZER = (
     "allow.everyone.if.no.acl.found=true",
     "super.users=User:admin",
 )
-CONFIGS = {
-    "max.message.bytes": "400",
-    "max.decompressed.message.bytes": "150",
-    "cleanup.policy": "compact",
-    "compression.type": "gzip",
-    "message.timestamp.type": "LogAppendTime",
-    "message.timestamp.before.max.ms": "20",
-    "message.timestamp.after.max.ms": "20",
-    "flush.messages": "3",
-    "min.insync.replicas": "3",
-    "segment.ms": "500",
-    "segment.index.bytes": "96",
-}
+_SAMPLES = ("3", "20", "96", "150", "400", "500", "2000000", "0.1", "true", "false", "*")
+"""Sizes, times and counts near those of the traffic, and a value of each other type."""
+
+
+def _other_values(definition):
+    """Return the samples and the words of its validator that a topic setting accepts, without its default."""
+    values = []
+    for text in (*_SAMPLES, *re.findall(r"[A-Za-z]\w+", definition.validator)):
+        with suppress(ConfigError):
+            if definition.parse(text) != definition.default:
+                values.append(text)
+    assert values, f"no sample fits {definition.name}"
+    return values
+
+
+CONFIGS = {name: _other_values(TOPIC.definition(name)) for name in TOPIC.names()}
+"""Every topic setting, so that a new one is compared without a change here."""
 
 
 @dataclass
@@ -327,9 +335,15 @@ class Script:
 
     def reconfigure(self):
         self._admit_all()
-        topic, (name, value) = self.rng.choice(list(TOPICS)), self.rng.choice(list(CONFIGS.items()))
-        assert self.broker.configure(topic, name, value) == 0
-        self.undo.append(lambda: self.broker.configure(topic, name, None))
+        weights = [1 if name.replace(".", "_") in WITHOUT_EFFECT else 6 for name in CONFIGS]
+        topic, (name,) = self.rng.choice(list(TOPICS)), self.rng.choices(list(CONFIGS), weights)
+        if self.broker.configure(topic, name, self.rng.choice(CONFIGS[name])) == 0:  # some need another one
+            self.undo.append(lambda: self.broker.configure(topic, name, None))
+
+    def configure_all(self, name, value):
+        self._admit_all()
+        for topic in TOPICS:
+            self.broker.configure(topic, name, value)
 
     def reassign(self):
         partition = self.rng.choice(self.partitions())
@@ -426,7 +440,7 @@ class Script:
         """Run a random action; return its name, each client's last response and the broker's state."""
         weights = {
             self.produce: 30, self.fetch: 45, self.replicate: 15, self.wait: 8, self.restore: 3.5,
-            self.admit: 8, self.end_transaction: 5, self.reconfigure: 0.7, self.reassign: 1.2, self.deny: 0.2,
+            self.admit: 8, self.end_transaction: 5, self.reconfigure: 1.4, self.reassign: 1.2, self.deny: 0.2,
             self.limit: self.limit_weight, self.cut: 0.8, self.roll: 0.2, self.evict: 0.3,
             self.recreate: 0.1,
         }  # fmt: skip
@@ -478,7 +492,16 @@ def load_into_page_cache(partitions):
 
 
 def play(
-    seed, steps, directory, *, is_fast, corruption_rate=0.03, cold_steps=(), is_durable=False, quotas_from=0
+    seed,
+    steps,
+    directory,
+    *,
+    is_fast,
+    corruption_rate=0.03,
+    cold_steps=(),
+    is_durable=False,
+    quotas_from=0,
+    setting=None,
 ):
     """Return every step's result with the files at the end, and how many requests took which path.
 
@@ -487,6 +510,7 @@ def play(
         cold_steps: the steps before which the simulated disk evicts all segments from its page cache.
         is_durable: all topics have flush.messages, and most compressed batches take the worker threads' path.
         quotas_from: the first step that may set a quota, which ends all postponing.
+        setting: a name and a value that all topics get after a quarter of the steps.
     """
     settings = AUTHORIZER if seed % 2 else ()
     settings += (f"log.flush.interval.messages={(1, 1, 1, 4, 30)[seed % 5]}",) * is_durable
@@ -505,6 +529,8 @@ def play(
                 if number in cold_steps:
                     for path in segment_paths(script.partitions()):
                         broker.machine.disk.evict(path)
+                if setting is not None and number == steps // 4:
+                    script.configure_all(*setting)
                 script.limit_weight = 0.2 * (number >= quotas_from)
                 trace.append(script.step())
             if cold_steps:

@@ -24,6 +24,7 @@ from barnabas.protocol.checksum import crc32c
 from barnabas.protocol.compression import Codec, decode_quickly
 from barnabas.protocol.record_batch import HEADER_BYTES
 from barnabas.replica.fast_results import Appended, DecodedFetch, FirstBatches, Postponed, Read
+from barnabas.replica.fast_settings import sets_unknown_setting
 from barnabas.replica.fetch import UNKNOWN_CLIENT, FetchIsolation, FetchParams, FetchPartition
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import PartitionState
@@ -348,10 +349,10 @@ class Grants:
     # Called by the extension
 
     def issue(self, partition: Partition) -> Grant | None:
-        """Compute, cache and return what the fast path may do with a partition; None if it is unsound."""
+        """Compute, cache and return what the fast path may do with a partition; None if it may do nothing."""
         log = partition.log
         is_unsound = log.damage is not None or (log.findings and not log.hole_is_final)
-        if partition.state is not PartitionState.ONLINE or is_unsound:
+        if partition.state is not PartitionState.ONLINE or is_unsound or sets_unknown_setting(log.config):
             return None
         grant = log.watch.grant = Grant(self, partition)
         return grant
