@@ -109,6 +109,9 @@ class Loop:
         due_ms = 0 if self.calls else self.timers.next_deadline_ms()
         return float("inf") if due_ms is None else max(due_ms, self.paused_until_ms)
 
+    def connections(self):
+        return []
+
     def turn(self):
         self.timers.advance(self.world.now_ms)
         while self.calls:

@@ -51,7 +51,9 @@ def test_each_class_has_the_members_that_slots_toml_lists(path):
     for method in used.get("methods", ()):
         assert isinstance(getattr(owner, method), FunctionType), method
     if used.get("created"):
-        assert set(owner.__slots__) == set(used["slots"]), "the extension must set every slot"
+        assert set(owner.__slots__) - {"__weakref__"} == set(used["slots"]), (
+            "the extension must set every slot"
+        )
     if "fields" in used:
         assert list(owner._fields) == used["fields"]
 

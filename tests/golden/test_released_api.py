@@ -15,16 +15,20 @@ from types import FunctionType
 import pytest
 
 from barnabas.protocol import messages as m
+from barnabas.sim.clock import ManualClock
 from barnabas.sim.disk import MemoryDisk
+from barnabas.storage.retention import RetentionRules
+from barnabas.system.cold_reads import ColdReadError
 from barnabas.system.poller import EPOLLIN
 from barnabas.system.region import FileSlice
 from harness.streams import subtopology, topology
 from tests.golden.released_api import RECORDS
 from tests.support import replica_setup
 from tests.support.cleaner_setup import CleanerHarness
+from tests.support.cold_broker import ColdBroker
 from tests.support.consumer_members import Members
 from tests.support.storage_setup import batch
-from tests.unit.net.doubles import Bench, framed, leased
+from tests.unit.net.doubles import Bench, ScriptedTransport, framed, leased
 
 
 def check_calls(function, released):
@@ -220,3 +224,58 @@ def test_the_released_checkpoint_writes_in_steps_still_write():
     checkpoints.reopened += 1
     list(checkpoints.write_high_watermarks_in_steps(lambda logs: dict.fromkeys(logs, 7), is_needed=True))
     assert machine.text("/a/replication-offset-checkpoint") == "0\n1\nt 0 7\n"
+
+
+def test_the_released_state_of_fetch_params_and_the_count_of_a_flush_still_work():
+    from barnabas.net.output import OutputCounters, OutputQueue, Progress
+
+    broker, params = replica_setup.Broker(), replica_setup.fetch_params()
+    broker.append()
+    params.cold_tries += 1
+    assert (params.cold_tries, params.may_wait, replica_setup.fetch_params().cold_tries) == (1, True, 0)
+    (result,), size, _ = broker.fetches.reader.read(params, [replica_setup.ask(0)], is_first=True)
+    queue = OutputQueue(
+        Bench().transport,
+        staging=memoryview(bytearray(4096)),
+        zero_copy_min_bytes=1000,
+        counters=OutputCounters(),
+    )
+    for parts, sent in ([result.records], size), ([b"tail"], 4):
+        queue.extend(parts)
+        assert queue.flush(1 << 20) == (Progress.DONE, sent)
+    assert queue.unreported_bytes == size + 4
+
+
+def test_the_released_state_of_fetch_params_still_decides_how_a_read_waits():
+    broker, params, asked = ColdBroker(), replica_setup.fetch_params(), replica_setup.ask(60)
+    with pytest.raises(ColdReadError):
+        broker.fetches.reader.read(params, [asked], is_first=True)
+    params.may_wait = False
+    with pytest.raises(ColdReadError):
+        broker.partition().read(asked, params, 1000, True)
+    params.cold_tries = 100
+    results, size, _ = broker.fetches.reader.read(params, [asked], is_first=True)
+    results[0].records.release()
+    assert size > 0
+
+    broker, parked = replica_setup.Broker(), []
+    params.when_parked = lambda: parked.append(True)
+    broker.fetches.fetch(params, [replica_setup.ask(0)], print)
+    assert (parked, broker.parked) == ([True], 1)
+
+
+def test_a_class_method_that_now_takes_a_timeline_is_still_one():
+    class Mine(RetentionRules):
+        pass
+
+    rules = Mine.at_present(ManualClock(), trusts_future=True)
+    assert type(rules.at_present(ManualClock(), trusts_future=False)) is Mine
+
+
+def test_a_transport_without_the_newer_members_still_serves_a_connection(monkeypatch):
+    for name in "reset_on_close", "retry_bytes", "tcp_state":
+        monkeypatch.delattr(ScriptedTransport, name)
+    bench = Bench()
+    assert bench.connection.tcp_state() is None
+    bench.connection.begin_stopping()
+    assert bench.transport.is_closed

@@ -99,6 +99,9 @@ class SimulatedLoop:
         """Whether an iteration would do nothing until time advances."""
         return not self._calls and not self._at_turn_end
 
+    def connections(self):
+        return []
+
     def run_turn(self) -> None:
         """Run what is due. An exception in a call fails the simulation, where a reactor would log it."""
         if self.is_holding:

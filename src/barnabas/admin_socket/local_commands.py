@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from barnabas.admin_socket.progress import ProgressSampler
     from barnabas.handlers.dispatch import Dispatcher
     from barnabas.handlers.services import Services
-    from barnabas.net.connection import Connection
+    from barnabas.net.contracts import ClientConnection
     from barnabas.net.reactor import Reactor
     from barnabas.net.tls_context import ListenerTls
     from barnabas.system.cold_reads import ColdReads
@@ -79,7 +79,7 @@ class LocalServices:
     """By topic id, partition and offset: what the last scrape read. At most one for each committed offset."""
     lag_measurements: int = 0
     """Those under way. One that waits for a disk outlasts its scrape."""
-    caller: Connection | None = None
+    caller: ClientConnection | None = None
     """The connection of the command that is being called; not valid after the command's first chunk."""
     backup: Hold | None = None
 
@@ -108,16 +108,16 @@ class LocalCommands:
     def statistics(self) -> dict[str, int]:
         return {"answered": self.answered, "failed": self.failed}
 
-    def connection_opened(self, connection: Connection) -> None:
+    def connection_opened(self, connection: ClientConnection) -> None:
         """Do nothing: no state is kept per connection."""
 
-    def connection_closed(self, connection: Connection) -> None:
+    def connection_closed(self, connection: ClientConnection) -> None:
         """Do nothing: a command in progress stops when it sees that the connection is closed."""
 
-    def request_waiting(self, connection: Connection, frame: memoryview) -> None:
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
         """Do nothing: a connection's requests are handled one at a time."""
 
-    def request_received(self, connection: Connection, frame: memoryview) -> None:
+    def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         """Handle one request, immediately or over several event loop iterations.
 
         Raises:
@@ -126,7 +126,7 @@ class LocalCommands:
         name, arguments = _parse(bytes(frame))
         self._steps.run(self._respond(connection, name, arguments))
 
-    def _respond(self, connection: Connection, name: str, arguments: Mapping[str, Any]) -> Steps[None]:
+    def _respond(self, connection: ClientConnection, name: str, arguments: Mapping[str, Any]) -> Steps[None]:
         chunks = [b'{"result":']
         try:
             command = self._command(name)
@@ -157,7 +157,7 @@ class LocalCommands:
             found = self._commands[name] = getattr(module, name)
         return found
 
-    def _respond_error(self, connection: Connection, name: str, error: Exception) -> None:
+    def _respond_error(self, connection: ClientConnection, name: str, error: Exception) -> None:
         self.failed += 1
         if not isinstance(error, ApiError | ValueError):
             _log.exception("internal error in the command %s", name)

@@ -17,9 +17,10 @@ from barnabas.admin_socket.explain.query import FetchQuery, parse_query
 from barnabas.admin_socket.explain.request import ExplainedBroker, ListenerSending
 from barnabas.admin_socket.explain.transactions import holder_among
 from barnabas.admin_socket.local_commands import WAITING
-from barnabas.base.limits import COLD_READ_TRIES_MAX
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.replica.partition_state import PartitionState
 from barnabas.replica.produce import TRANSACTION_TOPIC
+from barnabas.system.cold_reads import ColdReadError
 
 if TYPE_CHECKING:
     from barnabas.admin_socket.local_commands import LocalServices
@@ -38,13 +39,17 @@ def explain(local: LocalServices, arguments: Mapping[str, Any]) -> Iterator[byte
     if not isinstance(parameters, dict) or arguments.keys() - {"fetch", "layout", "transactional_ids"}:
         raise ValueError("explain needs the request under `fetch`")
     query = parse_query(parameters)
-    now_ms = local.services.clock.monotonic_ms()
-    link_limit = local.services.link_limits.of_client(query.client_host, query.client_id, now_ms)
-    broker = replace(_broker(local), link_limit=link_limit)
-    if not arguments.get("transactional_ids", True):
-        broker = replace(broker, holder_of=None)
-    yield from _warm_up(local, broker, query)
-    result = explain_fetch.explain(broker, query)
+    attempt = local.services.fetches.reader.first_attempt() if local.cold_reads else ReadAttempt()
+    while True:
+        broker = _broker(local, query)
+        if not arguments.get("transactional_ids", True):
+            broker = replace(broker, holder_of=None)
+        try:
+            result = explain_fetch.explain(broker, query, attempt)
+            break
+        except ColdReadError as cold:
+            attempt.deferrals_left -= 1
+            yield from _load(local, cold)
     if arguments.get("layout"):
         result["layout"] = _layout(broker, query)
     yield json.dumps(result, separators=(",", ":")).encode()
@@ -65,21 +70,16 @@ def _layout(broker: ExplainedBroker, query: FetchQuery) -> dict[str, object] | N
     }
 
 
-def _warm_up(local: LocalServices, broker: ExplainedBroker, query: FetchQuery) -> Iterator[bytes]:
-    """Load the pages that the explanation needs into the page cache, in worker threads."""
-    if local.cold_reads is None:
-        return
-    for _ in range(COLD_READ_TRIES_MAX):
-        cold = explain_fetch.cold_pages(broker, query)
-        if cold is None:
-            return
-        arrived: list[bool] = []
-        local.cold_reads.read_all(cold, lambda came=arrived: came.append(True))  # type: ignore[misc]
-        while not arrived:
-            yield WAITING
+def _load(local: LocalServices, cold: ColdReadError) -> Iterator[bytes]:
+    """Load the pages that the read needs into the page cache, in worker threads."""
+    assert local.cold_reads is not None
+    arrived: list[bool] = []
+    local.cold_reads.read_all(cold, lambda: arrived.append(True))
+    while not arrived:
+        yield WAITING
 
 
-def _broker(local: LocalServices) -> ExplainedBroker:
+def _broker(local: LocalServices, query: FetchQuery) -> ExplainedBroker:
     services = local.services
     coordinator = services.made_transactions
     transactions = () if coordinator is None else tuple(coordinator.transactions())
@@ -94,6 +94,9 @@ def _broker(local: LocalServices) -> ExplainedBroker:
         sessions=services.fetch_sessions,
         authorizer=services.authorizer,
         quotas=services.quotas,
+        link_limit=services.link_limits.of_client(
+            query.client_host, query.client_id, services.clock.monotonic_ms()
+        ),
         listeners=_listeners(local),
         holder_of=holder_among(transactions, services.timeline.steady_ms(), services.timeline.steady_of),
         has_all_transactions=has_all,

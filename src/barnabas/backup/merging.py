@@ -3,6 +3,7 @@
 from barnabas.backup.source import BackupError, Directory, Source
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
+from barnabas.base.timeline import Timeline
 from barnabas.controller.directory_changes import assignment_records
 from barnabas.metadata.formatting import read_bootstrap_checkpoint, read_meta_properties
 from barnabas.metadata.image import MetadataImage
@@ -51,7 +52,7 @@ def assign_all_partitions(disk: Disk, root: str) -> None:
     log = MetadataLog(
         directory=LogDirectory(disk, root),
         node_id=properties.node_id,
-        clock=SystemClock(),
+        clock=Timeline(SystemClock()),
         entropy=SystemEntropy(),
         config=MetadataLogConfig(),
     )

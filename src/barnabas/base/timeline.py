@@ -155,11 +155,6 @@ class Timeline:
         return now_ms + lowest_ms
 
 
-def timeline_of(clock: Clock) -> Timeline:
-    """Return the timeline that a broker gives its parts as their clock. For any other clock, begin one."""
-    return clock if isinstance(clock, Timeline) else Timeline(clock)
-
-
 def shifted(trail: Iterable[tuple[int, int]], by_ms: int) -> list[tuple[int, int]]:
     """Return (time, offset) samples by a clock that is `by_ms` ahead of theirs."""
     return [(at_ms + by_ms, offset) for at_ms, offset in trail]

@@ -288,6 +288,7 @@ NAMES: dict[str, dict[str, str]] = {
     "storage.log_reader": {".compat.adapters": "LogReader"},
     "storage.segmented_log": {".storage.log": "CleaningClaim SegmentedLog=Log"},
     "storage.log_registry": {
+        ".base.clock": "Clock",
         ".storage.log_registry": "PartitionLogs=LogRegistry",
         ".storage.checkpoints.stale_entries": "STALE_NAMES_MAX",
         ".compat.repair": "DamagedLog",
@@ -296,7 +297,7 @@ NAMES: dict[str, dict[str, str]] = {
         ".storage.segment": "LOG_SUFFIX",
     },
     "cluster.replica_repair": {".compat.repair": "COPIES_MAX"},
-    "storage.loading.directory_loading": {".compat.repair": "DamagedLog"},
+    "storage.loading.directory_loading": {".base.clock": "Clock", ".compat.repair": "DamagedLog"},
     "storage.loading.remains": {".compat.repair": "Remains remains_of"},
     "storage.repair.quarantined": {".compat.repair": "Comparison Held compare delete_redundant"},
     "storage.repair.ranges": {".compat.repair": "Obstacle"},
@@ -328,7 +329,12 @@ NAMES: dict[str, dict[str, str]] = {
         ".fetch.request": "Callable INITIAL_EPOCH Respond full_partitions",
         ".handlers.request": "INLINE_ENTRIES_MAX Steps in_thread partial",
     },
-    "replica.fetch": {".compat.fetch": "SharedOutcome", "": "UNTOLD_CLIENT=UNKNOWN_CLIENT"},
+    "replica.fetch": {
+        "collections.abc": "Callable",
+        "typing": "TYPE_CHECKING",
+        ".compat.fetch": "SharedOutcome",
+        "": "UNTOLD_CLIENT=UNKNOWN_CLIENT",
+    },
     "replica.cold_lookups": {".compat.fetch": "Asked Fetch", ".fetch.service": "Respond"},
     "timing.purgatory": {".compat.fetch": "FIRST_TRIES_MAX Held"},
     "fetch.shared_reads": {".compat.fetch": "Key READS_MAX SharedOutcome SharedRead SharedReads key_of"},
@@ -374,7 +380,7 @@ NAMES: dict[str, dict[str, str]] = {
     "admin_socket.local_fetch_sessions": {_LONG: "SESSIONS_PER_PIECE"},
     "admin_socket.local_statistics": {_LONG: "IMAGE_PARTITIONS_PER_PIECE PARTITIONS_PER_PIECE"},
     "admin_socket.transaction_statistics": {_LONG: "IDS_PER_PIECE"},
-    "storage.retention": {_LONG: "LOGS_PER_TURN"},
+    "storage.retention": {".base.clock": "Clock", ".compat.clocks": "timeline_of", _LONG: "LOGS_PER_TURN"},
     "coordinator.runtime.log_loader": {_LONG: "RECORDS_PER_STEP"},
     "base.sorting": {_LONG: "sorted_in_parts", ".timing.steps": "Item"},
     "timing.steps": {_LONG: "run_in_slices run_slice", "": "in_thread_alone=in_thread"},
@@ -394,12 +400,24 @@ NAMES: dict[str, dict[str, str]] = {
     "backup.copying": {".storage.backup_marks": "MARK_FILE"},
     "server.new_history": {".storage.backup_marks": "MARK_FILE"},
     "offline.doctor.backup_mark": {".storage.backup_marks": "MARK_FILE"},
-    "handlers.api.group_requests": {_LONG: "write_paced", "": "Result=Response"},
+    "handlers.api.group_requests": {
+        ".net.connection": "Connection",
+        _LONG: "write_paced",
+        "": "Result=Response",
+    },
     "fetch.session_partitions": {_LONG: "MARKED_PER_TURN"},
     "replica.hosted_partitions": {_LONG: "DELETED_PER_TURN OPENED_PER_TURN TURN_MS"},
     "storage.checkpoints.stale_entries": {_LONG: "INLINE_LOGS_MAX", ".storage.log_registry": "log"},
-    "storage.log_cleaner.cleaner": {_LONG: "LOGS_PASSED_PER_PIECE LOGS_PER_PIECE PRODUCER_STEPS_PER_PIECE"},
-    "coordinator.offsets.cleanup": {"": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX", "itertools": "islice"},
+    "storage.log_cleaner.cleaner": {
+        ".base.clock": "Clock",
+        ".compat.clocks": "timeline_of",
+        _LONG: "LOGS_PASSED_PER_PIECE LOGS_PER_PIECE PRODUCER_STEPS_PER_PIECE",
+    },
+    "coordinator.offsets.cleanup": {
+        ".compat.clocks": "timeline_of",
+        "": "LOOKED_AT_MAX=SCANNED_OFFSETS_MAX",
+        "itertools": "islice",
+    },
     "coordinator.offsets.fetches": {
         "": "AnswerRoom=ResponseBudget",
         _LONG: "Steps fetch_all_in_steps",
@@ -437,7 +455,15 @@ NAMES: dict[str, dict[str, str]] = {
             "FIND_COORDINATOR WRITE_TXN_MARKERS DESCRIBE_PRODUCERS DESCRIBE_TRANSACTIONS LIST_TRANSACTIONS"
         ),
     },
-    "admin_socket.explain.log": {"": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX"},
+    "admin_socket.explain.log": {
+        "typing": "Final NamedTuple",
+        ".storage.append_info": "FetchDataInfo",
+        "": "HEADERS_TOLD_MAX=REPORTED_HEADERS_MAX",
+        ".compat.explain": "LogRead batch_scan explain_log_read log_read",
+    },
+    "base.timeline": {".compat.clocks": "timeline_of"},
+    "admin_socket.explain.partition": {".compat.explain": "ExplainError"},
+    "admin_socket.explain.request": {".compat.explain": "cold_pages"},
     "admin_socket.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
     "handlers.api.api_08_offset_commit": {
         ".compat.lost_positions": "lower_lost_positions",
@@ -477,7 +503,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "controller.node_records": {"": "farewell_records=shutdown_records"},
     "replica.produce": {"": "LOG_START_UNTOLD=ERRORS_WITHOUT_LOG_START"},
-    "server.log_cleaning": {"": "FIRST_LOOK_MS=FIRST_CHECK_MS"},
+    "server.log_cleaning": {".base.clock": "Clock", "": "FIRST_LOOK_MS=FIRST_CHECK_MS"},
     "server.worker_threads": {"": "HelperThreads=WorkerThreads"},
     "storage.compaction.task_json": {"": "decode_answer=decode_reply"},
     "storage.log_cleaner.trouble": {"": "NO_ROOM=DISK_FULL NOT_THE_DISK=RESOURCE_SHORTAGES"},
@@ -556,6 +582,8 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     "registry.formats.json_keywords": {"Node": {".compat.registry": "children"}},
     "timing.token_bucket": {"Bucket": {".compat.pacing": "bytes_per_second limit"}},
     "fetch.delayed_fetch": {"DelayedFetch": {".compat.fetch": "shared_read"}},
+    "storage.segment": {"LogSegment": {".compat.storage": "remembers"}},
+    "replica.fetch": {"FetchParams": {".compat.fetch_params": "checked cold_tries may_wait when_parked"}},
     "fetch.request": {"PendingFetch": {"": "respond_within_quota=finish"}},
     "handlers.request_log": {"RequestLogEntry": {".compat.fetch": "telling"}},
     "replica.cold_lookups": {"ColdLookups": {".compat.fetch": "fetch_later"}},
@@ -568,7 +596,7 @@ MEMBERS: dict[str, dict[str, dict[str, str]]] = {
     },
     "net.idle_connections": {"Idler": {"": "request_in_hand=is_busy"}},
     "net.listener_traffic": {"ListenerTraffic": {".compat.net": "whole_bytes_max"}},
-    "net.output": {"OutputQueue": {"": "doubt=forget_cached"}},
+    "net.output": {"OutputQueue": {"": "doubt=forget_cached", ".compat.net": "flush"}},
     "net.reactor": {"Reactor": {".compat.net": "hold_back let_go"}},
     "net.request_budget": {"Sender": {"": "let_go=resume"}, "RequestBudget": {".compat.net": "is_waiting"}},
     "replica.appends": {"Appends": {".compat.storage": "reports_old_duplicates"}},
@@ -730,13 +758,44 @@ PARAMETERS: dict[str, dict[str, str]] = {
     "coordinator.streams.groups": {"StreamsGroups.layout": "pacer"},
     "coordinator.streams.heartbeat": {"heartbeat": "pacer"},
     "exploration.reporting.findings": {"Findings.__init__": "unrelated"},
+    "fetch.request": {"serve_fetch": "asked"},
+    "fetch.response": {"write_response": "shared"},
+    "fetch.verifier": {"FetchVerifier.verified": "params=attempt"},
+    "replica.replica_manager": {"ReplicaManager.__init__": "held"},
+    "timing.purgatory": {"Purgatory.__init__": "held"},
     "handlers.routes": {"Bound.__init__": "inline_entries_max"},
     "metadata.image_types": {"MetadataDelta.__init__": "topic_names_deleted"},
     "offline.doctor.cluster": {"Cluster.__init__": "deleted_topics"},
     "replica.hosted_partitions": {"HostedPartitions.open_waiting": "may_wait"},
     "storage.checkpoints.stale_entries": {"StaleEntries.__init__": "logs"},
 }
-"""Module -> function -> its removed last parameters. Arguments for them are accepted and ignored."""
+"""Module -> function -> its removed last parameters, whose arguments are accepted and ignored.
+
+`old=new` is a renamed one.
+"""
+
+_WITHOUT_STEPS = "clock", "expiry_ms", ".compat.clocks:WithoutSteps"
+_TIMELINE = "clock", "expiry_ms", ".base.timeline:Timeline"
+
+COMPLETED: dict[str, dict[str, tuple[str, str, str]]] = {
+    "net.connection": {
+        "Connection.__init__": (
+            "transport", "reset_on_close retry_bytes tcp_state", ".compat.net:CompletedTransport"
+        )
+    },
+    "controller.controller": {"Controller.__init__": _WITHOUT_STEPS},
+    "controller.metadata_feed": {"MetadataFeed.__init__": _WITHOUT_STEPS},
+    "coordinator.model.group": {"GroupContext.__init__": _WITHOUT_STEPS},
+    "coordinator.transactions.coordinator": {"TransactionCoordinator.__init__": _TIMELINE},
+    "metadata.metadata_log": {"MetadataLog.__init__": _WITHOUT_STEPS},
+    "server.cluster_member": {"ClusterMember.__init__": _WITHOUT_STEPS},
+    "server.controller_node": {"ControllerNode.__init__": _TIMELINE},
+    "storage.log_cleaner.cleaner": {"LogCleaner.__init__": _WITHOUT_STEPS},
+    "storage.log_manager": {"LogManager.__init__": _WITHOUT_STEPS},
+    "storage.retention": {"RetentionRules.at_present": _WITHOUT_STEPS},
+    "storage.segment_factory": {"SegmentFactory.__init__": _WITHOUT_STEPS},
+}  # fmt: skip
+"""Module -> method -> a parameter, the members that its argument now needs, and what adds missing ones."""
 
 KEYWORDS: dict[str, dict[str, tuple[str, str]]] = {
     "exploration.judging.properties.result": {

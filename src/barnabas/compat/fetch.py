@@ -161,7 +161,7 @@ class Purgatory:
 
 class ColdLookups:
     def fetch_later(
-        self: Any, cold: Any, fetch: Any, params: FetchParams, partitions: Any, respond: Any, owner: Any
+        self: Any, cold: Any, fetch: Any, params: Any, partitions: Any, respond: Any, owner: Any
     ) -> None:
         def again() -> None:
             try:

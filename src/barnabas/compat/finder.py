@@ -10,9 +10,10 @@ from operator import attrgetter
 from types import ModuleType
 from typing import Any
 
-from barnabas.compat.aliases import KEYWORDS, MEMBERS, MODULES, NAMES, PARAMETERS
+from barnabas.compat.aliases import COMPLETED, KEYWORDS, MEMBERS, MODULES, NAMES, PARAMETERS
 
 _PACKAGE = "barnabas"
+_TABLES = MODULES, NAMES, MEMBERS, PARAMETERS, COMPLETED
 
 
 class AliasFinder:
@@ -22,7 +23,7 @@ class AliasFinder:
         self, name: str, path: Sequence[str] | None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
         package, _, key = name.partition(".")
-        if package != _PACKAGE or not (key in MODULES or key in NAMES or key in MEMBERS or key in PARAMETERS):
+        if package != _PACKAGE or not any(key in table for table in _TABLES):
             return None
         spec = None if key in MODULES else PathFinder.find_spec(name, path)
         if spec is None or spec.loader is None:
@@ -71,6 +72,33 @@ class _AliasLoader:
         for owner, (target, names) in KEYWORDS.get(self._key, {}).items():
             holder = getattr(module, owner)
             holder.__init__ = _converting(target, set(names.split()), holder.__init__)
+        for path, (parameter, names, target) in COMPLETED.get(self._key, {}).items():
+            owner, _, method = path.partition(".")
+            holder = getattr(module, owner)
+            function = vars(holder)[method]
+            wrapper = _completing(parameter, names.split(), target, getattr(function, "__func__", function))
+            setattr(holder, method, classmethod(wrapper) if isinstance(function, classmethod) else wrapper)
+
+
+def _completing(parameter: str, members: list[str], target: str, function: Any) -> Any:
+    """Wrap a method so that it adapts an argument that lacks any of these members."""
+    module, _, name = target.partition(":")
+    position = function.__code__.co_varnames.index(parameter)
+
+    def completed(given: object) -> object:
+        if all(hasattr(given, member) for member in members):
+            return given
+        return getattr(import_module(module, _PACKAGE), name)(given)
+
+    @wraps(function)
+    def call(*arguments: Any, **keywords: Any) -> Any:
+        if parameter in keywords:
+            keywords[parameter] = completed(keywords[parameter])
+        elif position < len(arguments):
+            arguments = *arguments[:position], completed(arguments[position]), *arguments[position + 1 :]
+        return function(*arguments, **keywords)
+
+    return call
 
 
 def _converting(target: str, names: set[str], function: Any) -> Any:
@@ -83,13 +111,18 @@ def _converting(target: str, names: set[str], function: Any) -> Any:
 
 
 def _ignoring(names: list[str], function: Any) -> Any:
-    """Wrap a function so that it accepts, and drops, arguments for the last parameters that it had."""
+    """Wrap a function so that it drops arguments for the last parameters that it had, and renames others."""
     count = function.__code__.co_argcount
 
     @wraps(function)
     def call(*arguments: Any, **keywords: Any) -> Any:
-        for name in names if keywords else ():
-            keywords.pop(name, None)
+        if not keywords and len(arguments) <= count:
+            return function(*arguments)
+        for name in names:
+            old, _, new = name.partition("=")
+            if new and old in keywords:
+                keywords[new] = keywords[old]
+            keywords.pop(old, None)
         return function(*arguments[:count], **keywords)
 
     del call.__wrapped__  # or `inspect` would report the shorter signature

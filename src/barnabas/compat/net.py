@@ -40,6 +40,30 @@ class Connection:
         return None
 
 
+class OutputQueue:
+    def flush(self: Any, share_bytes: int) -> tuple[Any, int]:
+        earlier_bytes, self.unreported_bytes = self.unreported_bytes, 0
+        try:
+            return self.send(share_bytes), self.unreported_bytes
+        finally:
+            self.unreported_bytes += earlier_bytes
+
+
+class CompletedTransport:
+    """A transport of an earlier release, with the members that the contract has gained since."""
+
+    def __init__(self, transport: object) -> None:
+        self._transport = transport
+
+    def __getattr__(self, name: str) -> Any:
+        if name in _TRANSPORT_DEFAULTS:
+            return getattr(self._transport, name, _TRANSPORT_DEFAULTS[name])
+        return getattr(self._transport, name)
+
+
+_TRANSPORT_DEFAULTS = {"reset_on_close": lambda: None, "retry_bytes": 0, "tcp_state": lambda: None}
+
+
 class Reactor:
     def hold_back(self, connections: Iterable[Any]) -> None:
         for connection in connections:

@@ -165,3 +165,8 @@ class MetadataDelta:
 
 class Cluster:
     deleted_topics = property(lambda _: set(), _ignore)
+
+
+class LogSegment:
+    def remembers(self: Any, offset: int) -> bool:
+        return bool(offset > self._recent_floor)

@@ -17,10 +17,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import random_uuid
 from barnabas.config.definitions import BrokerConfigs
 from barnabas.controller.config_changes import (
@@ -105,7 +104,7 @@ class Controller:
         *,
         log: MetadataLog,
         node: NodeIdentity,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         steps: StepRunner | None = None,
         ignores_case: bool = False,
@@ -491,7 +490,7 @@ class Controller:
 
     def remove_expired_tokens(self) -> None:
         """Remove the delegation tokens that can no longer be used or renewed."""
-        now_ms = timeline_of(self._clock).expiry_ms()
+        now_ms = self._clock.expiry_ms()
         removals = [
             VersionedRecord(messages.RemoveDelegationTokenRecord(token_id=token_id))
             for token_id, token in self.image.security.delegation_tokens.items()

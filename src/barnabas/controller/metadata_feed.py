@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import TYPE_CHECKING, Final
 
-from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.metadata.batches import BATCH_BYTES_MAX
 from barnabas.metadata.snapshots import SnapshotId
 from barnabas.protocol import messages
@@ -23,7 +22,7 @@ _OBSERVERS_MAX = 1000
 class MetadataFeed:
     """Serves observers' fetches, and parks those that are caught up."""
 
-    def __init__(self, controller: Controller, clock: Clock, wheel: TimerWheel) -> None:
+    def __init__(self, controller: Controller, clock: Timeline, wheel: TimerWheel) -> None:
         self._log = controller.log
         self._clock = clock
         self._wheel = wheel
@@ -117,7 +116,7 @@ class MetadataFeed:
 
     def observers(self) -> list[messages.DescribeQuorumResponseReplicaState]:
         """Return the replica states of the brokers that have fetched in the last five minutes."""
-        since_ms = timeline_of(self._clock).since_ms
+        since_ms = self._clock.since_ms
         return [
             state
             for state in self._observers.values()

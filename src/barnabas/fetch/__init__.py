@@ -1,4 +1,4 @@
-"""The fetch path. A Fetch request passes through these files in order:
+"""The fetch path. This Python code is its specification, and a Fetch passes through it in this order:
 
 request.py        limits and isolation, then the session (session*.py) or the partitions (partitions.py)
 service.py        read, then respond or park
@@ -6,5 +6,5 @@ reader.py         one pass over the partitions under the byte limit (verifier.py
 delayed_fetch.py  the conditions that end the wait
 response.py       results and file slices become the response
 
-fast_fetch.py does the same with the C extension. share/ serves ShareFetch.
+Steady traffic takes fast_fetch.py, which does the same with the C extension. share/ serves ShareFetch.
 """

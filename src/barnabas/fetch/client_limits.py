@@ -8,7 +8,7 @@ from typing import Final
 
 from barnabas.fetch.context import FetchContext
 from barnabas.fetch.link_limits import LIMIT_BYTES_MIN, MOVING_MS_MIN, LinkLimits, PartitionT
-from barnabas.net.connection import Connection
+from barnabas.net.contracts import ClientConnection, has_socket
 from barnabas.net.transfer import LATE_MS, Transfer, TransferState
 from barnabas.replica.fetch import FetchParams, FetchPartition, bounded_limits
 from barnabas.replica.partition import Partition
@@ -19,19 +19,20 @@ WATCH_INTERVAL_MS: Final = 1000
 
 def limit_to_client(context: FetchContext, params: FetchParams) -> bool:
     """Lower a fetch's byte limits to its client's quota and link (F4, F47); return whether the link did."""
-    limit_bytes = params.max_bytes
     if (quota := context.fetch_quota) is not None:
-        limit_bytes = min(limit_bytes, quota.fetch_bytes_max())
-    link_bytes = _link_bytes(context, limit_bytes)
-    params.max_bytes, params.min_bytes = bounded_limits(
-        params.max_bytes, params.min_bytes, limit_bytes, link_bytes
-    )
+        _lower(params, quota.fetch_bytes_max())
+    if (link_bytes := _link_bytes(context, params.max_bytes)) is not None:
+        _lower(params, link_bytes)
     return link_bytes is not None
+
+
+def _lower(params: FetchParams, limit_bytes: int) -> None:
+    params.max_bytes, params.min_bytes = bounded_limits(params.max_bytes, params.min_bytes, limit_bytes, None)
 
 
 def _link_bytes(context: FetchContext, max_bytes: int) -> int | None:
     links, connection = context.services.link_limits, context.connection
-    if not (isinstance(connection, Connection) and connection.is_open):
+    if not (has_socket(connection) and connection.is_open):
         return None
     last, now_ms = connection.sent_records, context.received_us // 1000
     if last is not None and connection.id in links.unconfirmed:
@@ -76,20 +77,20 @@ def _waiting_bytes(partition: Partition | None, request: FetchPartition) -> int:
 
 def note_records(context: FetchContext, size_bytes: int) -> None:
     """Call this right before a response with records, so that its transfer can be followed."""
-    if isinstance(connection := context.connection, Connection):
+    if has_socket(connection := context.connection):
         connection.note_records(size_bytes, context.client_id)
         if size_bytes > LIMIT_BYTES_MIN and connection.is_open:
             context.services.link_limits.unconfirmed.add(connection.id)
 
 
-def note_close(links: LinkLimits, connection: Connection, now_ms: int) -> None:
+def note_close(links: LinkLimits, connection: ClientConnection, now_ms: int) -> None:
     """Report what became of the last large response of a connection that its client has closed."""
-    if connection.has_peer_left and connection.id in links.unconfirmed:
+    if connection.id in links.unconfirmed and connection.has_peer_left:
         _report(links, connection, connection.transfer(), now_ms)
 
 
 def watch_transfers(
-    links: LinkLimits, connections: Iterable[Connection], now_ms: int, *, is_only_broker: bool
+    links: LinkLimits, connections: Iterable[ClientConnection], now_ms: int, *, is_only_broker: bool
 ) -> Steps[None]:
     """Note the large responses that have arrived or wait for their client. Run this every WATCH_INTERVAL_MS.
 
@@ -110,7 +111,7 @@ def watch_transfers(
         yield None
 
 
-def _report(links: LinkLimits, connection: Connection, abandoned: Transfer | None, now_ms: int) -> None:
+def _report(links: LinkLimits, connection: ClientConnection, abandoned: Transfer | None, now_ms: int) -> None:
     """Stop following a connection's large response, which has arrived unless it is `abandoned`."""
     assert connection.sent_records is not None
     _, _, size_bytes, client_id = connection.sent_records

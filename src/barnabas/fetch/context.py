@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
+from barnabas.fetch.sender import FetchSender
+
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
     from barnabas.fetch.history import FetchHistory
@@ -12,12 +14,11 @@ if TYPE_CHECKING:
     from barnabas.fetch.service import FetchService
     from barnabas.fetch.session_cache import FetchSessionCache
     from barnabas.metadata.image import MetadataImage
-    from barnabas.net.contracts import ClientConnection, Part
+    from barnabas.net.contracts import Part
     from barnabas.protocol import messages
     from barnabas.replica.fetch import FetchOutcome, FetchPartition
     from barnabas.replica.replica_manager import ReplicaManager
     from barnabas.security.authorizer import Authorizer
-    from barnabas.security.resources import Operation, Resource
     from barnabas.timing.steps import Steps
 
 
@@ -51,15 +52,11 @@ class FetchQuota(Protocol):
     def pay_for_fetch(self, size_bytes: int) -> bool: ...
 
 
-class FetchContext(Protocol):
+class FetchContext(FetchSender, Protocol):
     """What serving a Fetch needs besides its body: the header, the connection and ways to respond."""
 
-    api_version: int
-    client_id: str
-    connection: ClientConnection
     correlation_id: int
     fetch_quota: FetchQuota | None
-    received_us: int
 
     @property
     def services(self) -> _Services: ...
@@ -69,8 +66,6 @@ class FetchContext(Protocol):
 
     @property
     def log_entry(self) -> _LogEntry | None: ...
-
-    def allows(self, operation: Operation, resource: Resource, name: str = ...) -> bool: ...
 
     def note_fetch_errors(self, failed: Iterable[tuple[FetchPartition, int]]) -> None: ...
 

@@ -85,7 +85,7 @@ class DelayedFetch(DelayedOperation):
         parked_us: int,
         answer: "Callable[[DelayedFetch, FetchReason], None]",
         is_throttled: IsThrottled | None = None,
-        shared_reads: object = None,  # noqa: ARG002 - accepted for compatibility
+        shared_reads: object = None,  # noqa: ARG002 - released, and a wrapper would slow parking
         fast: FastFetch | None = None,
         owner: Hashable | None = None,
     ) -> None:

@@ -244,7 +244,7 @@ class ParkedFastFetch(PendingFetch):
         result: Read | str
         if session is not None and session.epoch != self._epoch:
             result = Decline.SESSION
-        elif permitted is not None and permitted is not permitted_topics(context, self._from_follower):
+        elif permitted is not None and permitted is not permitted_topics(context, params.is_from_follower):
             result = Decline.ACL
         else:
             result = fast.read(context, params, requests, session, permitted, False)

@@ -16,13 +16,13 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from barnabas.base.limits import KEPT_NAME_CHARS_MAX
-from barnabas.net.connection import Connection
+from barnabas.net.contracts import has_socket
 from barnabas.net.transfer import Transfer
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchParams, FetchPartition
 from barnabas.timing.steps import Steps
 
 if TYPE_CHECKING:
-    from barnabas.fetch.context import FetchContext
+    from barnabas.fetch.sender import FetchSender
     from barnabas.fetch.session import FetchSession
     from barnabas.fetch.session_cache import FetchSessionCache
     from barnabas.metadata.image import MetadataImage
@@ -96,7 +96,7 @@ class Fetcher:
         "unconfirmed",
     )  # fmt: skip
 
-    def __init__(self, context: FetchContext) -> None:
+    def __init__(self, context: FetchSender) -> None:
         connection = context.connection
         self.client_id = context.client_id[:KEPT_NAME_CHARS_MAX]
         self.host = connection.peer_host
@@ -108,7 +108,7 @@ class Fetcher:
         self.has_records = self.read_committed = False
         self.room_bytes = self.last_ms = self.max_wait_ms = self.min_bytes = 0
         self.unconfirmed: list[tuple[Position, int]] = []
-        self._connection = connection if isinstance(connection, Connection) else None
+        self._connection = connection if has_socket(connection) else None
         self._lost: Transfer | None = None
 
     def transfer(self) -> Transfer | None:
@@ -157,7 +157,7 @@ class FetchHistory:
 
     def note(  # noqa: PLR0917 - keyword arguments are slower, and this runs for every fetch
         self,
-        context: FetchContext,
+        context: FetchSender,
         params: FetchParams,
         partitions: Sequence[FetchPartition] | bytes,
         offsets: bytes,
@@ -178,7 +178,7 @@ class FetchHistory:
             fetcher.empty = response
 
     def note_outcome(
-        self, context: FetchContext, params: FetchParams, outcome: FetchOutcome, session: FetchSession | None
+        self, context: FetchSender, params: FetchParams, outcome: FetchOutcome, session: FetchSession | None
     ) -> list[tuple[FetchPartition, int]]:
         """As `note`, for a response of the Python path. Return the partitions that failed."""
         failed: list[tuple[FetchPartition, int]] = []
@@ -202,7 +202,7 @@ class FetchHistory:
             if len(self._closed) > _CLOSED_MAX:
                 self._forget_oldest()
 
-    def _admit(self, context: FetchContext, params: FetchParams, partition_count: int) -> Fetcher | None:
+    def _admit(self, context: FetchSender, params: FetchParams, partition_count: int) -> Fetcher | None:
         # The diagnosis reads records with these two limits, and must not find its own fetches.
         if params.min_bytes == params.max_wait_ms == 0 or not context.connection.is_open:
             return None

@@ -45,7 +45,7 @@ def asked_partitions(
                 part.last_fetched_epoch if part.last_fetched_epoch >= 0 else NO_LEADER_EPOCH,
                 part.log_start_offset,
             )
-    return [*requested.values()]
+    return list(requested.values())
 
 
 def change_partition(partition: FetchPartition, part: messages.FetchRequestFetchPartition) -> None:

@@ -7,7 +7,7 @@ from itertools import islice
 from typing import Final, Protocol
 
 from barnabas.base.errors import ErrorCode
-from barnabas.fetch.context import FetchContext
+from barnabas.fetch.sender import FetchSender
 from barnabas.replica.fetch import FetchOutcome, FetchPartition, FetchPartitionResult, release_records
 from barnabas.security.resources import Operation, Resource
 
@@ -33,7 +33,7 @@ NOTHING: Final = _Constant(allowed=False)
 _EVERYTHING: Final = _Constant(allowed=True)
 
 
-def permitted_topics(context: FetchContext, from_follower: bool) -> Permitted:
+def permitted_topics(context: FetchSender, from_follower: bool) -> Permitted:
     """Return a map from topic name to whether this client may fetch it.
 
     A follower needs ClusterAction and no more; a consumer needs Read on each topic.
@@ -45,7 +45,7 @@ def permitted_topics(context: FetchContext, from_follower: bool) -> Permitted:
     return authorizer.access(connection.principal, connection.peer_host).readable
 
 
-def log_denials(context: FetchContext, failed: Iterable[tuple[FetchPartition, ErrorCode]]) -> None:
+def log_denials(context: FetchSender, failed: Iterable[tuple[FetchPartition, ErrorCode]]) -> None:
     """Log the ACL denial of each topic in `failed` that a consumer may not read, up to a limit."""
     for topic in islice(
         dict.fromkeys(partition.topic for partition, code in failed if code is DENIED), _LOGGED_TOPICS_MAX

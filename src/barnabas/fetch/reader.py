@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import IsThrottled
 from barnabas.replica.fetch import (
     ClientMetadata,
@@ -18,9 +19,11 @@ from barnabas.replica.fetch import (
     FetchReason,
     release_records,
 )
+from barnabas.replica.follower_state import FollowerState
 from barnabas.replica.hosted_partitions import HostedPartitions
 from barnabas.replica.partition import Partition
 from barnabas.replica.partition_state import state_error
+from barnabas.replica.read_trace import ReadTrace
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA
 from barnabas.storage.remote_tier import REMOTE_SEGMENT
 from barnabas.system.cold_reads import ColdReadError
@@ -50,7 +53,6 @@ class FetchReader:
 
     __slots__ = (
         "_cold_tries_max",
-        "_is_throttled",
         "_local_id",
         "_now_ms",
         "_of_damaged",
@@ -58,6 +60,7 @@ class FetchReader:
         "_select_replica",
         "_verifier",
         "_watermark_moved",
+        "is_throttled",
         "remote_wait_ms",
     )
 
@@ -78,7 +81,7 @@ class FetchReader:
         self._now_ms = now_ms
         self._watermark_moved = watermark_moved
         self._select_replica = select_replica
-        self._is_throttled = is_throttled
+        self.is_throttled = is_throttled
         self._cold_tries_max = cold_tries_max
         self._verifier = verifier
         self._of_damaged: FetchVerifier | None = None
@@ -89,50 +92,63 @@ class FetchReader:
         """Whether consumers may be redirected, so that a fetch needs its client metadata (KIP-392)."""
         return self._select_replica is not None
 
+    def first_attempt(self) -> ReadAttempt:
+        """Return the state of a read that raises ColdReadError instead of blocking, a few times."""
+        return ReadAttempt(self._cold_tries_max)
+
     def read(
         self,
         params: FetchParams,
         requests: Sequence[FetchPartition],
         *,
         is_first: bool,
+        attempt: ReadAttempt | None = None,
         counted: bool = True,
         records_bytes: int = 0,
+        trace: ReadTrace | None = None,
     ) -> tuple[list[FetchPartitionResult], int, FetchReason | None]:
         """Read the partitions in order (F6, F7).
 
         Args:
-            is_first: False after a wakeup.
+            is_first: False after a wakeup. Only a first read records a follower's progress.
+            attempt: whether it may wait for the disk. By default, a first read may not.
             counted: False keeps the read out of the metrics.
             records_bytes: the bytes already read for earlier partitions of this fetch.
+            trace: gets the steps for one of the partitions, for `explain fetch`.
 
         Returns:
             The results, the total bytes of records, and any reason besides bytes to respond at once (F15).
 
         Raises:
-            ColdReadError: lookups need pages that are not in memory. Only on a first read with tries left.
+            ColdReadError: lookups need pages that are not in memory, and the attempt may not wait.
         """
         results: list[FetchPartitionResult] = []
         urgent: FetchReason | None = None
         cold: ColdReadError | None = None
-        params.may_wait = params.cold_tries >= self._cold_tries_max or not is_first
+        attempt = attempt or (self.first_attempt() if is_first else ReadAttempt())
+        may_wait, by_name = attempt.may_wait, self._partitions.by_name
         try:
             for request in requests:
-                partition = self._partitions.by_name.get((request.topic, request.partition))
+                own_trace = trace if trace and trace.request is request else None
+                partition = by_name.get((request.topic, request.partition))
                 try:
                     if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
                         result = FetchPartitionResult(self._lookup_error(request, partition))
                     else:
                         partition.traffic.fetches += counted
-                        result = self._read_partition(partition, request, params, records_bytes, is_first)
+                        result = self._read_partition(
+                            partition, request, params, records_bytes, is_first, may_wait, own_trace
+                        )
                         is_checked = self._verifier is not None or partition.log.damage is not None
                         if is_checked and _has_local_records(result):
-                            again = partial(
-                                self._read_partition, partition, request, params, records_bytes, is_first
-                            )
+                            arguments = request, params, records_bytes, is_first, may_wait, own_trace
+                            again = partial(self._read_partition, partition, *arguments)
                             verifier = self._verifier or self._verifier_of_damaged()
-                            result = verifier.verified(partition, request, params, result, again)
+                            result = verifier.verified(partition, request, attempt, result, again)
                 except ApiError as error:
                     result = FetchPartitionResult(error.code)
+                    if own_trace:
+                        own_trace.failure = error
                 except ColdReadError as error:
                     # Continue, so that the pages of all partitions are loaded in parallel.
                     cold = error if cold is None else cold.joined(error)
@@ -182,62 +198,69 @@ class FetchReader:
         self._of_damaged = self._of_damaged or FetchVerifier()
         return self._of_damaged
 
-    def _read_partition(
+    def _read_partition(  # noqa: PLR0917 - the verifier repeats the call
         self,
         partition: Partition,
         request: FetchPartition,
         params: FetchParams,
         used_bytes: int,
         is_first: bool,
+        may_wait: bool,
+        trace: ReadTrace | None,
     ) -> FetchPartitionResult:
-        left = params.max_bytes - used_bytes if used_bytes < params.max_bytes else 0
-        max_bytes = request.max_bytes if request.max_bytes < left else left
-        min_one_message = used_bytes == 0
-        if params.is_from_follower:
-            return self._read_for_follower(
-                partition, request, params, max_bytes, min_one_message, is_first=is_first
-            )
-        client = params.client_metadata
-        if self._select_replica is not None and client is not None and partition.is_leader:
-            preferred = self._select_replica(client, partition, request.fetch_offset)
-            if preferred is not None and preferred != self._local_id:
-                return _redirect(partition, request, preferred)
-        return partition.read(request, params, max_bytes, min_one_message)
+        left_bytes = max(0, params.max_bytes - used_bytes)
+        max_bytes, min_one_message = min(request.max_bytes, left_bytes), used_bytes == 0
+        if trace:
+            trace.begin(partition, left_bytes)
+        if not params.is_from_follower:
+            client = params.client_metadata
+            if self._select_replica is not None and client is not None and partition.is_leader:
+                preferred = self._select_replica(client, partition, request.fetch_offset)
+                if preferred is not None and preferred != self._local_id:
+                    return _redirect(partition, request, preferred, trace)
+            return partition.read(request, params, max_bytes, min_one_message, may_wait=may_wait, trace=trace)
 
-    def _read_for_follower(
+        error = partition.access_error(request.current_leader_epoch, only_leader=True)
+        if trace:
+            trace.access_error = error
+        if error:
+            return FetchPartitionResult(error)
+        try:
+            follower = partition.follower_for(request, params.replica_id)
+        except ApiError as unknown:
+            if trace:
+                trace.is_unknown_follower = True
+            return FetchPartitionResult(unknown.code)
+        is_local = request.fetch_offset >= partition.log.segments.first.base_offset
+        is_throttled = self.is_throttled is not None and self.is_throttled(partition, params.replica_id)
+        if trace:
+            trace.is_throttled = is_throttled
+        if is_throttled or not is_local:
+            max_bytes, min_one_message = 0, False
+        result = partition.read(request, params, max_bytes, min_one_message, may_wait=may_wait, trace=trace)
+        if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
+            moved_away = ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE
+            return FetchPartitionResult(moved_away, log_start_offset=result.log_start_offset)
+        if is_first and is_local and not result.error_code and result.diverging_epoch is None:
+            self._note_progress(partition, follower, request, params, result)
+        return result
+
+    def _note_progress(
         self,
         partition: Partition,
+        follower: FollowerState,
         request: FetchPartition,
         params: FetchParams,
-        max_bytes: int,
-        min_one_message: bool,
-        *,
-        is_first: bool,
-    ) -> FetchPartitionResult:
-        """Read a partition for a follower and, on the first read, record the follower's progress."""
-        if self._is_throttled is not None and self._is_throttled(partition, params.replica_id):
-            max_bytes, min_one_message = 0, False
-        error = partition.access_error(request.current_leader_epoch, only_leader=True)
-        if error is not ErrorCode.NONE:
-            return FetchPartitionResult(error)
-        follower = partition.follower_for(request, params.replica_id)
-        log_end_offset = partition.log.log_end_offset
-        if request.fetch_offset < partition.log.segments.first.base_offset:
-            result = partition.read(request, params, 0, False)
-            if result.offset_metadata.segment_base_offset == REMOTE_SEGMENT:
-                moved_away = ErrorCode.OFFSET_MOVED_TO_TIERED_STORAGE
-                return FetchPartitionResult(moved_away, log_start_offset=result.log_start_offset)
-            return result
-        result = partition.read(request, params, max_bytes, min_one_message)
-        if not is_first or result.error_code is not ErrorCode.NONE or result.diverging_epoch is not None:
-            return result
+        result: FetchPartitionResult,
+    ) -> None:
+        """Record how far a follower has got, which can advance the high watermark (F29)."""
         try:
             moved = partition.update_follower_fetch_state(
                 follower,
                 result.offset_metadata,
                 log_start_offset=request.log_start_offset,
                 now_ms=self._now_ms(),
-                leader_log_end_offset=log_end_offset,
+                leader_log_end_offset=partition.log.log_end_offset,
                 broker_epoch=params.replica_epoch,
             )
         except ApiError:
@@ -245,7 +268,6 @@ class FetchReader:
             raise
         if moved:
             self._watermark_moved(partition)
-        return result
 
     def _lookup_error(self, request: FetchPartition, found: Partition | None) -> ErrorCode:
         if found is not None:
@@ -263,9 +285,14 @@ def _has_local_records(result: FetchPartitionResult) -> bool:
     return result.records is not None and result.offset_metadata.segment_base_offset != REMOTE_SEGMENT
 
 
-def _redirect(partition: Partition, request: FetchPartition, replica_id: int) -> FetchPartitionResult:
+def _redirect(
+    partition: Partition, request: FetchPartition, replica_id: int, trace: ReadTrace | None
+) -> FetchPartitionResult:
     """Return the partition's offsets and the replica that the consumer should read from (KIP-392)."""
-    if error := partition.access_error(request.current_leader_epoch, only_leader=False):
+    error = partition.access_error(request.current_leader_epoch, only_leader=False)
+    if trace:
+        trace.access_error = error
+    if error:
         return FetchPartitionResult(error)
     snapshot = partition.offset_snapshot()
     return FetchPartitionResult(

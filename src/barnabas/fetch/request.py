@@ -48,7 +48,6 @@ def serve_fetch(
     request: messages.FetchRequest,
     fetch_max_bytes: int,
     counting: Callable[[Respond], Respond] | None = None,
-    asked: object = None,  # noqa: ARG001 - accepted for compatibility
 ) -> None:
     """Serve a Fetch request in Python; the response goes to `context`, now or after a wait.
 
@@ -145,16 +144,7 @@ class PendingFetch:
         permitted: the topic ACLs against which the fast path checked them.
     """
 
-    __slots__ = (
-        "_context",
-        "_epoch",
-        "_failed",
-        "_from_follower",
-        "_params",
-        "_permitted",
-        "_session",
-        "readable",
-    )
+    __slots__ = ("_context", "_epoch", "_failed", "_params", "_permitted", "_session", "readable")
 
     readable: Requested
     _failed: Failed
@@ -167,18 +157,17 @@ class PendingFetch:
         session: FetchSession | None,
         permitted: Permitted | None = None,
         *,
-        asked: object = None,  # noqa: ARG002 - accepted for compatibility
+        asked: object = None,  # noqa: ARG002 - released, and a wrapper would slow parking
     ) -> None:
         self._context = context
         self._params = params
         self._session = session
-        self._from_follower = in_order = params.is_from_follower
         if isinstance(request, list):
             self._permitted, self._failed = permitted, ()
             self._epoch = FINAL_EPOCH if session is None else session.epoch
             self.readable = request if session is None else session.reading
             return
-        image = context.services.image
+        image, in_order = context.services.image, params.is_from_follower
         self._permitted = permitted = (
             None if context.services.authorizer is None else permitted_topics(context, in_order)
         )
@@ -235,7 +224,7 @@ class PendingFetch:
 
     @property
     def _is_privileged(self) -> bool:
-        return self._from_follower and self._permitted is not NOTHING
+        return self._params.is_from_follower and self._permitted is not NOTHING
 
     def finish(self, outcome: FetchOutcome) -> None:
         """Note the outcome for the request log, charge it to the client's quota, and respond."""
@@ -251,7 +240,7 @@ class PendingFetch:
         A throttled client gets no topics, and its session's changes stay pending (F39). The same holds, with
         INVALID_FETCH_SESSION_EPOCH, if a later request has continued the session.
         """
-        context, session = self._context, self._session
+        context, session, from_follower = self._context, self._session, self._params.is_from_follower
         session_id = INVALID_SESSION_ID if session is None else session.id
         is_stale = session is not None and session.epoch != self._epoch
         if is_stale or throttle_time_ms:
@@ -265,10 +254,10 @@ class PendingFetch:
             return
         try:
             if self._permitted is not None:  # the ACLs may have changed while it waited
-                permitted = permitted_topics(context, self._from_follower)
+                permitted = permitted_topics(context, from_follower)
                 if permitted is not self._permitted:
                     outcome = without_revoked(outcome, permitted)
-            if not self._from_follower:
+            if not from_follower:
                 self._note(outcome)
             partitions, results = outcome.partitions, outcome.results
             if session is not None:
@@ -278,7 +267,7 @@ class PendingFetch:
                 session_id = self._open_session(outcome)
             if outcome.records_bytes:
                 note_records(context, outcome.records_bytes)
-            write_response(context, session_id, partitions, results, self._failed, self._from_follower)
+            write_response(context, session_id, partitions, results, self._failed, from_follower)
         except Exception:
             _log.exception("internal error while responding to %s", context)
             outcome.release()

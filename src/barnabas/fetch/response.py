@@ -34,7 +34,6 @@ def write_response(  # noqa: PLR0917 - a released signature
     results: Sequence[FetchPartitionResult],
     failed: Failed,
     from_follower: bool,
-    shared: object = None,  # noqa: ARG001 - accepted for compatibility
 ) -> None:
     """Send the response: the results, then the failed partitions (F8). The connection frees the slices."""
     version = context.api_version
@@ -47,12 +46,9 @@ def write_response(  # noqa: PLR0917 - a released signature
             return
     response = messages.FetchResponse()
     response.session_id = session_id
-    leaders: dict[int, None] = {}
-    for result in results:
-        if result.leader_id >= 0:
-            leaders[result.leader_id] = None
+    leaders = [result.leader_id for result in results if result.leader_id >= 0]
     if leaders and version >= _FIRST_WITH_LEADERS and not from_follower:
-        response.node_endpoints = context.leader_endpoints(list(leaders))
+        response.node_endpoints = context.leader_endpoints(list(dict.fromkeys(leaders)))
     if is_large:
         topics = partial(response_topics, version, partitions, results, failed)
         context.run(None, _write_large(context, response, topics, results))

@@ -1,7 +1,8 @@
 """The long poll of a fetch: read, then respond or park (F15, F24-F33).
 
 A fetch with too few bytes is parked in the fetch purgatory. It keeps no records from its first read, and
-goes through the same function again when its wait ends.
+goes through the same function again when its wait ends. docs/concepts/fetch.md says which kind of wait is
+for what.
 """
 
 import logging
@@ -11,6 +12,7 @@ from typing import TYPE_CHECKING
 from barnabas.base.clock import Clock
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import INLINE_FETCH_PARTITIONS_MAX
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import (
     DelayedFetch,
     DelayedSessionFetch,
@@ -53,27 +55,31 @@ class _Fetch:
     Attributes:
         requests: the partitions to read; with a session, only the changed ones.
         marks, removals: the session's and the hosted partitions' change counters at the start.
+        when_parked: undoes `outlive_peer`, if the fetch parks after a wait for the disk.
         urgent: a reason besides bytes to respond at once.
         reason, parked_us: why a woken fetch's wait ended, and when it began. None and -1 on the first read.
     """
 
     __slots__ = (
-        "marks", "owner", "params", "parked_us", "reason", "records_bytes", "removals", "requests", "respond",
-        "results", "session", "urgent",
+        "attempt", "marks", "owner", "params", "parked_us", "reason", "records_bytes", "removals", "requests",
+        "respond", "results", "session", "urgent", "when_parked",
     )  # fmt: skip
 
     session: SessionPartitions | None
     requests: Sequence[FetchPartition]
 
-    def __init__(
+    def __init__(  # noqa: PLR0917 - keyword arguments are slower
         self,
         params: FetchParams,
         partitions: Requested,
         respond: Respond,
         owner: Hashable | None,
         removals: int,
+        attempt: ReadAttempt,
     ) -> None:
         self.params = params
+        self.attempt = attempt
+        self.when_parked: Callable[[], None] | None = None
         self.respond = respond
         self.owner = owner
         self.removals = removals
@@ -144,7 +150,8 @@ class FetchService:
                 It owns the slices of the outcome.
             owner: the connection.
         """
-        self._serve(_Fetch(params, partitions, respond, owner, self._partitions.removals))
+        attempt = self.reader.first_attempt()
+        self._serve(_Fetch(params, partitions, respond, owner, self._partitions.removals, attempt))
 
     def _serve(self, fetch: _Fetch) -> None:
         """Read, then respond or park. A fetch that is large or needs the disk continues in steps."""
@@ -153,11 +160,11 @@ class FetchService:
             return
         try:
             fetch.results, fetch.records_bytes, fetch.urgent = self.reader.read(
-                fetch.params, fetch.requests, is_first=fetch.reason is None
+                fetch.params, fetch.requests, attempt=fetch.attempt, is_first=fetch.reason is None
             )
         except ColdReadError as cold:
-            if fetch.reason is None:  # only a long poll ends when its client stops sending (F31)
-                fetch.params.when_parked = outlive_peer(fetch.owner)
+            # Only a long poll ends when its client stops sending (F31).
+            fetch.when_parked = outlive_peer(fetch.owner)
             self._replicas.steps.run(
                 self._serve_in_steps(fetch, self._wait_for_disk(fetch, cold, fetch.owner))
             )
@@ -187,8 +194,8 @@ class FetchService:
         release_records(fetch.results)
         watched = tuple([self._partitions.by_name[one.topic, one.partition] for one in requests])
         positions = tuple([result.offset_metadata for result in fetch.results])
-        if params.when_parked is not None:
-            params.when_parked()
+        if fetch.when_parked is not None:
+            fetch.when_parked()
         self.park(params, session, requests, watched, positions, fetch.respond, fetch.owner)
         if session is not None and session.marks != fetch.marks:  # it changed while the read was paused
             session.notify()
@@ -241,6 +248,7 @@ class FetchService:
                 results, fetch.records_bytes, urgent = self.reader.read(
                     fetch.params,
                     fetch.requests[done : done + step],
+                    attempt=fetch.attempt,
                     is_first=fetch.reason is None,
                     records_bytes=fetch.records_bytes,
                 )
@@ -248,12 +256,13 @@ class FetchService:
                 # A cancelled wait never resumes, which would leak the slices of earlier steps.
                 yield from self._wait_for_disk(fetch, cold, None if is_large else fetch.owner)
                 continue
-            fetch.params.cold_tries = 0
+            if fetch.reason is None:
+                fetch.attempt = self.reader.first_attempt()  # for the partitions of the next step
             fetch.results += results
             fetch.urgent = fetch.urgent or urgent
 
     def _wait_for_disk(self, fetch: _Fetch, cold: ColdReadError, owner: Hashable | None) -> Steps[None]:
-        fetch.params.cold_tries += 1
+        fetch.attempt.deferrals_left -= 1
         return self._replicas.cold_lookups.wait(cold, owner)
 
     def park(  # noqa: PLR0917 - keyword arguments are slower, and the fast path calls this
@@ -303,7 +312,8 @@ class FetchService:
         self._serve(self._woken(operation, requests, reason))
 
     def _woken(self, parked: DelayedFetch, requests: Sequence[FetchPartition], reason: FetchReason) -> _Fetch:
-        fetch = _Fetch(parked.params, requests, parked.respond, parked.owner, self._partitions.removals)
+        removals = self._partitions.removals
+        fetch = _Fetch(parked.params, requests, parked.respond, parked.owner, removals, ReadAttempt())
         fetch.reason, fetch.parked_us = reason, parked.parked_us
         return fetch
 
@@ -329,9 +339,7 @@ class FetchService:
             if session.fetches != fetches:
                 return
             partition = by_name.get((request.topic, request.partition))
-            if partition is None or result.records is not None:
-                continue
-            if partition.access_error(request.current_leader_epoch, only_leader=False):
+            if partition is None or partition.access_error(request.current_leader_epoch, only_leader=False):
                 continue
             now = partition.offset_snapshot()
             if (

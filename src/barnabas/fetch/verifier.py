@@ -2,7 +2,7 @@
 
 The valid batches before a corrupt one are served. A fetch that starts at the corrupt batch gets
 CORRUPT_MESSAGE for that partition. Small cached slices are checked on the event loop. Others are checked on a
-worker thread like a cold read (F44): the fetch then reads again and finds the result in its FetchParams.
+worker thread like a cold read (F44): the fetch then reads again and finds the result in its ReadAttempt.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from typing import Final
 
 from barnabas.base.errors import ErrorCode
 from barnabas.base.limits import FETCH_DAMAGE_REMEMBERED_MAX
-from barnabas.replica.fetch import FetchParams, FetchPartition, FetchPartitionResult
+from barnabas.fetch.attempt import ReadAttempt
+from barnabas.replica.fetch import FetchPartition, FetchPartitionResult
 from barnabas.replica.partition import Partition
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.slice_check import CheckedSlice, SliceToCheck, check_slice, ends_soundly
@@ -63,7 +64,7 @@ class FetchVerifier:
         self,
         partition: Partition,
         request: FetchPartition,
-        params: FetchParams,
+        attempt: ReadAttempt,
         result: FetchPartitionResult,
         read_again: ReadAgain,
     ) -> FetchPartitionResult:
@@ -82,7 +83,7 @@ class FetchVerifier:
         segment = partition.log.segments.floor(result.offset_metadata.segment_base_offset)
         assert segment is not None
         try:
-            checked = self._checked(partition, segment, request, params, records)
+            checked = self._checked(partition, segment, request, attempt, records)
         except OSError as error:
             records.release()
             raise partition.log.directory.failed(error, f"checking {partition.log.name}") from error
@@ -95,11 +96,11 @@ class FetchVerifier:
                 "%s: the index points past offset %d; rebuilding it", records.path, request.fetch_offset
             )
             segment.rebuild_indexes()
-            params.checked = None
+            attempt.checked = None
             again = read_again()
             if again.records is None:
                 return again
-            return self.verified(partition, request, params, again, read_again)
+            return self.verified(partition, request, attempt, again, read_again)
         corruption, at = checked.damage, (segment.base_offset, checked.good_end)
         if corruption is None and (
             checked.misled or self._follows_corruption(partition, segment, request, records)
@@ -120,27 +121,27 @@ class FetchVerifier:
         partition: Partition,
         segment: LogSegment,
         request: FetchPartition,
-        params: FetchParams,
+        attempt: ReadAttempt,
         records: FileSlice,
     ) -> CheckedSlice:
         key = (records.leased, records.position)
-        known = None if params.checked is None else params.checked.get(key)
+        known = None if attempt.checked is None else attempt.checked.get(key)
         if known is not None:
             return known
         length = records.length
-        on_loop = params.may_wait or (
+        on_loop = attempt.may_wait or (
             length <= CHECKED_ON_LOOP_BYTES_MAX and records.leased.file.is_cached(records.position, length)
         )
-        if params.may_wait:
+        if attempt.may_wait:
             length = min(length, max(CHECKED_AT_ONCE_BYTES_MAX, _first_batch_bytes(records)))
         to_check = _check_request(partition, segment, request, records, length)
         self.statistics.checked_bytes += length
         if on_loop:
             return check_slice(records.leased.file, to_check)
         self.statistics.on_helper_bytes += length
-        if params.checked is None:
-            params.checked = {}
-        work = partial(_check_for, params.checked, key, to_check)
+        if attempt.checked is None:
+            attempt.checked = {}
+        work = partial(_check_for, attempt.checked, key, to_check)
         raise ColdReadError(records.leased, records.position, length, work)
 
     def _follows_corruption(

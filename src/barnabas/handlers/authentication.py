@@ -12,8 +12,7 @@ from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode, ProtocolError
 from barnabas.base.limits import LOGIN_REQUESTS_MAX
 from barnabas.handlers.routes import ROUTES
-from barnabas.net.connection import Connection
-from barnabas.net.contracts import ConnectionHandler, Timer
+from barnabas.net.contracts import ClientConnection, ConnectionHandler, Timer
 from barnabas.net.log_throttle import LogThrottle
 from barnabas.protocol import frames, messages
 from barnabas.protocol.api_keys import ApiKey
@@ -41,7 +40,7 @@ class CertificateGate:
     rules: PrincipalRules
     throttle: LogThrottle
 
-    def connection_opened(self, connection: Connection) -> None:
+    def connection_opened(self, connection: ClientConnection) -> None:
         self.inner.connection_opened(connection)
         name = connection.peer_distinguished_name
         if name is None:
@@ -55,13 +54,13 @@ class CertificateGate:
         else:
             connection.principal = f"User:{user}"
 
-    def request_received(self, connection: Connection, frame: memoryview) -> None:
+    def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         self.inner.request_received(connection, frame)
 
-    def request_waiting(self, connection: Connection, frame: memoryview) -> None:
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
         self.inner.request_waiting(connection, frame)
 
-    def connection_closed(self, connection: Connection) -> None:
+    def connection_closed(self, connection: ClientConnection) -> None:
         self.inner.connection_closed(connection)
 
 
@@ -91,23 +90,23 @@ class SaslGate:
     timeout_ms: int
     failure_delay_ms: int
 
-    def connection_opened(self, connection: Connection) -> None:
+    def connection_opened(self, connection: ClientConnection) -> None:
         connection.sasl = SaslSession(self, connection)
         self.inner.connection_opened(connection)
-        connection.memory.set_logging_in(True)
+        _set_logging_in(connection, True)
 
-    def request_received(self, connection: Connection, frame: memoryview) -> None:
+    def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         session = connection.sasl
         assert session is not None
         if session.is_permanent or session.admit(frame):
             self.inner.request_received(connection, frame)
 
-    def request_waiting(self, connection: Connection, frame: memoryview) -> None:
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
         assert connection.sasl is not None
         if connection.sasl.is_authenticated:
             self.inner.request_waiting(connection, frame)
 
-    def connection_closed(self, connection: Connection) -> None:
+    def connection_closed(self, connection: ClientConnection) -> None:
         assert connection.sasl is not None
         connection.sasl.close()
         connection.sasl = None
@@ -141,7 +140,7 @@ class SaslSession:
         "is_redelivering",
     )
 
-    def __init__(self, gate: SaslGate, connection: Connection) -> None:
+    def __init__(self, gate: SaslGate, connection: ClientConnection) -> None:
         self._gate = gate
         self._connection = connection
         self._exchange: ServerExchange | None = None
@@ -232,7 +231,7 @@ class SaslSession:
             raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
         if self.is_authenticated:
             self._await_login()
-            self._connection.memory.set_logging_in(True)
+            _set_logging_in(self._connection, True)
         offered = [self._mechanism] if self._mechanism else list(self._gate.mechanisms)
         response = messages.SaslHandshakeResponse(mechanisms=offered)
         if mechanism not in offered:
@@ -290,8 +289,9 @@ class SaslSession:
         self._expires_ms = gate.clock.monotonic_ms() + (lifetime_ms if lifetime_ms > 1 else 0)
         self.is_authenticated, self.is_permanent = True, not lifetime_ms
         connection.principal = f"User:{user}"
-        connection.frame_bytes_max = connection.traffic.config.socket_request_max_bytes
-        connection.memory.set_logging_in(False)
+        if connection.traffic is not None:
+            connection.frame_bytes_max = connection.traffic.config.socket_request_max_bytes
+        _set_logging_in(connection, False)
         return lifetime_ms
 
     def _close_after(self, respond: Callable[[], None]) -> None:
@@ -308,7 +308,13 @@ class SaslSession:
         self._cancel_wait = self._gate.call_later(self._gate.failure_delay_ms, finish).cancel
 
     def _log_failure(self, reason: str) -> None:
-        self._connection.traffic.handshakes_failed += 1
+        if self._connection.traffic is not None:
+            self._connection.traffic.handshakes_failed += 1
         self._gate.throttle.warning(
             _log, "Failed authentication on connection %s: %s", self._connection.id, reason
         )
+
+
+def _set_logging_in(connection: ClientConnection, is_logging_in: bool) -> None:
+    if connection.memory is not None:
+        connection.memory.set_logging_in(is_logging_in)

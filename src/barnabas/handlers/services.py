@@ -6,13 +6,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
-from barnabas.base.timeline import Timeline, timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.fetch.client_limits import note_close
 from barnabas.fetch.history import FetchHistory
 from barnabas.fetch.link_limits import LinkLimits
 from barnabas.handlers.refusals import Refusals
 from barnabas.handlers.request_log import RequestLog
-from barnabas.net.connection import Connection
 
 if TYPE_CHECKING:
     from barnabas.base.clock import Clock
@@ -119,7 +118,8 @@ class Services:
 
     def __post_init__(self) -> None:
         self.fetches = self.fetches or cast("FetchService", self.replicas)
-        self.timeline = self.timeline or timeline_of(self.clock)
+        clock = self.clock  # programs that are older than the field `timeline` pass only this
+        self.timeline = self.timeline or (clock if isinstance(clock, Timeline) else Timeline(clock))
 
     def release_for(self, connection: ClientConnection) -> KafkaRelease | None:
         """Return the Kafka release whose API versions a connection is limited to, or None."""
@@ -137,8 +137,7 @@ class Services:
         if self.replicas is not None:  # a controller has none
             self.replicas.connection_gone(connection)
             self.fetch_history.connection_gone(connection.id)
-        if isinstance(connection, Connection):
-            note_close(self.link_limits, connection, self.clock.monotonic_ms())
+        note_close(self.link_limits, connection, self.clock.monotonic_ms())
         self.link_limits.connection_gone(connection.id)
         if self.metering is not None:
             self.metering.connection_gone(connection)

@@ -18,10 +18,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import METADATA_TOPIC_ID
 from barnabas.metadata.batches import build_control_batch, build_data_batches
 from barnabas.metadata.image import MetadataDelta, MetadataImage
@@ -92,7 +91,7 @@ class MetadataLog:
         *,
         directory: LogDirectory,
         node_id: int,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         config: MetadataLogConfig,
     ) -> None:
@@ -443,7 +442,7 @@ class MetadataLog:
         """Delete the oldest snapshots beyond the retention, and advance the log start to the oldest kept."""
         disk = self._directory.disk
         config = self._config
-        now_ms = timeline_of(self._clock).expiry_ms()
+        now_ms = self._clock.expiry_ms()
 
         def total_bytes() -> int:
             sizes = map(self._snapshot_bytes, self._snapshots)

@@ -157,10 +157,6 @@ static PyObject *make_params(PyObject *grants, int version, const Limits *limits
     SET(made, client_metadata, Py_XNewRef(has_client ? SLOT(grants, client_without_rack) : Py_None));
     SET(made, is_from_follower, PyBool_FromLong(is_follower));
     SET(made, fetch_only_leader, PyBool_FromLong(is_follower || !has_client));
-    SET_INT(made, cold_tries, 0);
-    SET(made, checked, Py_NewRef(Py_None));
-    SET(made, when_parked, Py_NewRef(Py_None));
-    SET(made, may_wait, Py_NewRef(Py_True));
     return made;
 }
 

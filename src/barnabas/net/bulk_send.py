@@ -23,10 +23,10 @@ send_spans: Callable[[int, list[Span], bool], tuple[int, bool]] | None = (
 
 
 class BulkSend:
-    """One send of a connection's queued output, usually on a sender thread.
+    """A `ThreadedSend` with sendfile."""
 
-    The caller must keep the socket open and the slices leased until it has run or is cancelled.
-    """
+    is_copied = False
+    error: OSError | None = None
 
     __slots__ = (
         "_bytes_max",

@@ -91,8 +91,6 @@ class Connection:
     Attributes:
         id: Kafka's local:port-remote:port-number.
         active_ms: when bytes were last transferred, on the loop's clock.
-        has_peer_left: the peer closed or reset the connection, or TCP gave up on it.
-        sent_records: its last response with records; see `note_records`.
     """
 
     __slots__ = (
@@ -190,7 +188,6 @@ class Connection:
 
     @property
     def peer_distinguished_name(self) -> str | None:
-        """The subject of the client's TLS certificate, formatted as in Java; None without one."""
         return self.transport.peer_distinguished_name
 
     @property
@@ -223,7 +220,7 @@ class Connection:
         size_bytes = self._input.heap_bytes
         if (queue := self._output.queue) is not None:
             size_bytes += queue.heap_bytes + len(queue) * FRAME_OVERHEAD_BYTES
-            size_bytes += getattr(self.transport, "retry_bytes", 0)  # only TLS keeps any
+            size_bytes += self.transport.retry_bytes
         return size_bytes
 
     def statistics(self) -> ConnectionStatistics:
@@ -242,10 +239,6 @@ class Connection:
         )
 
     def transfer(self) -> Transfer | None:
-        """Return the last response with records if it has not arrived, or had not at the close.
-
-        On an open connection that takes two system calls.
-        """
         if self.sent_records is None or not self.is_open:
             return self._lost
         return self._read_transfer(self.sent_records)
@@ -255,9 +248,7 @@ class Connection:
         return transfer_of(sent, tcp, bytes_sent=self.bytes_sent, sent_ms=self.active_ms, now_ms=now_ms)
 
     def tcp_state(self) -> TcpState | None:
-        """Return what the kernel knows about the bytes sent, if it tells. That takes two system calls."""
-        tcp_state = getattr(self.transport, "tcp_state", None)  # older transports lack it
-        return tcp_state() if tcp_state else None
+        return self.transport.tcp_state()
 
     def is_idle_since(self, since_ms: int) -> bool:
         """Return whether no bytes have moved since then, and bring `active_ms` up to date if they have.
@@ -271,7 +262,6 @@ class Connection:
     # Called by the handler
 
     def note_records(self, size_bytes: int, client_id: str) -> None:
-        """Note that the next response has this many bytes of records, so that `transfer` can follow it."""
         start = self.bytes_sent + len(self._output.buffer)
         self.sent_records = self._loop.now_ms, start, size_bytes, client_id
 
@@ -374,7 +364,6 @@ class Connection:
             self._loop.throttle.exception(log, "Connection %s: connection_closed failed", self.id)
 
     def close_after_flush(self, reason: str) -> None:
-        """Drop all requests, including those in flight, and close once the responses so far are sent."""
         if self._output.buffer:
             self.flush()
         if self._state is ConnectionState.OPEN:
@@ -482,10 +471,9 @@ class Connection:
         """At shutdown, close once the output is sent. With requests in flight, their completion does that."""
         if self.requests_in_flight:
             return
-        reset_on_close = getattr(self.transport, "reset_on_close", None)  # older transports lack it
-        if self.requests_received <= self.version_requests and reset_on_close:
+        if self.requests_received <= self.version_requests:
             # franz-go takes the end of such a stream for missing credentials, and fails its buffered records.
-            reset_on_close()
+            self.transport.reset_on_close()
             self.close("the broker is shutting down")
         else:
             self.close_after_flush("the broker is shutting down")

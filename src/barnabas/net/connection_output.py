@@ -116,7 +116,7 @@ class ConnectionOutput:
     def flush(self, active_ms: int) -> int:
         """Send as much as the socket and the per-iteration limit allow, and return the bytes sent.
 
-        `active_ms` is when the connection last transferred bytes. Raises as `OutputQueue.flush`.
+        `active_ms` is when the connection last transferred bytes. Raises as `OutputQueue.send`.
         """
         try:
             if self.queue is not None:
@@ -180,8 +180,8 @@ class ConnectionOutput:
         if now_ms - active_ms > WARM_MS_MAX:
             queue.forget_cached()
         is_shared = now_ms - self._loop.small_answer_ms <= SMALL_RESPONSES_MS
-        self._progress, sent = queue.flush(SHARED_TURN_BYTES if is_shared else BULK_TURN_BYTES)
-        queue.unreported_bytes = 0
+        self._progress = queue.send(SHARED_TURN_BYTES if is_shared else BULK_TURN_BYTES)
+        sent, queue.unreported_bytes = queue.unreported_bytes, 0
         if self._progress is Progress.DONE:
             self.queue = None
         return sent

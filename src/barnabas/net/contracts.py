@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from barnabas.net.log_throttle import LogThrottle
     from barnabas.net.memory_limit import MemoryLimit
     from barnabas.net.pipeline import Pipeline
+    from barnabas.net.transfer import SentRecords, Transfer
     from barnabas.protocol import messages
     from barnabas.system.cold_reads import ColdReads
     from barnabas.system.tcp_state import TcpState
@@ -55,6 +56,9 @@ class ClientConnection(Protocol):
         sasl: None unless the listener requires a login.
         pipeline: orders the responses of waiting Produce requests; None without any.
         memory, traffic: None for a connection without a socket.
+        has_peer_left: the peer closed or reset the connection, or TCP gave up on it.
+        sent_records: its last response with records; see `note_records`.
+        frame_bytes_max: the largest request that it accepts.
     """
 
     id: str
@@ -66,6 +70,9 @@ class ClientConnection(Protocol):
     context: "ClientInformation | None" = None
     sasl: SaslState | None = None
     pipeline: "Pipeline | None" = None
+    has_peer_left: bool = False
+    sent_records: "SentRecords | None" = None
+    frame_bytes_max: int = 0
 
     def __hash__(self) -> int:
         return id(self)
@@ -88,6 +95,23 @@ class ClientConnection(Protocol):
     def traffic(self) -> "ListenerTraffic | None":
         return None
 
+    @property
+    def peer_distinguished_name(self) -> str | None:
+        """The subject of the client's TLS certificate, formatted as in Java; None without one."""
+        return None
+
+    def note_records(self, size_bytes: int, client_id: str) -> None:  # noqa: ARG002
+        """Note that the next response has this many bytes of records, so that `transfer` can follow it."""
+        return
+
+    def transfer(self) -> "Transfer | None":
+        """Return the last response with records if it has not arrived, or had not at the close."""
+        return None
+
+    def tcp_state(self) -> "TcpState | None":
+        """Return what the kernel knows about the bytes sent, if it tells. That takes two system calls."""
+        return None
+
     def respond(self, parts: Sequence[Part], when_sent: Callable[[], None] | None = None) -> None:
         """Complete the oldest request in flight with a response. The connection may close during the call.
 
@@ -105,6 +129,10 @@ class ClientConnection(Protocol):
 
     def close(self, reason: str, /) -> None:
         """Close now and drop queued output. The first call invokes `connection_closed` before it returns."""
+
+    def close_after_flush(self, reason: str) -> None:
+        """Drop all requests, including those in flight, and close once the responses so far are sent."""
+        self.close(reason)
 
     def request_failed(self, error: Exception) -> None:
         """Close because of an exception in a deferred request, as if `request_received` had raised it."""
@@ -153,6 +181,11 @@ class ClientConnection(Protocol):
         return
 
 
+def has_socket(connection: ClientConnection) -> bool:
+    """Only then does it need the members about its socket, which a test double may leave out."""
+    return getattr(connection, "traffic", None) is not None
+
+
 class ConnectionHandler(Protocol):
     """Serves the requests of a listener's connections, on the loop's thread.
 
@@ -160,24 +193,24 @@ class ConnectionHandler(Protocol):
     any other as an internal error.
     """
 
-    def connection_opened(self, connection: "Connection") -> None:
+    def connection_opened(self, connection: ClientConnection) -> None:
         """Called for each accepted connection; the handler may close it here."""
 
-    def request_received(self, connection: "Connection", frame: memoryview) -> None:
+    def request_received(self, connection: ClientConnection, frame: memoryview) -> None:
         """Serve a request, now or later.
 
         Args:
             frame: the request without its length, in writable memory that is valid while it is referenced.
         """
 
-    def request_waiting(self, connection: "Connection", frame: memoryview) -> None:
+    def request_waiting(self, connection: ClientConnection, frame: memoryview) -> None:
         """Called when a whole request has arrived while an earlier one is in flight (F33).
 
         Once per waiting request, and again after `show_waiting`. The handler may complete the request
         in flight or call `deliver_ahead`.
         """
 
-    def connection_closed(self, connection: "Connection") -> None:
+    def connection_closed(self, connection: ClientConnection) -> None:
         """Called exactly once when an opened connection closes, so that its state can be dropped (F31)."""
 
 
@@ -230,6 +263,10 @@ class Transport(Protocol):
     def peer_distinguished_name(self) -> str | None:
         """The subject of the peer's certificate (RFC 2253); None without one."""
 
+    @property
+    def retry_bytes(self) -> int:
+        """The size of the copy that it keeps for an unfinished write."""
+
     def fileno(self) -> int:
         """Return the descriptor to poll."""
 
@@ -259,6 +296,29 @@ class Transport(Protocol):
 
     def close(self) -> None:
         """Close the descriptor; harmless when repeated."""
+
+
+class ThreadedSend(Protocol):
+    """One send of a connection's queued output on a sender thread: a `BulkSend` or a `CopiedSend`.
+
+    The caller must keep the socket open and the slices leased until it has run or is cancelled.
+
+    Attributes:
+        is_copied: whether slices pass through memory instead of sendfile.
+        is_blocked: it stopped because the socket was full.
+        error: of the socket. It may have taken more than `sent_bytes`, so the response cannot continue.
+    """
+
+    is_copied: bool
+    sent_bytes: int
+    is_blocked: bool
+    error: OSError | None
+
+    def run(self) -> None:
+        """Send without waiting, up to a limit or a slice that is not in the page cache."""
+
+    def cancel(self) -> None:
+        """Wait for a `run` in progress, and make a later one send nothing."""
 
 
 class ConnectionLoop(Protocol):

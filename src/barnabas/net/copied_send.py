@@ -16,14 +16,14 @@ from barnabas.system.region import FileSlice
 
 
 class CopiedSend:
-    """One send of about `bytes_max` bytes of `parts`, from `offset` in the first, in pieces of `piece_bytes`.
+    """A `ThreadedSend` of about `bytes_max` bytes of `parts`, from `offset` in the first.
 
     Args:
+        piece_bytes: what it copies and encrypts at a time.
         yields: yield the CPU after each piece, trading throughput for the latency of small requests.
-
-    Attributes:
-        error: of the socket. It may have taken more than `sent_bytes`, so the response cannot continue.
     """
+
+    is_copied = True
 
     def __init__(
         self,

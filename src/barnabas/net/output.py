@@ -19,7 +19,7 @@ from enum import Enum, auto
 from itertools import islice
 
 from barnabas.net.bulk_send import BulkSend
-from barnabas.net.contracts import Part, Transport
+from barnabas.net.contracts import Part, ThreadedSend, Transport
 from barnabas.net.copied_send import CopiedSend
 from barnabas.system.cold_reads import ColdReads
 from barnabas.system.region import GUARD_PIECE_BYTES, FileSlice, LeasedFile
@@ -83,7 +83,7 @@ class SliceCutError(Exception):
 
 
 class Progress(Enum):
-    """Why a flush stopped sending."""
+    """Why sending stopped."""
 
     DONE = auto()
     """Everything was sent."""
@@ -121,7 +121,7 @@ class OutputQueue:
     Attributes:
         heap_bytes: the size of the parts in memory; a partly sent one counts in full.
         is_sending: whether a sender thread is writing to the socket.
-        unreported_bytes: all that the socket has accepted since the owner reset this, also in a failed flush.
+        unreported_bytes: all that the socket has accepted since the owner reset this, also in a failed send.
     """
 
     __slots__ = (
@@ -161,7 +161,7 @@ class OutputQueue:
             staging: the buffer for copied slices.
             zero_copy_min_bytes: the smallest slice that uses sendfile; COPY_ALL for none.
             cold_reads: with None, sending waits for the disk.
-            resume: called when a flush that ended with READING or SENDING can continue.
+            resume: called when a send that ended with READING or SENDING can continue.
             run_sender: runs work on a sender thread; with None, the caller's thread sends everything.
         """
         self._transport = transport
@@ -175,7 +175,7 @@ class OutputQueue:
         self._cold_reads = cold_reads
         self._resume = resume
         self._run_sender = run_sender
-        self._bulk: BulkSend | CopiedSend | None = None  # given to a sender thread, and not yet counted
+        self._bulk: ThreadedSend | None = None  # given to a sender thread, and not yet counted
         self.is_sending = False
         self._reading: FileSlice | None = None  # being read from disk
         self._read_error: OSError | None = None
@@ -224,10 +224,10 @@ class OutputQueue:
         """Make the next send check the page cache again, since the slice may have been evicted."""
         self._warm_end = 0
 
-    def flush(self, share_bytes: int) -> tuple[Progress, int]:
-        """Send queued parts, and return why sending stopped and the bytes sent.
+    def send(self, share_bytes: int) -> Progress:
+        """Send queued parts, add them to `unreported_bytes`, and return why sending stopped.
 
-        The calling thread sends about `share_bytes` at most.
+        The calling thread stops once about `share_bytes` are unreported.
 
         Raises:
             OSError: the peer is gone.
@@ -235,36 +235,35 @@ class OutputQueue:
                 the response was sent.
         """
         if self._reading is not None:
-            return Progress.READING, 0
+            return Progress.READING
         if self.is_sending or (self._bulk is None and self._start_bulk(share_bytes < BULK_TURN_BYTES)):
-            return Progress.SENDING, 0
-        sent_bytes = 0
+            return Progress.SENDING
         if (bulk := self._bulk) is not None:
-            if isinstance(bulk, CopiedSend) and bulk.error is not None:
+            if bulk.error is not None:
                 raise bulk.error
-            sent_bytes = self.end_bulk()
+            self.end_bulk()
             if bulk.is_blocked:
                 self._counters.partial_sends += 1
-                if sent_bytes < THREAD_BYTES_MIN:
+                if bulk.sent_bytes < THREAD_BYTES_MIN:
                     self._run_sender = None  # a slow peer or a small socket buffer: threads gain nothing
-                return Progress.BLOCKED, sent_bytes
+                return Progress.BLOCKED
         if self._transport.zero_copy:
-            return self._send_from_loop(sent_bytes, share_bytes)
+            return self._send_from_loop(share_bytes)
         if not self._parts:
-            return Progress.DONE, sent_bytes
-        if sent_bytes >= THREAD_BYTES_MIN and self._start_bulk(share_bytes < BULK_TURN_BYTES):
-            return Progress.SENDING, sent_bytes
+            return Progress.DONE
+        if self.unreported_bytes >= THREAD_BYTES_MIN and self._start_bulk(share_bytes < BULK_TURN_BYTES):
+            return Progress.SENDING
         self._transport.cork(True)  # TLS writes record by record, and each would be sent on its own
         try:
-            return self._send_from_loop(sent_bytes, share_bytes)
+            return self._send_from_loop(share_bytes)
         finally:
             self._transport.cork(False)
 
-    def _send_from_loop(self, sent_bytes: int, share_bytes: int) -> tuple[Progress, int]:
+    def _send_from_loop(self, share_bytes: int) -> Progress:
         parts = self._parts
         while parts:
-            if sent_bytes >= share_bytes:
-                return Progress.YIELDED, sent_bytes
+            if self.unreported_bytes >= share_bytes:
+                return Progress.YIELDED
             if len(parts) > 1 and not (self._offset or self._warm_end or self._read_error):
                 self._join_head()
             part = parts[0]
@@ -276,21 +275,20 @@ class OutputQueue:
                 else:
                     wanted, sent = self._send_staged(part)
             except BlockingIOError:
-                return Progress.BLOCKED, sent_bytes
+                return Progress.BLOCKED
             if wanted == 0:
-                return Progress.READING, sent_bytes
-            sent_bytes += sent
+                return Progress.READING
             if sent < wanted:
                 self._advance(sent)
                 self._counters.partial_sends += 1
-                return Progress.BLOCKED, sent_bytes
+                return Progress.BLOCKED
             self._advance(wanted)
             if sent > wanted:  # TLS has finished a longer write of a sender thread
                 self._count_and_advance(sent - wanted, is_copied=True)
         if self._corked:
             self._corked = False
             self._transport.cork(False)
-        return Progress.DONE, sent_bytes
+        return Progress.DONE
 
     def _start_bulk(self, is_shared: bool) -> bool:
         """Give the first parts to a sender thread if their large slices justify it. Return whether it did."""
@@ -328,7 +326,7 @@ class OutputQueue:
         if bulk is None:
             return 0
         bulk.cancel()
-        self._count_and_advance(bulk.sent_bytes, is_copied=isinstance(bulk, CopiedSend))
+        self._count_and_advance(bulk.sent_bytes, is_copied=bulk.is_copied)
         return bulk.sent_bytes
 
     def _count_and_advance(self, sent: int, *, is_copied: bool) -> None:
@@ -507,7 +505,7 @@ def copy_head(
         The bytes of each leading part, the slices among them (not released), and the size of those slices.
 
     Raises:
-        SliceError, SliceCutError: as `OutputQueue.flush`.
+        SliceError, SliceCutError: as `OutputQueue.send`.
     """
     pieces: list[Buffer] = []
     slices = []

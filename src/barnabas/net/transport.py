@@ -17,6 +17,7 @@ class PlaintextTransport:
     __slots__ = ("_fd", "_socket", "has_unread", "receive_into", "send", "zero_copy")
 
     wants_room = False
+    retry_bytes = 0
     peer_distinguished_name = None
 
     def __init__(self, connected: socket.socket) -> None:

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from barnabas.admin_socket.explain.request import ExplainedBroker, ListenerSending
 from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.timeline import Timeline
 from barnabas.config.listeners import SecurityProtocol
 from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
@@ -85,7 +86,8 @@ def view_partition(
 
     overlay = OverlayDisk(disk, is_hidden)
     node_id = properties.node_id
-    controller = _metadata(settings, metadata_dir, node_id, OverlayDisk(disk), clock, entropy)
+    timeline = Timeline(clock)
+    controller = _metadata(settings, metadata_dir, node_id, OverlayDisk(disk), timeline, entropy)
     image = controller.image
     log_configs = LogConfigs(controller.broker_configs)
 
@@ -94,7 +96,7 @@ def view_partition(
 
     logs = LogManager(
         disk=overlay,
-        clock=clock,
+        clock=timeline,
         entropy=entropy,
         directories=log_dirs,
         config_for=log_config,
@@ -142,7 +144,7 @@ def _explained(
 
 
 def _metadata(  # noqa: PLR0917 - called once
-    settings: Settings, metadata_dir: str, node_id: int, disk: Disk, clock: Clock, entropy: Entropy
+    settings: Settings, metadata_dir: str, node_id: int, disk: Disk, clock: Timeline, entropy: Entropy
 ) -> Controller:
     """Return a controller that has only replayed the metadata log."""
     log = MetadataLog(

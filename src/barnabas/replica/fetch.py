@@ -3,19 +3,14 @@
 The classes are not frozen: they are created for every request, and freezing would triple that cost.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING
 
 from barnabas.base.errors import ErrorCode
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.offset_metadata import UNKNOWN_OFFSET_METADATA, LogOffsetMetadata
 from barnabas.system.region import FileSlice
-
-if TYPE_CHECKING:
-    from barnabas.storage.slice_check import CheckedSlice
-    from barnabas.system.region import LeasedFile
 
 CONSUMER_REPLICA_ID = -1
 DEBUGGING_REPLICA_ID = -2
@@ -84,26 +79,19 @@ class FetchParams:
         replica_epoch: a follower's broker epoch, or -1 (KIP-903).
         client_metadata: None before version 11.
         fetch_only_leader: whether only the leader may serve it (F12).
-        cold_tries: how often the read has been deferred for a cold page (F44).
-        may_wait: whether a lookup may block on the disk; set by the reader.
-        checked: the results of this fetch's CRC checks on worker threads.
-        when_parked: called if the fetch parks after a wait for the disk.
     """
 
     __slots__ = (
-        "checked",
+        "__weakref__",  # for compat/fetch_params.py
         "client_metadata",
-        "cold_tries",
         "fetch_only_leader",
         "is_from_follower",
         "isolation",
         "max_bytes",
         "max_wait_ms",
-        "may_wait",
         "min_bytes",
         "replica_epoch",
         "replica_id",
-        "when_parked",
     )
 
     def __init__(  # noqa: PLR0917 - keywords cost a third more, for every request
@@ -123,10 +111,6 @@ class FetchParams:
         self.replica_id = replica_id
         self.replica_epoch = replica_epoch
         self.client_metadata = client_metadata
-        self.cold_tries = 0
-        self.checked: dict[tuple[LeasedFile, int], CheckedSlice] | None = None
-        self.may_wait = True
-        self.when_parked: Callable[[], None] | None = None
         self.is_from_follower = replica_id >= 0
         self.fetch_only_leader = replica_id >= 0 or (
             client_metadata is None and replica_id != FUTURE_LOCAL_REPLICA_ID
@@ -142,10 +126,10 @@ def bounded_limits(
         broker_max_bytes: `fetch.max.bytes`.
         quota_bytes: what the client's quota window allows; None without a quota.
     """
-    max_bytes = request_max_bytes if request_max_bytes < broker_max_bytes else broker_max_bytes
+    max_bytes = min(request_max_bytes, broker_max_bytes)
     if quota_bytes is not None:
         max_bytes = min(max_bytes, quota_bytes)
-    return max_bytes, request_min_bytes if request_min_bytes < max_bytes else max_bytes
+    return max_bytes, min(request_min_bytes, max_bytes)
 
 
 def fetch_isolation(replica_id: int, isolation_level: int) -> FetchIsolation:

@@ -25,6 +25,7 @@ from barnabas.replica.partition_state import TRANSITIONS, PartitionState, state_
 from barnabas.replica.partition_traffic import PartitionTraffic
 from barnabas.replica.produce import INTERNAL_TOPICS, SHARE_STATE_TOPIC
 from barnabas.replica.quiet_readers import QuietReaders
+from barnabas.replica.read_trace import ReadTrace
 from barnabas.replica.replica_set import ReplicaSet
 from barnabas.replica.validation_rules import validation_rules
 from barnabas.storage.append_info import AppendInfo
@@ -236,11 +237,11 @@ class Partition:
 
     def bound(self, isolation: FetchIsolation) -> LogOffsetMetadata:
         """Return the exclusive end of what a fetch of this isolation may read (F5)."""
-        if isolation is FetchIsolation.LOG_END:
-            return self.log.log_end_offset_metadata
+        if isolation is FetchIsolation.HIGH_WATERMARK:
+            return self.high_watermark_metadata()
         if isolation is FetchIsolation.TXN_COMMITTED:
             return self.last_stable_offset_metadata()
-        return self.high_watermark_metadata()
+        return self.log.log_end_offset_metadata
 
     def offset_snapshot(self) -> OffsetSnapshot:
         """Return the log start offset, and the LEO, HW and LSO with their positions (F13)."""
@@ -308,71 +309,81 @@ class Partition:
     # Reading
 
     def read(
-        self, request: FetchPartition, params: FetchParams, max_bytes: int, min_one_message: bool
+        self,
+        request: FetchPartition,
+        params: FetchParams,
+        max_bytes: int,
+        min_one_message: bool,
+        *,
+        may_wait: bool = True,
+        trace: ReadTrace | None = None,
     ) -> FetchPartitionResult:
         """Return this partition's fetch result: records or an error (F10-F17). The caller releases the slice.
 
         Args:
             max_bytes: the lower of the partition's limit and what remains of the request's.
             min_one_message: return the first batch whole even above max_bytes (F7).
+            may_wait: whether a lookup may block on the disk. If not, it raises ColdReadError (F44).
+            trace: gets the steps of this read, for `explain fetch`.
         """
-        if error := self.access_error(request.current_leader_epoch, params.fetch_only_leader):
+        error = self.access_error(request.current_leader_epoch, params.fetch_only_leader)
+        if trace:
+            trace.access_error = error
+        if error:
             return FetchPartitionResult(error)
-        log = self.log
-        log_start_offset = log.log_start_offset
-        high_watermark = self.high_watermark_metadata()
+
+        log, fetch_offset = self.log, request.fetch_offset
+        log_start_offset, bound = log.log_start_offset, self.bound(params.isolation)
+        high_watermark = self._high_watermark
         stable = high_watermark if log.first_unstable_offset is None else self.last_stable_offset_metadata()
-        log_end = log.log_end_offset_metadata
-        fetch_offset = request.fetch_offset
-        if request.last_fetched_epoch != NO_LEADER_EPOCH:
-            diverging = self.diverging_epoch(request.last_fetched_epoch, fetch_offset)
-            if diverging is not None:
-                if diverging[1] < 0 or fetch_offset < log_start_offset:
-                    return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
-                return FetchPartitionResult(
-                    ErrorCode.NONE,
-                    high_watermark.message_offset,
-                    stable.message_offset,
-                    log_start_offset,
-                    diverging_epoch=diverging,
-                )
-        if log.findings and (refusal := self._refusal(params, fetch_offset)) is not None:
-            return refusal
-        if not log_start_offset <= fetch_offset <= log_end.message_offset:
-            return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
+        if trace:
+            trace.offsets, trace.bound = self.offset_snapshot(), bound
         result = FetchPartitionResult(
             ErrorCode.NONE, high_watermark.message_offset, stable.message_offset, log_start_offset
         )
-        if params.isolation is FetchIsolation.HIGH_WATERMARK:
-            bound, is_read_committed = high_watermark, False
-        elif params.isolation is FetchIsolation.TXN_COMMITTED:
-            bound, is_read_committed = stable, True
-        else:
-            bound, is_read_committed = log_end, False
-        bound_offset = bound.message_offset
-        if fetch_offset < bound_offset:
-            try:
-                data = log.read(
-                    fetch_offset,
-                    bound,
-                    max_bytes,
-                    min_one_message=min_one_message,
-                    include_aborted=is_read_committed,
-                    may_wait=params.may_wait,
-                )
-            except ApiError as failure:
-                self._read_failed(failure, fetch_offset)
-                raise
-            result.offset_metadata = data.offset_metadata
-            if data.first_entry_incomplete and data.records is not None:
-                # A partial first batch is useless, and some clients report it as an oversized record.
-                data.records.release()
-                return result
-            result.records = data.records
-            result.aborted_transactions = data.aborted_transactions
+
+        if request.last_fetched_epoch != NO_LEADER_EPOCH:
+            result.diverging_epoch = self.diverging_epoch(request.last_fetched_epoch, fetch_offset)
+            if trace:
+                trace.diverging = result.diverging_epoch
+            if result.diverging_epoch is not None:
+                is_unknown = result.diverging_epoch[1] < 0 or fetch_offset < log_start_offset
+                return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE) if is_unknown else result
+
+        if log.findings and (refusal := self._refusal(params, fetch_offset)) is not None:
+            return refusal
+        is_in_range = log_start_offset <= fetch_offset <= log.log_end_offset_metadata.message_offset
+        if trace:
+            trace.is_in_range = is_in_range
+        if not is_in_range:
+            return FetchPartitionResult(ErrorCode.OFFSET_OUT_OF_RANGE)
+
+        is_read_committed = params.isolation is FetchIsolation.TXN_COMMITTED
+        if fetch_offset >= bound.message_offset:
+            is_at_bound = fetch_offset == bound.message_offset
+            result.offset_metadata = bound if is_at_bound else log.offset_metadata(fetch_offset)
+            result.aborted_transactions = () if is_read_committed else None
             return result
-        result.offset_metadata = bound if fetch_offset == bound_offset else log.offset_metadata(fetch_offset)
-        result.aborted_transactions = () if is_read_committed else None
+        try:
+            data = log.read(
+                fetch_offset,
+                bound,
+                max_bytes,
+                min_one_message=min_one_message,
+                include_aborted=is_read_committed,
+                may_wait=may_wait,
+                trace=trace.log if trace else None,
+            )
+        except ApiError as failure:
+            self._read_failed(failure, fetch_offset)
+            raise
+        result.offset_metadata = data.offset_metadata
+        if data.first_entry_incomplete and data.records is not None:
+            # A partial first batch is useless, and some clients report it as an oversized record.
+            data.records.release()
+            return result
+        result.records = data.records
+        result.aborted_transactions = data.aborted_transactions
         return result
 
     def _refusal(self, params: FetchParams, offset: int) -> FetchPartitionResult | None:

@@ -79,7 +79,6 @@ class ReplicaManager:
         log_config_for: Callable[[str], LogConfig],
         tries_max_per_turn: int = TRIES_MAX_PER_TURN,
         cold_reads: ColdReads | None = None,
-        held: object = None,  # noqa: ARG002 - accepted for compatibility
         steps: StepRunner | None = None,
         defer: Callable[[Callable[[], None]], bool] = lambda _: False,
     ) -> None:

@@ -13,9 +13,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
-from barnabas.base.timeline import CHECK_INTERVAL_MS, LEAD_MS_MIN, timeline_of
+from barnabas.base.timeline import CHECK_INTERVAL_MS, LEAD_MS_MIN, Timeline
 from barnabas.base.uuids import random_uuid
 from barnabas.cluster.admission import Admission
 from barnabas.cluster.channel import Connector
@@ -68,7 +67,7 @@ class ClusterMember:
         settings: Settings,
         *,
         reactor: Reactor,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         run_blocking: RunBlocking = run_inline,
         listener_tls: Mapping[str, ListenerTls] | None = None,
@@ -192,15 +191,14 @@ class ClusterMember:
             if earlier is not None and abs(lead_ms - earlier.lead_ms) < LEAD_MS_MIN:
                 since_ms = min(since_ms, earlier.since_ms)
             self._lead = ClockLead(lead_ms, since_ms)
-            timeline = timeline_of(self._clock)
-            timeline.note_lead(lead_ms, since_ms + lead_ms)
-            self._await_correction(timeline.stepped_ms() - lead_ms)
+            self._clock.note_lead(lead_ms, since_ms + lead_ms)
+            self._await_correction(self._clock.stepped_ms() - lead_ms)
         if self._lead != earlier:
             self._write_last_run()
 
     def _await_correction(self, right_step_ms: int) -> None:
         """Forget the lead once the clock is set back, so that it gets a new hour if a boot brings it back."""
-        if timeline_of(self._clock).stepped_ms() - right_step_ms < LEAD_MS_MIN:
+        if self._clock.stepped_ms() - right_step_ms < LEAD_MS_MIN:
             self._lead = None
             self._write_last_run()
         else:

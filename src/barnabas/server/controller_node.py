@@ -16,7 +16,7 @@ from typing import Any, Final
 from barnabas.base.clock import Clock, SystemClock
 from barnabas.base.entropy import Entropy, SystemEntropy
 from barnabas.base.errors import ApiError
-from barnabas.base.timeline import CHECK_INTERVAL_MS, timeline_of
+from barnabas.base.timeline import CHECK_INTERVAL_MS, Timeline
 from barnabas.config.listeners import ListenerAddress, SecurityProtocol
 from barnabas.config.settings import Settings
 from barnabas.controller.controller import Controller, NodeIdentity
@@ -51,10 +51,10 @@ class ControllerNode:
     """A controller that is driven by requests and by a timer wheel."""
 
     def __init__(
-        self, settings: Settings, *, clock: Clock, disk: Disk, entropy: Entropy, wheel: TimerWheel
+        self, settings: Settings, *, clock: Timeline, disk: Disk, entropy: Entropy, wheel: TimerWheel
     ) -> None:
         self._settings = settings
-        self._clock = timeline_of(clock)
+        self._clock = clock
         self._disk = disk
         self._entropy = entropy
         self._wheel = wheel
@@ -126,6 +126,7 @@ class ControllerNode:
             cluster_id=cluster_id,
             node_id=settings.node_id,
             clock=self._clock,
+            timeline=self._clock,
             image=controller.image,
             controller=controller,
             settings=configs.handler_settings(settings),
@@ -194,7 +195,7 @@ class ControllerServer:
     """A controller on a loopback listener, started, run and stopped like a `Broker`."""
 
     def __init__(self, settings: Settings, *, clock: Clock | None = None, disk: Disk | None = None) -> None:
-        clock = clock or SystemClock()
+        clock = Timeline(clock or SystemClock())
         wheel = TimerWheel(clock.monotonic_ms())
         self._settings = settings
         self._has_failed = False

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.timeline import Timeline
 from barnabas.config.settings import Settings
 from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import MetadataDelta
@@ -47,7 +47,7 @@ class Coordinators:
         controller: MetadataSource,
         replicas: ReplicaManager,
         reactor: Reactor,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         wheel: TimerWheel,
         cold_reads: ColdReads | None,

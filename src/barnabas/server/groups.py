@@ -9,8 +9,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.timeline import Timeline
 from barnabas.config.definitions import GROUP
 from barnabas.config.settings import Settings
 from barnabas.config.share_group import share_group_config
@@ -41,7 +41,7 @@ def make_group_coordinator(
     current_settings: Callable[[], Settings],
     controller: MetadataSource,
     replicas: ReplicaManager,
-    clock: Clock,
+    clock: Timeline,
     entropy: Entropy,
     wheel: TimerWheel,
     call_soon: Callable[[Callable[[], None]], None],

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.timeline import Timeline
 from barnabas.config.settings import Settings
 from barnabas.controller.source import MetadataSource
 from barnabas.metadata.image import ConfigResourceType, MetadataDelta, MetadataImage
@@ -49,7 +49,7 @@ class LogCleaning:
         logs: LogManager,
         controller: MetadataSource,
         reactor: Reactor,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         disk: Disk,
         run_blocking: RunBlocking,

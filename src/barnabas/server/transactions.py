@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from barnabas.base.clock import Clock
+from barnabas.base.timeline import Timeline
 from barnabas.config.settings import Settings
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
@@ -29,7 +29,7 @@ def make_transaction_coordinator(
     groups: Callable[[], GroupCoordinator],
     controller: MetadataSource,
     replicas: ReplicaManager,
-    clock: Clock,
+    clock: Timeline,
     wheel: TimerWheel,
     call_soon: Callable[[Callable[[], None]], None],
     cold_reads: ColdReads | None,

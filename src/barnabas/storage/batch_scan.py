@@ -22,6 +22,9 @@ from barnabas.system.disk import Buffer, DiskFile
 RELATIVE_OFFSET_MAX = 2**31 - 1
 """The largest distance of an offset from its segment's base offset."""
 
+REPORTED_HEADERS_MAX = 200
+"""Of one scan, for `explain fetch`. With a corrupt index, a scan can cover a whole segment."""
+
 _SMALL_BATCH_BYTES = 2048
 _WINDOW_BYTES = 4096
 
@@ -80,12 +83,15 @@ def find_offset(
     end: int,
     offset: int,
     read_at: Callable[[int, int], Buffer] | None = None,
+    *,
+    scanned: list[BatchPlace] | None = None,
 ) -> BatchPlace | None:
     """Return the first batch at or after `start` whose last offset is at least `offset`.
 
     Args:
         start: the position of a batch.
         end: the position where the batches end.
+        scanned: gets the batches whose headers were read, up to REPORTED_HEADERS_MAX.
 
     Raises:
         ApiError: CORRUPT_MESSAGE for an invalid header.
@@ -107,6 +113,8 @@ def find_offset(
         size = LOG_OVERHEAD_BYTES + length
         if size < HEADER_BYTES or magic != MAGIC or last_delta < 0 or base_offset < 0:
             raise corrupt(file, position, f"no batch header (length {length}, magic {magic})")
+        if scanned is not None and len(scanned) < REPORTED_HEADERS_MAX:
+            scanned.append(BatchPlace(base_offset, base_offset + last_delta, position, size))
         if base_offset + last_delta >= offset:
             return BatchPlace(base_offset, base_offset + last_delta, position, size)
         position += size

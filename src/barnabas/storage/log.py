@@ -52,6 +52,7 @@ from barnabas.storage.producer_state.states import (
     VerificationState,
     check_producer,
 )
+from barnabas.storage.read_trace import LogTrace
 from barnabas.storage.remote_tier import RemoteTier
 from barnabas.storage.segment import LOG_SUFFIX, LogSegment
 from barnabas.storage.segment_factory import SegmentFactory, roll_is_due
@@ -328,6 +329,7 @@ class Log:
         min_one_message: bool = False,
         include_aborted: bool = False,
         may_wait: bool = True,
+        trace: LogTrace | None = None,
     ) -> FetchDataInfo:
         """Read from `start_offset`: return a file slice within one segment, and its position (F14, F18-F23).
 
@@ -337,6 +339,7 @@ class Log:
             max_bytes: may end the slice inside a batch.
             min_one_message: return the whole first batch even above max_bytes (KIP-74).
             include_aborted: also return the aborted transactions of the range (F17).
+            trace: gets the steps of this read, for `explain fetch`.
 
         Raises:
             ColdReadError: the lookup would wait for the disk and `may_wait` is false (F44).
@@ -353,9 +356,11 @@ class Log:
             data = FetchDataInfo(start_metadata)
         else:
             try:
-                found = self._find(start_offset, may_wait)
+                found = self._find(start_offset, may_wait, trace)
                 if found is None:
                     if start_offset < self.segments.first.base_offset:
+                        if trace:
+                            trace.is_remote = True
                         return self._remote_tier().read(
                             start_offset,
                             bound.message_offset,
@@ -374,6 +379,7 @@ class Log:
                         bound=bound,
                         max_bytes=max_bytes,
                         min_one_message=min_one_message,
+                        trace=trace,
                     )
             except OSError as error:
                 raise self.directory.failed(error, f"reading {self.name}") from error
@@ -386,11 +392,13 @@ class Log:
             raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, f"the remote tier of {self.name} is not connected")
         return self.remote
 
-    def _find(self, offset: int, may_wait: bool = True) -> tuple[LogSegment, int, int] | None:
+    def _find(
+        self, offset: int, may_wait: bool = True, trace: LogTrace | None = None
+    ) -> tuple[LogSegment, int, int] | None:
         """Return (segment, position, size) of the first batch ending at or after `offset`, or None (F18)."""
         segment = self.segments.floor(offset)
         while segment is not None:
-            found = segment.find(offset, may_wait)
+            found = segment.find(offset, may_wait, trace.look_in(segment) if trace else None)
             if found is not None:
                 return segment, found[0], found[1]
             segment = self.segments.higher(segment.base_offset)

@@ -11,10 +11,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.storage.checkpoints import directory_checkpoints
 from barnabas.storage.flush import durable_logs
 from barnabas.storage.flush.scheduler import FlushScheduler
@@ -75,7 +74,7 @@ class LogManager:
         self,
         *,
         disk: Disk,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         directories: Sequence[str],
         config_for: Callable[[str], LogConfig],
@@ -373,7 +372,7 @@ class LogManager:
         self.registry.checkpoints.write_recovery_points()
 
     def _expire_producers(self) -> Steps[None]:
-        now_ms = timeline_of(self._clock).expiry_ms()
+        now_ms = self._clock.expiry_ms()
         for known in list(self.registry.logs.values()):
             yield None
             yield from known.producers.remove_expired_in_steps(now_ms)

@@ -3,6 +3,7 @@
 from barnabas.storage.append_info import FetchDataInfo
 from barnabas.storage.indexes.transaction_index import AbortedTransaction
 from barnabas.storage.offset_metadata import LogOffsetMetadata
+from barnabas.storage.read_trace import Cut, LogTrace
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segments import Segments
 from barnabas.system.region import FileSlice
@@ -25,14 +26,14 @@ def cut_slice(
     bound: LogOffsetMetadata,
     max_bytes: int,
     min_one_message: bool,
+    trace: LogTrace | None = None,
 ) -> FetchDataInfo:
     """Return a file slice from `place` to the nearest of `bound`, the segment's end and `max_bytes` (F21)."""
-    end = end_position(segment, bound)
-    if end is None:
-        return FetchDataInfo(place)
-    limit = first_batch_size if min_one_message and first_batch_size > max_bytes else max_bytes
-    position = place.position_in_segment
-    length = end - position if end - position < limit else limit
+    position, end = place.position_in_segment, end_position(segment, bound)
+    limit = max(max_bytes, first_batch_size) if min_one_message else max_bytes
+    length = 0 if end is None else min(end - position, limit)
+    if trace:
+        trace.cut = Cut(position, first_batch_size, end, max_bytes, limit, length)
     if length <= 0:
         return FetchDataInfo(place)
     return FetchDataInfo(place, FileSlice(segment.leased, position, length), limit < first_batch_size)

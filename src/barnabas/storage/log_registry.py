@@ -9,10 +9,10 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from barnabas.base.clock import Clock
 from barnabas.base.durations import DurationHistogram
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.timeline import Timeline
 from barnabas.storage import log_notes
 from barnabas.storage.checkpoints.log_checkpoints import LogCheckpoints
 from barnabas.storage.checkpoints.stale_entries import StaleEntries
@@ -67,7 +67,7 @@ class LogRegistry:
         self,
         *,
         disk: Disk,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         directories: Sequence[LogDirectory],
         config: LogManagerConfig,

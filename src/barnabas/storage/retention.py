@@ -16,9 +16,8 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
-from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
-from barnabas.base.timeline import Timeline, timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.storage.log import Log
 from barnabas.storage.segment import LogSegment
 from barnabas.storage.segment_age import MaxTimestamp, read_max_timestamp
@@ -52,8 +51,8 @@ class RetentionRules:
     timeline: Timeline | None = None
 
     @classmethod
-    def at_present(cls, clock: Clock, *, trusts_future: bool) -> "RetentionRules":
-        return cls(now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=timeline_of(clock))
+    def at_present(cls, clock: Timeline, *, trusts_future: bool) -> "RetentionRules":
+        return cls(now_ms=clock.wall_ms(), trusts_future=trusts_future, timeline=clock)
 
     def age_ms(self, timestamp_ms: int) -> int:
         now_ms = self.timeline.expiry_ms(timestamp_ms) if self.timeline else self.now_ms
@@ -188,7 +187,7 @@ class Retention:
         self,
         *,
         disk: Disk,
-        clock: Clock,
+        clock: Timeline,
         logs: Mapping[TopicPartition, Log],
         high_watermark: Callable[[TopicPartition], int | None],
         run_blocking: RunBlocking = run_inline,

@@ -20,6 +20,7 @@ from barnabas.storage.indexes.index_pages import BY_OFFSET, BY_POSITION, IndexPa
 from barnabas.storage.indexes.offset_index import ENTRY_BYTES, OffsetIndex, last_entry_fits
 from barnabas.storage.indexes.time_index import NO_TIMESTAMP, TimeIndex
 from barnabas.storage.indexes.transaction_index import AbortedTransaction, TransactionIndex
+from barnabas.storage.read_trace import SegmentLookup
 from barnabas.storage.segment_cache import SegmentCache
 from barnabas.storage.segment_files import rename_to_deleted, sync_files
 from barnabas.system.disk import Buffer, Disk, open_descriptor
@@ -471,12 +472,13 @@ class LogSegment:
 
     # Finding -----------------------------------------------------------------------------------
 
-    def remembers(self, offset: int) -> bool:
-        """Whether `find` can serve `offset` from the cached positions of recent batches."""
-        return offset > self._recent_floor
-
-    def find(self, offset: int, may_wait: bool = True) -> tuple[int, int] | None:
+    def find(
+        self, offset: int, may_wait: bool = True, lookup: SegmentLookup | None = None
+    ) -> tuple[int, int] | None:
         """Return (position, size) of the first batch whose last offset is at least `offset`, or None (F19).
+
+        Args:
+            lookup: gets the steps of the search, for `explain fetch`.
 
         Raises:
             ApiError: CORRUPT_MESSAGE.
@@ -490,19 +492,31 @@ class LogSegment:
             positions = self._recent_positions
             position = positions[at]
             return position, (positions[at + 1] if at + 1 < len(recent) else self.size) - position
-        _, start = self.index_at_offset(offset, may_wait).lookup(offset)
-        file, read_at = self.leased.file, self._reader(may_wait)
+        entry = self.index_at_offset(offset, may_wait).lookup(offset)
         try:
-            found = batch_scan.find_offset(file, start, self.size, offset, read_at)
-            if start and self._leads_past(start, offset, found):
-                raise batch_scan.corrupt(file, start, f"the index leads past offset {offset}")
+            found = self._scan(entry, offset, may_wait, lookup)
         except ApiError:
-            if start == 0 or self.indexes_rebuilt:
+            if entry[1] == 0 or self.indexes_rebuilt:
                 raise
             self.rebuild_indexes()
-            _, start = self.offset_index.lookup(offset)
-            found = batch_scan.find_offset(file, start, self.size, offset)
+            found = self._scan(self.offset_index.lookup(offset), offset, True, lookup)
         return None if found is None else (found.position, found.size)
+
+    def _scan(
+        self, entry: tuple[int, int], offset: int, may_wait: bool, lookup: SegmentLookup | None
+    ) -> batch_scan.BatchPlace | None:
+        """Read batch headers from an index entry on, until one reaches `offset`."""
+        start, file = entry[1], self.leased.file
+        scanned: list[batch_scan.BatchPlace] | None = None
+        if lookup:
+            scanned = []
+            lookup.index_entry, lookup.scanned = entry, scanned
+        found = batch_scan.find_offset(
+            file, start, self.size, offset, self._reader(may_wait), scanned=scanned
+        )
+        if start and self._leads_past(start, offset, found):
+            raise batch_scan.corrupt(file, start, f"the index leads past offset {offset}")
+        return found
 
     def _leads_past(self, start: int, offset: int, found: batch_scan.BatchPlace | None) -> bool:
         """Whether the index entry at position `start` is wrong, so that a scan from it may skip `offset`."""

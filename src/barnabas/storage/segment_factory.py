@@ -7,6 +7,7 @@ Kafka. After a crash, recovery truncates the padding.
 from collections.abc import Callable
 
 from barnabas.base.clock import Clock
+from barnabas.base.timeline import Timeline
 from barnabas.storage.batch_scan import BatchHead
 from barnabas.storage.deletions import PendingDeletions
 from barnabas.storage.incoming_batches import IncomingBatches
@@ -33,7 +34,7 @@ class SegmentFactory:
         *,
         disk: Disk,
         path: str,
-        clock: Clock,
+        clock: Timeline,
         cache: SegmentCache,
         deletions: PendingDeletions,
         random_below: Callable[[int], int],

@@ -12,7 +12,6 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from barnabas.base.timeline import timeline_of
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE
 from barnabas.storage.flush.small_files import replace_durably
 from barnabas.storage.leader_epochs import LeaderEpochs
@@ -49,7 +48,7 @@ class LogTruncation:
             return None
         end = offset if (later := log.segments.higher(offset)) is None else later.base_offset
         try:
-            now_ms = timeline_of(log.segment_factory.clock).expiry_ms()
+            now_ms = log.segment_factory.clock.expiry_ms()
             producers, loading = log.producers.earlier_in_steps(first_offset, end, now_ms)
             for _ in chain(loading, replay_in_steps(producers, log.segments, end)):
                 yield None
@@ -237,7 +236,7 @@ class LogTruncation:
 
     def _rebuild_producers(self, prepared: ProducerStates | None = None) -> None:
         log = self._log
-        now_ms = timeline_of(log.segment_factory.clock).expiry_ms()
+        now_ms = log.segment_factory.clock.expiry_ms()
         rebuild_producers(
             log.producers, log.segments, log.log_start_offset, log.log_end_offset, now_ms, prepared=prepared
         )

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
+from barnabas.base.timeline import Timeline
 from barnabas.storage.log import Log
 from barnabas.storage.log_directory import LogDirectory
 from barnabas.storage.offset_metadata import LogOffsetMetadata
@@ -57,7 +57,7 @@ class TieredContext:
         lower_recovery_point: checkpoints it on a worker thread; by default the truncation does so inline.
     """
 
-    clock: Clock
+    clock: Timeline
     entropy: Entropy
     call_later: CallLater
     tasks: StepRunner

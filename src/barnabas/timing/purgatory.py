@@ -150,7 +150,6 @@ class Purgatory:
         call_soon: Callable[[Callable[[], None]], None],
         *,
         tries_max: int = TRIES_MAX_PER_TURN,
-        held: object = None,  # noqa: ARG002 - accepted for compatibility
     ) -> None:
         self.name = name
         self._wheel = wheel

@@ -206,6 +206,15 @@ def test_f35_a_session_that_is_not_there_cannot_be_continued(peer, replicas):
     assert replicas.calls == []
 
 
+@pytest.mark.parametrize(
+    ("version", "code"), [(5, ErrorCode.NOT_LEADER_OR_FOLLOWER), (6, ErrorCode.KAFKA_STORAGE_ERROR)]
+)
+def test_f2_a_version_without_the_storage_error_gets_not_leader_instead(peer, replicas, version, code):
+    replicas.fetch_outcome = _outcome(FetchPartitionResult(ErrorCode.KAFKA_STORAGE_ERROR))
+    response = peer.send(_fetch(_topic("events", 0), version=version), version)
+    assert response.responses[0].partitions[0].error_code == code
+
+
 def test_f16_the_diverging_epoch_is_returned(peer, replicas):
     replicas.fetch_outcome = _outcome(_result(diverging_epoch=(2, 40)))
     data = peer.send(_fetch(_topic("events", 0), version=12), 12).responses[0].partitions[0]

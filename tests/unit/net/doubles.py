@@ -58,8 +58,16 @@ class ScriptedTransport:
         self.has_finished = False
         self.is_corked = False
 
+    retry_bytes = 0
+
     def fileno(self) -> int:
         return 7
+
+    def tcp_state(self) -> None:
+        return None
+
+    def reset_on_close(self) -> None:
+        self.calls.append("reset_on_close")
 
     def receive_into(self, buffer: bytearray | memoryview, /) -> int:
         if not self.incoming:

@@ -11,6 +11,8 @@ from barnabas.fetch.reader import FetchReader
 from barnabas.protocol import messages
 from barnabas.protocol.record_batch import iter_batches
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchParams
+from barnabas.replica.partition import Partition
+from barnabas.system.cold_reads import ColdReadError
 from tests.support.cold_broker import BATCHES, ColdBroker
 from tests.support.replica_setup import BATCH_BYTES, TOPIC_ID, ask
 
@@ -52,7 +54,7 @@ def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batch
     read = FetchReader.read
 
     def counted(reader: FetchReader, params: FetchParams, *rest: Any, **options: Any) -> Any:
-        tries.append(params.cold_tries)
+        tries.append(COLD_READ_TRIES_MAX - options["attempt"].deferrals_left)
         return read(reader, params, *rest, **options)
 
     monkeypatch.setattr(FetchReader, "read", counted)
@@ -60,6 +62,27 @@ def test_f44_a_cold_fetch_is_retried_once_for_its_indexes_and_once_for_its_batch
     broker.run_workers()
     assert tries == [0, 1, 2], "the index files, the batch headers, and then all of it"
     answers[0].release()
+
+
+def test_f22_f44_an_internal_error_releases_the_cold_files_of_an_earlier_partition(
+    monkeypatch,
+) -> None:
+    broker, read = ColdBroker(partitions=2), Partition.read
+    released = []
+
+    def broken(partition, *arguments, **options):
+        if partition.partition == 1:
+            raise RuntimeError("broken")
+        try:
+            return read(partition, *arguments, **options)
+        except ColdReadError as cold:
+            monkeypatch.setattr(cold, "release", lambda: released.append(partition.partition))
+            raise
+
+    monkeypatch.setattr(Partition, "read", broken)
+    with pytest.raises(RuntimeError, match="broken"):
+        broker.fetch(ask(60, 0), ask(60, 1))
+    assert released == [0]
 
 
 def test_f44_all_partitions_of_a_fetch_are_loaded_together() -> None:

@@ -5,11 +5,28 @@ from typing import Any
 
 import pytest
 
-from barnabas.admin_socket.explain.partition import ExplainError, FetchExplanation, explain_fetch
-from barnabas.replica.fetch import FetchIsolation, FetchPartition, FetchPartitionResult, FetchReason
+from barnabas.admin_socket.explain.partition import FetchExplanation, explain_fetch
+from barnabas.fetch.verifier import FetchVerifier
+from barnabas.replica.fetch import (
+    FetchIsolation,
+    FetchParams,
+    FetchPartition,
+    FetchPartitionResult,
+    FetchReason,
+)
+from barnabas.replica.partition import Partition
 from barnabas.storage.log_config import LogConfig
 from barnabas.storage.producer_state.states import AppendOrigin
-from tests.support.replica_setup import LOCAL_ID, Broker, ask, batch, fetch_params
+from tests.support.replica_setup import (
+    BATCH_BYTES,
+    LOCAL_ID,
+    TOPIC,
+    TOPIC_ID,
+    Broker,
+    ask,
+    batch,
+    fetch_params,
+)
 from tests.support.storage_setup import marker
 
 SITUATIONS = 150
@@ -250,17 +267,44 @@ def test_f43_a_failed_read_is_explained_with_its_cause() -> None:
     assert "no batch header" in step[1]
 
 
-def test_an_explanation_that_differs_from_the_read_raises() -> None:
+def test_the_explanation_follows_a_limit_that_it_does_not_know(monkeypatch) -> None:
     broker = Broker()
-    broker.append()
-    manager = broker.manager
+    for _ in range(3):
+        broker.append()
+    size, read = broker.partition().log.size // 3, Partition.read
 
-    class Reader:
-        def read(self, *args: Any, **options: Any) -> Any:
-            found = broker.fetches.reader.read(*args, **options)
-            found[0][0].records.position += 1
-            return found
+    def capped(partition, request, params, _max_bytes, *rest, **options):
+        return read(partition, request, params, size + 5, *rest, **options)
 
-    with pytest.raises(ExplainError, match="does not match the actual read"):
-        explain_fetch(Reader(), manager.partitions, fetch_params(), [ask(0)], 0)  # type: ignore[arg-type]
+    monkeypatch.setattr(Partition, "read", capped)
+    steps = steps_of(broker, ask(0))
+    assert f"the broker's limit of {size + 5} bytes cuts {3 * size} bytes to {size + 5}" in steps["cut"][1]
+    assert steps["slice"][1].startswith(f"{size + 5} bytes from byte 0")
     assert broker.partition().log.segments.active.leased.holders == 1
+
+
+def test_f26_a_throttled_follower_is_explained_as_parked_by_the_throttle() -> None:
+    broker = Broker(0, is_throttled=lambda *_: True)
+    broker.create(TOPIC, TOPIC_ID, 1, replicas=(1, 2), isr=(1,))
+    broker.append()
+    params = FetchParams(500, 1, 1 << 20, FetchIsolation.LOG_END, 2)
+    explained = explain_fetch(broker.fetches.reader, broker.manager.partitions, params, [ask(0)], 0)
+    assert "replication throttle" in explained.steps[-2].text
+    assert explained.reason is None
+    assert not broker.fetch(ask(0), replica_id=2, max_wait_ms=500, min_bytes=1)
+
+
+def test_a_slice_that_the_crc_check_shortened_says_so_and_so_does_the_refusal_afterwards() -> None:
+    broker = Broker(verifier=FetchVerifier())
+    for _ in range(5):
+        broker.append()
+    broker.partition().log.segments.active.leased.file.write_at(3 * BATCH_BYTES - 2, [b"Z"])
+    reader, partitions = broker.fetches.reader, broker.manager.partitions
+    steps = {step.name: step for step in explain_fetch(reader, partitions, fetch_params(), [ask(0)], 0).steps}
+    assert steps["slice"].facts["length"] == 2 * BATCH_BYTES
+    assert "CRC check" in steps["slice"].text
+
+    debugging = FetchParams(0, 1, 1 << 20, FetchIsolation.LOG_END, -2)
+    text = " ".join(step.text for step in explain_fetch(reader, partitions, debugging, [ask(99)], 0).steps)
+    assert "CORRUPT_MESSAGE" in text
+    assert "OFFSET_OUT_OF_RANGE" not in text

@@ -1,8 +1,7 @@
 """Explains step by step how one partition of a fetch would be served, for `barnabas explain fetch`.
 
-The result comes from `FetchReader.read`, the code that serves clients. The steps then retrace it by calling
-the same pure functions, and `ExplainError` is raised if they disagree with it. An observer in the read path
-was rejected because it would slow down every fetch.
+`FetchReader.read`, the code that serves clients, notes its own steps in a `ReadTrace`. This file
+and `log.py` only put them into words, so a change to the read needs none here.
 
 An explanation does not affect follower state, parked fetches or counters, and releases its slices
 immediately. It does fill caches: data at a remote offset is downloaded.
@@ -10,13 +9,14 @@ immediately. It does fill caches: data at a remote offset is downloaded.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
-from barnabas.admin_socket.explain.log import LogRead, explain_log_read
-from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.admin_socket.explain.log import LogStep, log_steps
+from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID
+from barnabas.fetch.attempt import ReadAttempt
 from barnabas.fetch.delayed_fetch import reason_to_respond, reason_to_respond_now
 from barnabas.replica.fetch import (
     CONSUMER_REPLICA_ID,
@@ -29,12 +29,15 @@ from barnabas.replica.fetch import (
     FetchReason,
     release_records,
 )
+from barnabas.replica.read_trace import ReadTrace
 
 if TYPE_CHECKING:
     from barnabas.fetch.reader import FetchReader
     from barnabas.replica.hosted_partitions import HostedPartitions
+    from barnabas.replica.offset_snapshot import OffsetSnapshot
     from barnabas.replica.partition import Partition
     from barnabas.storage.log import Log
+    from barnabas.storage.offset_metadata import LogOffsetMetadata
 
 _NONE: Final = ErrorCode.NONE
 
@@ -52,17 +55,6 @@ _REASON_TEXTS: Final = {
     FetchReason.DIVERGING_EPOCH: "the fetcher's log diverges from this one",
     FetchReason.PREFERRED_REPLICA: "the response names a preferred read replica",
 }
-
-
-class _RemainingLimit(NamedTuple):
-    """The part of a fetch's max_bytes that earlier partitions left, and whether all were empty (F6, F7)."""
-
-    left_bytes: int
-    is_first: bool
-
-
-class ExplainError(AssertionError):
-    """The steps do not match the actual read, which is a bug in the explanation."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,117 +101,99 @@ def explain_fetch(
     focus: int,
     *,
     is_cut_off: bool = False,
+    attempt: ReadAttempt | None = None,
 ) -> FetchExplanation:
     """Explain how the partition `requests[focus]` of a fetch would be served.
 
     Args:
         requests: all partitions of the fetch, in order. Earlier ones use up part of the byte limit.
         is_cut_off: the broker is cut off from the controller. No follower is blamed then.
-    Raises:
-        ExplainError: a bug in this module.
+        attempt: lets the read raise ColdReadError. Without it, the read waits for the disk.
     """
-    results, records_bytes, notable = reader.read(params, requests, is_first=False, counted=False)
+    trace = ReadTrace(requests[focus])
+    results, records_bytes, notable = reader.read(
+        params, requests, attempt=attempt, is_first=False, counted=False, trace=trace
+    )
     try:
-        request, result = requests[focus], results[focus]
-        before = [other.records for other in results[:focus]]
-        spent = sum(len(records) for records in before if records is not None)
-        share = _RemainingLimit(max(0, params.max_bytes - spent), spent == 0)
-        steps = _partition_steps(partitions, params, request, result, share, is_cut_off=is_cut_off)
-        records = result.records
-        byte_range = None if records is None else (records.path, records.position, records.length)
+        result, records = results[focus], results[focus].records
+        steps = [_lookup(partitions, trace, result), *_read_steps(trace, params, result, is_cut_off)]
         if not records_bytes:
             reader.wait_for_downloads(params, results)
         reason = reason_to_respond_now(params, len(requests), records_bytes, notable)
-        decision: list[ExplainStep]
         if reason is not None:
-            decision = [_respond_now_step(params, records_bytes, reason)]
+            decision = _respond_now_step(params, records_bytes, reason)
         else:
-            reason, step = _recheck(partitions, params, requests, results, records_bytes)
-            decision = [step]
-        steps += decision
+            reason, decision = _recheck(reader, partitions, params, requests, results, records_bytes)
     finally:
         release_records(results)
     return FetchExplanation(
-        steps=steps,
+        steps=[
+            ExplainStep(name=name, rule=rule, text=text, facts=facts)
+            for name, rule, text, facts in (*steps, decision)
+        ],
         result=result,
-        slice_place=byte_range,
+        slice_place=None if records is None else (records.path, records.position, records.length),
         records_bytes=records_bytes,
         reason=reason,
         error_code=result.error_code,
     )
 
 
-def _partition_steps(
-    partitions: HostedPartitions,
-    params: FetchParams,
-    request: FetchPartition,
-    result: FetchPartitionResult,
-    share: _RemainingLimit,
-    *,
-    is_cut_off: bool,
-) -> list[ExplainStep]:
-    partition = partitions.by_name.get((request.topic, request.partition))
-    steps = [_lookup(partition, request, result)]
-    if partition is None or request.topic_id not in (partition.topic_id, NULL_UUID):
-        return steps
-    error = partition.access_error(request.current_leader_epoch, params.fetch_only_leader)
-    steps += _leadership(partition, params, request, error)
-    if error is not _NONE:
-        return _check_agreement(steps, result.error_code is error, "access error")
-    if params.is_from_follower and result.error_code is not _NONE and not _is_known(partition, params):
-        steps.append(_unknown_follower(params, result))
-        return steps
+def _read_steps(
+    trace: ReadTrace, params: FetchParams, result: FetchPartitionResult, is_cut_off: bool
+) -> Iterator[LogStep]:
+    """Yield the steps after the lookup, as far as the read got."""
+    partition, request, code = trace.partition, trace.request, result.error_code
+    if partition is None or trace.access_error is None:
+        return
+    yield _leadership(partition, params, request, trace.access_error)
+    if trace.access_error:
+        return
     if result.preferred_read_replica != NO_PREFERRED_REPLICA:
         text = f"replica {result.preferred_read_replica} is nearer to the consumer: it is redirected there"
-        steps.append(ExplainStep(name="preferred_replica", rule="F10", text=text))
-        return steps
-    if params.is_from_follower and result.error_code is _NONE and result.diverging_epoch is None:
-        steps.append(_follower(params, request))
-    steps += [_offsets(partition, is_cut_off=is_cut_off), _bound(partition, params)]
-    if request.last_fetched_epoch != NO_LEADER_EPOCH:
-        diverges, step = _divergence(partition, request, result)
-        steps.append(step)
-        if diverges:
-            return steps
-    in_range = partition.log.log_start_offset <= request.fetch_offset <= partition.log.log_end_offset
-    steps.append(_range(partition, params, request))
-    if not in_range:
-        return _check_agreement(
-            steps, result.error_code is ErrorCode.OFFSET_OUT_OF_RANGE, "offset out of range"
+        yield "preferred_replica", "F10", text, {}
+        return
+    if trace.is_unknown_follower:
+        text = f"node {params.replica_id} is not a replica of this partition: {_error(code)}"
+        yield "follower", "F1", text, {"replica_id": params.replica_id, "error_code": int(code)}
+        return
+    if params.is_from_follower and not code and trace.diverging is None:
+        yield _follower(params, request)
+    if trace.offsets is not None and trace.bound is not None:
+        yield _offsets(partition, trace.offsets, is_cut_off=is_cut_off)
+        yield _bound(trace.bound, params)
+        if request.last_fetched_epoch != NO_LEADER_EPOCH:
+            yield _divergence(request, trace.diverging, code)
+        if trace.is_in_range is not None:
+            yield _range(request.fetch_offset, trace.offsets, trace.bound.message_offset, trace.is_in_range)
+    if trace.log.is_remote:
+        yield _remote(partition.log, request.fetch_offset, code)
+    elif code and trace.diverging is None and trace.is_in_range is not False:
+        text = f"the log cannot be read: {_error(code)}" + (f": {trace.failure}" if trace.failure else "")
+        yield "failed_read", "F43", text, {"error_code": int(code)}
+    elif trace.log.lookups and trace.is_throttled:
+        yield (
+            "cut",
+            "F26",
+            "the leader's replication throttle allows this follower nothing now",
+            {"length": 0},
         )
-    bound = partition.bound(params.isolation)
-    if request.fetch_offset >= bound.message_offset:
-        return _check_agreement(
-            steps, result.records is None and result.error_code is _NONE, "nothing to read"
-        )
-    if request.fetch_offset < partition.log.local_log_start_offset:
-        return [*steps, _remote(partition.log, request.fetch_offset, result)]
-    left = share.left_bytes
-    read = LogRead(
-        offset=request.fetch_offset,
-        bound=bound,
-        max_bytes=min(request.max_bytes, left),
-        min_one_message=share.is_first,
-        limit_words=_limit_text(request, left, params),
-        include_aborted=params.isolation is FetchIsolation.TXN_COMMITTED,
-    )
-    if result.error_code is not _NONE:
-        steps.append(_failed_read(partition.log, read, result))
-        return steps
-    log_steps, agrees = explain_log_read(partition.log, read, result)
-    steps += [
-        ExplainStep(name=name, rule=rule, text=text, facts=facts) for name, rule, text, facts in log_steps
-    ]
-    return _check_agreement(steps, agrees, "slice")
+    elif trace.log.lookups and trace.bound is not None:
+        limit = _limit_text(trace, params)
+        yield from log_steps(partition.log, trace.log, request.fetch_offset, trace.bound, result, limit=limit)
 
 
-def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
+def _error(code: ErrorCode) -> str:
+    return f"{code.name} ({int(code)})"
+
+
+def _remote(log: Log, offset: int, code: ErrorCode) -> LogStep:
     facts = log.remote.describe(offset) if log.remote else {}
-    start, code = log.local_log_start_offset, result.error_code
+    start = log.local_log_start_offset
     if log.remote is None:
         outcome = "only a running broker with tiered storage can read it"
     elif code is not _NONE:
-        outcome = f"{code.name} ({int(code)})" + (f": {facts['error']}" if facts["error"] else "")
+        outcome = _error(code) + (f": {facts['error']}" if facts["error"] else "")
     elif facts["cached"]:
         outcome = f"{facts['object']} is in the disk cache"
     else:
@@ -227,64 +201,40 @@ def _remote(log: Log, offset: int, result: FetchPartitionResult) -> ExplainStep:
         if facts["error"]:
             outcome += f"; the store last failed with: {facts['error']}"
     text = f"offset {offset} is below the local log start {start}, in tiered storage: {outcome}"
-    return ExplainStep(name="remote", rule="F18", text=text, facts={"local_start_offset": start, **facts})
+    return "remote", "F18", text, {"local_start_offset": start, **facts}
 
 
-def _failed_read(log: Log, read: LogRead, result: FetchPartitionResult) -> ExplainStep:
-    """Repeat a failed log read to learn its cause, and return an ExplainStep that reports it."""
-    code = result.error_code
-    why = f"{code.name} ({int(code)})"
-    try:
-        explain_log_read(log, read, result)
-    except (ApiError, OSError) as error:
-        why = f"{why}: {error}"
-    return ExplainStep(
-        name="failed_read", rule="F43", text=f"the log cannot be read: {why}", facts={"error_code": int(code)}
-    )
+def _limit_text(trace: ReadTrace, params: FetchParams) -> str:
+    """Name the limit that the log was given."""
+    max_bytes = trace.log.cut.max_bytes if trace.log.cut else 0
+    if max_bytes == trace.request.max_bytes:
+        return f"partition.max.bytes {max_bytes}"
+    if max_bytes == params.max_bytes:
+        return f"max.bytes {max_bytes}"
+    if max_bytes == trace.left_bytes:
+        return f"{max_bytes} bytes left of max.bytes"
+    return f"the broker's limit of {max_bytes} bytes"
 
 
-def _check_agreement(steps: list[ExplainStep], agrees: bool, what: str) -> list[ExplainStep]:
-    if not agrees:
-        subject = "\n".join(step.text for step in steps)
-        raise ExplainError(f"the explanation does not match the actual read ({what}):\n{subject}")
-    return steps
-
-
-def _limit_text(request: FetchPartition, left: int, params: FetchParams) -> str:
-    if request.max_bytes <= left:
-        return f"partition.max.bytes {request.max_bytes}"
-    return f"max.bytes {params.max_bytes}" if left == params.max_bytes else f"{left} bytes left of max.bytes"
-
-
-def _is_known(partition: Partition, params: FetchParams) -> bool:
-    return params.replica_id in partition.replica_set.followers
-
-
-# Steps
-
-
-def _lookup(
-    partition: Partition | None, request: FetchPartition, result: FetchPartitionResult
-) -> ExplainStep:
+def _lookup(partitions: HostedPartitions, trace: ReadTrace, result: FetchPartitionResult) -> LogStep:
+    request, partition = trace.request, trace.partition
     name = f"{request.topic}-{request.partition}"
     facts: dict[str, object] = {"topic": request.topic, "partition": request.partition}
-    if partition is None:
-        text = f"{name} is not hosted on this broker: {result.error_code.name} ({int(result.error_code)})"
-    elif request.topic_id not in (partition.topic_id, NULL_UUID):
-        text = (
-            f"{name} is hosted with a different topic id: {result.error_code.name} ({int(result.error_code)})"
-        )
-    else:
+    if partition is not None:
         facts |= {"log": partition.log.path, "state": partition.state.name}
         with_id = "by its topic id " if request.topic_id != NULL_UUID else ""
         text = f"{name} is found {with_id}in {partition.log.path}, {partition.state.name.lower()}"
-    return ExplainStep(name="lookup", rule="F10", text=text, facts=facts)
+    elif (request.topic, request.partition) in partitions.by_name:
+        text = f"{name} is hosted with a different topic id: {_error(result.error_code)}"
+    else:
+        text = f"{name} is not hosted on this broker: {_error(result.error_code)}"
+    return "lookup", "F10", text, facts
 
 
 def _leadership(
     partition: Partition, params: FetchParams, request: FetchPartition, error: ErrorCode
-) -> list[ExplainStep]:
-    ours, theirs = partition.leader_epoch, request.current_leader_epoch
+) -> LogStep:
+    ours, theirs, failed = partition.leader_epoch, request.current_leader_epoch, f": {_error(error)}"
     facts: dict[str, object] = {
         "leader": partition.leader_id,
         "leader_epoch": ours,
@@ -292,16 +242,9 @@ def _leadership(
         "only_leader": params.fetch_only_leader,
         "error_code": int(error),
     }
-    failed = f": {error.name} ({int(error)})"
     if error is ErrorCode.NOT_LEADER_OR_FOLLOWER:
-        return [
-            ExplainStep(
-                name="leadership",
-                rule="F12",
-                text=f"this fetch must go to the leader, which is {partition.leader_id}{failed}",
-                facts=facts,
-            )
-        ]
+        text = f"this fetch must go to the leader, which is {partition.leader_id}{failed}"
+        return "leadership", "F12", text, facts
     if error is ErrorCode.KAFKA_STORAGE_ERROR:
         text = f"the log directory has failed{failed}"
     elif theirs == NO_LEADER_EPOCH:
@@ -314,55 +257,29 @@ def _leadership(
         text = f"leader epoch {theirs} is newer than the current one, {ours}{failed}"
     else:
         text = f"the partition is {partition.state.name.lower()}{failed}"
-    return [ExplainStep(name="leader_epoch", rule="F11", text=text, facts=facts)]
+    return "leader_epoch", "F11", text, facts
 
 
-def _unknown_follower(params: FetchParams, result: FetchPartitionResult) -> ExplainStep:
-    code = result.error_code
-    return ExplainStep(
-        name="follower",
-        rule="F1",
-        text=f"node {params.replica_id} is not a replica of this partition: {code.name} ({int(code)})",
-        facts={"replica_id": params.replica_id, "error_code": int(code)},
+def _follower(params: FetchParams, request: FetchPartition) -> LogStep:
+    text = (
+        f"node {params.replica_id} has replicated up to offset {request.fetch_offset}: a real fetch records "
+        "that, which may advance the high watermark and complete waiting requests"
     )
+    return "follower", "F29", text, {"replica_id": params.replica_id, "log_end_offset": request.fetch_offset}
 
 
-def _follower(params: FetchParams, request: FetchPartition) -> ExplainStep:
-    return ExplainStep(
-        name="follower",
-        rule="F29",
-        text=(
-            f"node {params.replica_id} has replicated up to offset {request.fetch_offset}: a real "
-            "fetch records that, which may advance the high watermark and complete waiting "
-            "requests"
-        ),
-        facts={"replica_id": params.replica_id, "log_end_offset": request.fetch_offset},
-    )
-
-
-def _offsets(partition: Partition, *, is_cut_off: bool) -> ExplainStep:
-    snapshot = partition.offset_snapshot()
-    start, end = snapshot.log_start_offset, snapshot.log_end_offset.message_offset
-    high_watermark = snapshot.high_watermark.message_offset
-    stable = snapshot.last_stable_offset.message_offset
+def _offsets(partition: Partition, offsets: OffsetSnapshot, *, is_cut_off: bool) -> LogStep:
+    start, end = offsets.log_start_offset, offsets.log_end_offset.message_offset
+    high_watermark, stable = offsets.high_watermark.message_offset, offsets.last_stable_offset.message_offset
     why, replication = _lagging_replicas(partition) if high_watermark < end else ("", {})
     if why and is_cut_off:
         why, replication = "; another broker may lead this partition by now", {}
-    return ExplainStep(
-        name="offsets",
-        rule="F13",
-        text=(
-            f"captured before the read: log start {start}, last stable {stable}, "
-            f"high watermark {high_watermark}, log end {end}{why}"
-        ),
-        facts={
-            "log_start_offset": start,
-            "last_stable_offset": stable,
-            "high_watermark": high_watermark,
-            "log_end_offset": end,
-            **replication,
-        },
+    text = (
+        f"captured before the read: log start {start}, last stable {stable}, "
+        f"high watermark {high_watermark}, log end {end}{why}"
     )
+    facts = {"log_start_offset": start, "last_stable_offset": stable, "high_watermark": high_watermark}
+    return "offsets", "F13", text, {**facts, "log_end_offset": end, **replication}
 
 
 def _lagging_replicas(partition: Partition) -> tuple[str, dict[str, object]]:
@@ -389,67 +306,42 @@ def _lagging_replicas(partition: Partition) -> tuple[str, dict[str, object]]:
     )
 
 
-def _bound(partition: Partition, params: FetchParams) -> ExplainStep:
-    bound = partition.bound(params.isolation)
+def _bound(bound: LogOffsetMetadata, params: FetchParams) -> LogStep:
     name, why = _BOUND_NAMES[params.isolation]
     if params.isolation is FetchIsolation.LOG_END and params.replica_id < CONSUMER_REPLICA_ID:
         why = "a replica that moves between log directories reads the whole log"
-    return ExplainStep(
-        name="bound",
-        rule="F5",
-        text=(
-            f"reads stop at the {name}, {bound.message_offset} (segment "
-            f"{bound.segment_base_offset}, byte {bound.position_in_segment}): {why}"
-        ),
-        facts={
-            "isolation": params.isolation.value,
-            "bound": bound.message_offset,
-            "segment_base_offset": bound.segment_base_offset,
-            "position": bound.position_in_segment,
-        },
-    )
+    offset, segment, position = bound
+    text = f"reads stop at the {name}, {offset} (segment {segment}, byte {position}): {why}"
+    facts = {"isolation": params.isolation.value, "bound": offset, "segment_base_offset": segment}
+    return "bound", "F5", text, {**facts, "position": position}
 
 
-def _divergence(
-    partition: Partition, request: FetchPartition, result: FetchPartitionResult
-) -> tuple[bool, ExplainStep]:
-    """Return (whether the fetcher's log diverges from this one, the ExplainStep that says so)."""
-    diverging = partition.diverging_epoch(request.last_fetched_epoch, request.fetch_offset)
+def _divergence(request: FetchPartition, diverging: tuple[int, int] | None, code: ErrorCode) -> LogStep:
     subject = f"last fetched epoch {request.last_fetched_epoch} at offset {request.fetch_offset}"
-    facts: dict[str, object] = {"last_fetched_epoch": request.last_fetched_epoch, "diverging": diverging}
     if diverging is None:
         text = f"{subject} matches this log's leader epochs"
-    elif result.error_code is not _NONE:
-        text = f"{subject}: the point of divergence is unknown: {result.error_code.name}"
+    elif code is not _NONE:
+        text = f"{subject}: the point of divergence is unknown: {code.name}"
     else:
         text = (
             f"{subject} diverges from this log: must truncate to offset {diverging[1]} "
             f"of epoch {diverging[0]}; no records"
         )
-    return diverging is not None, ExplainStep(name="history", rule="F16", text=text, facts=facts)
+    return "history", "F16", text, {"last_fetched_epoch": request.last_fetched_epoch, "diverging": diverging}
 
 
-def _range(partition: Partition, params: FetchParams, request: FetchPartition) -> ExplainStep:
-    log, offset = partition.log, request.fetch_offset
-    bound = partition.bound(params.isolation).message_offset
-    start, end = log.log_start_offset, log.log_end_offset
-    if not start <= offset <= end:
-        text = f"offset {offset} is outside of {start}..{end}: OFFSET_OUT_OF_RANGE (1), all offsets are -1"
-        where = "outside"
+def _range(offset: int, offsets: OffsetSnapshot, bound: int, is_in_range: bool) -> LogStep:
+    start, end = offsets.log_start_offset, offsets.log_end_offset.message_offset
+    if not is_in_range:
+        where, text = "outside", f"is outside of {start}..{end}: OFFSET_OUT_OF_RANGE (1), all offsets are -1"
     elif offset == bound:
-        text, where = (
-            f"offset {offset} is at the bound: there is nothing to read yet",
-            "at bound",
-        )
+        where, text = "at bound", "is at the bound: there is nothing to read yet"
     elif offset > bound:
-        text = (
-            f"offset {offset} is past the bound {bound} but not past the log end offset {end}: "
-            "empty, no error"
-        )
         where = "beyond bound"
+        text = f"is past the bound {bound} but not past the log end offset {end}: empty, no error"
     else:
-        text, where = f"offset {offset} is in {start}..{end} and before the bound {bound}", "readable"
-    return ExplainStep(name="range", rule="F14", text=text, facts={"offset": offset, "where": where})
+        where, text = "readable", f"is in {start}..{end} and before the bound {bound}"
+    return "range", "F14", f"offset {offset} {text}", {"offset": offset, "where": where}
 
 
 # The decision
@@ -467,32 +359,30 @@ def _decision_facts(params: FetchParams, records_bytes: int) -> dict[str, object
     }
 
 
-def _respond_now_step(params: FetchParams, records_bytes: int, reason: FetchReason) -> ExplainStep:
-    return ExplainStep(
-        name="decision",
-        rule="F15",
-        text=f"respond now: {_REASON_TEXTS[reason]} ({_bytes_text(params, records_bytes)})",
-        facts={**_decision_facts(params, records_bytes), "answer": "now", "reason": reason.value},
-    )
+def _respond_now_step(params: FetchParams, records_bytes: int, reason: FetchReason) -> LogStep:
+    text = f"respond now: {_REASON_TEXTS[reason]} ({_bytes_text(params, records_bytes)})"
+    facts = _decision_facts(params, records_bytes) | {"answer": "now", "reason": reason.value}
+    return "decision", "F15", text, facts
 
 
-def _recheck(
+def _recheck(  # noqa: PLR0917
+    reader: FetchReader,
     partitions: HostedPartitions,
     params: FetchParams,
     requests: Sequence[FetchPartition],
     results: Sequence[FetchPartitionResult],
     records_bytes: int,
-) -> tuple[FetchReason | None, ExplainStep]:
-    """Run the last check before parking (F25); return (why the fetch completes or None, its ExplainStep)."""
+) -> tuple[FetchReason | None, LogStep]:
+    """Run the last check before parking (F25); return (why the fetch completes or None, its step)."""
     watched = [partitions.by_name[request.topic, request.partition] for request in requests]
     positions = [result.offset_metadata for result in results]
-    reason = reason_to_respond(params, requests, watched, positions, None)
+    reason = reason_to_respond(params, requests, watched, positions, reader.is_throttled)
     facts = _decision_facts(params, records_bytes)
     have = _bytes_text(params, records_bytes)
     if reason is not None:
         facts |= {"answer": "now", "reason": reason.value}
         text = f"completes without waiting: case {reason.value} ({have})"
-        return reason, ExplainStep(name="decision", rule="F27", text=text, facts=facts)
+        return reason, ("decision", "F27", text, facts)
     keys = [f"{request.topic}-{request.partition}" for request in requests]
     facts |= {"answer": "park", "watch_keys": keys}
     shown = ", ".join(keys[:3]) + (f" and {len(keys) - 3} more" if len(keys) > 3 else "")
@@ -500,4 +390,4 @@ def _recheck(
         f"parked for up to {params.max_wait_ms} ms, watching {shown}: {have}, no error; it "
         "reads again when more bytes are readable, on an error or at the timeout"
     )
-    return None, ExplainStep(name="decision", rule="F24", text=text, facts=facts)
+    return None, ("decision", "F24", text, facts)

@@ -14,7 +14,7 @@ from barnabas.admin_socket.explain.client import authorization, slow_link, throt
 from barnabas.admin_socket.explain.partition import ExplainStep, FetchExplanation, explain_fetch
 from barnabas.admin_socket.explain.query import FetchQuery
 from barnabas.admin_socket.explain.transactions import HolderOf, held_back
-from barnabas.base.errors import ApiError, ErrorCode
+from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID, uuid_text
 from barnabas.fetch.partitions import asked_partitions, sort_out
 from barnabas.fetch.permissions import DENIED
@@ -28,17 +28,14 @@ from barnabas.protocol import messages
 from barnabas.quotas.entities import FETCH
 from barnabas.replica.fetch import (
     CONSUMER_REPLICA_ID,
-    NO_LEADER_EPOCH,
     ClientMetadata,
-    FetchIsolation,
     FetchParams,
     FetchPartition,
     bounded_limits,
-    fetch_isolation,
 )
-from barnabas.system.cold_reads import ColdReadError
 
 if TYPE_CHECKING:
+    from barnabas.fetch.attempt import ReadAttempt
     from barnabas.fetch.link_limits import ClientLimit
     from barnabas.fetch.reader import FetchReader
     from barnabas.metadata.image import MetadataImage
@@ -96,17 +93,20 @@ class ExplainedBroker:
     cut_off_notice: str | None = None
 
 
-def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
+def explain(
+    broker: ExplainedBroker, question: FetchQuery, attempt: ReadAttempt | None = None
+) -> dict[str, Any]:
     """Return how a Fetch would be served, as a JSON-serializable dict of `request`, `steps` and `answer`.
 
     Raises:
         ValueError: the parameters do not fit into a Fetch request.
+        ColdReadError: `attempt` may not wait for the disk.
     """
     question.check()
     builder = _ExplanationBuilder(broker, question)
     if broker.cut_off_notice:
         builder.steps.append(ExplainStep(name="cut_off", rule="F12", text=broker.cut_off_notice))
-    builder.run()
+    builder.run(attempt)
     return {
         "request": builder.described(),
         "steps": [
@@ -115,33 +115,6 @@ def explain(broker: ExplainedBroker, question: FetchQuery) -> dict[str, Any]:
         ],
         "answer": builder.outcome,
     }
-
-
-def cold_pages(broker: ExplainedBroker, question: FetchQuery) -> ColdReadError | None:
-    """Return a ColdReadError with the uncached file ranges that the explanation needs, or None (F44).
-
-    Only the requested partition is checked, not the others in its session.
-    """
-    partition = broker.partitions.by_name.get((question.topic, question.partition))
-    if partition is None or partition.access_error(NO_LEADER_EPOCH, only_leader=False) is not ErrorCode.NONE:
-        return None
-    isolation = fetch_isolation(question.replica_id, int(question.read_committed))
-    try:
-        found = partition.log.read(
-            question.offset,
-            partition.bound(isolation),
-            question.partition_max_bytes,
-            min_one_message=True,
-            include_aborted=isolation is FetchIsolation.TXN_COMMITTED,
-            may_wait=False,
-        )
-    except ColdReadError as cold:
-        return cold
-    except ApiError:
-        return None  # the explanation itself reports the error
-    if found.records is not None:
-        found.records.release()
-    return None
 
 
 class _ExplanationBuilder:
@@ -208,7 +181,7 @@ class _ExplanationBuilder:
 
     # The steps of a request
 
-    def run(self) -> None:
+    def run(self, attempt: ReadAttempt | None) -> None:
         request, version = self.request, self.query.version
         listener = self.broker.listeners[0].name if self.broker.listeners else ""
         client = ClientMetadata(client_id="explain", listener_name=listener)
@@ -259,6 +232,7 @@ class _ExplanationBuilder:
             readable,
             focus,
             is_cut_off=bool(self.broker.cut_off_notice),
+            attempt=attempt,
         )
         self.steps += explained.steps
         self._explain_transaction(readable[focus])

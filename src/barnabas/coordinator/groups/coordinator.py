@@ -10,9 +10,9 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.classic.member_memory import MemberMemory
@@ -55,7 +55,7 @@ class GroupCoordinator:
         config_of: Callable[[str], GroupConfig],
         controller: MetadataSource,
         replicas: ReplicaManager,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         wheel: TimerWheel,
         call_soon: Callable[[Callable[[], None]], None],

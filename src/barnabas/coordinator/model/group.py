@@ -11,10 +11,9 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, Any, Protocol
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.controller.history import was_just_restored
 from barnabas.coordinator.model.config import GroupConfig
 from barnabas.coordinator.model.history import Kind, MemberChange, MemberHistory
@@ -82,7 +81,7 @@ class GroupContext:
 
     image: MetadataImage
     config_of: Callable[[str], GroupConfig]
-    clock: Clock
+    clock: Timeline
     entropy: Entropy
     timers: Timers
     metadata_offset: Callable[[], int]
@@ -96,7 +95,7 @@ class GroupContext:
 
     def note_request(self, group_id: str, group: Group | None) -> None:
         """Note a request that claims membership in `group`, for `expects_member`."""
-        if (group is None or group.is_empty) and was_just_restored(self.image, timeline_of(self.clock)):
+        if (group is None or group.is_empty) and was_just_restored(self.image, self.clock):
             self.returning.expect(group_id, self.clock.monotonic_ms())
 
     def expects_member(self, group_id: str) -> bool:
@@ -115,9 +114,7 @@ class GroupContext:
     ) -> None:
         """Add a change to the group's history. `topics` are those that it subscribes to, if known."""
         identity = member.member_id, member.client_id, member.client_host, member.rebalance_timeout_ms
-        change = MemberChange(
-            timeline_of(self.clock).steady_ms(), kind, *identity, reason, client_reason or ""
-        )
+        change = MemberChange(self.clock.steady_ms(), kind, *identity, reason, client_reason or "")
         self.history.note(group_id, change, topics or ())
 
     def check_memory(self, *, is_new_group: bool) -> None:

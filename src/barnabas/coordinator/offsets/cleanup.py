@@ -16,7 +16,6 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from barnabas.base.errors import ApiError
-from barnabas.base.timeline import timeline_of
 from barnabas.base.uuids import NULL_UUID
 from barnabas.controller.history import restored_ms
 from barnabas.coordinator.model.group import Group, GroupType
@@ -55,7 +54,7 @@ def _schedule(offsets: GroupOffsets, delay_ms: int) -> None:
     def expire(_: int) -> Outcome[None]:
         interval_ms = offsets.context.config_of("").offsets_retention_check_interval_ms
         _schedule(offsets, interval_ms)
-        return expire_offsets(offsets, timeline_of(offsets.context.clock).expiry_ms())
+        return expire_offsets(offsets, offsets.context.clock.expiry_ms())
 
     offsets.context.timers.schedule(_EXPIRE, delay_ms, expire)
 
@@ -89,7 +88,7 @@ def expire_offsets(offsets: GroupOffsets, now_ms: int, group_ids: deque[str] | N
         offsets.context.timers.schedule(
             EXPIRE_MORE,
             _STAGGER_MS,
-            lambda _: expire_offsets(offsets, timeline_of(offsets.context.clock).expiry_ms(), left),
+            lambda _: expire_offsets(offsets, offsets.context.clock.expiry_ms(), left),
         )
     return Outcome(records=records, is_atomic=False)
 
@@ -100,7 +99,7 @@ def _expired_tombstones(
     """Return the tombstones of a group's expired offsets, and its total number of committed offsets."""
     retention_ms = offsets.context.config_of(group_id).offsets_retention_minutes * _MS_PER_MINUTE
     pending = offsets.pending.partitions(group_id)
-    restore_ms = restored_ms(offsets.context.image, timeline_of(offsets.context.clock))
+    restore_ms = restored_ms(offsets.context.image, offsets.context.clock)
     expired: list[CoordinatorRecord] = []
     total = 0
     for topic, partitions in offsets.committed.by_group.get(group_id, {}).items():

@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from barnabas.base.errors import ApiError, ErrorCode
 from barnabas.base.removals import Removal
-from barnabas.base.timeline import timeline_of
 from barnabas.coordinator.assignors.assignments import MemberSpec, Partitions
 from barnabas.coordinator.assignors.simple import assign_simple
 from barnabas.coordinator.consumer.assigning import Assigner
@@ -200,7 +199,7 @@ class ShareMembership:
     def _note(self, group_id: str, member_id: str, subscription: Subscription, kind: Kind) -> None:
         identity = member_id, subscription.client_id, subscription.client_host
         reason = Removal.SESSION_EXPIRED if kind == "removed" else ""
-        change = MemberChange(timeline_of(self._context.clock).steady_ms(), kind, *identity, -1, reason, "")
+        change = MemberChange(self._context.clock.steady_ms(), kind, *identity, -1, reason, "")
         self._context.history.note(group_id, change, subscription.topics)
 
     def _remove(self, group: ShareGroup, member_id: str, response: Any) -> Outcome[Any]:

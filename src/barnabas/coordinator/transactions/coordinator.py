@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.controller.source import MetadataSource
 from barnabas.controller.topic_changes import TopicCreation
 from barnabas.coordinator.runtime.appender import TransactionEnd
@@ -77,7 +76,7 @@ class TransactionCoordinator:
         groups: Callable[[], GroupCoordinator],
         controller: MetadataSource,
         replicas: ReplicaManager,
-        clock: Clock,
+        clock: Timeline,
         wheel: TimerWheel,
         call_soon: Callable[[Callable[[], None]], None],
         cold_reads: ColdReads | None = None,
@@ -122,7 +121,7 @@ class TransactionCoordinator:
             run=self._run,
             producers_in_logs=None if self._was_clean else partial(producers_in_logs, self._replicas),
             abort_lost=lambda found: self._abort_lost(partition, found),
-            timeline=timeline_of(self._clock),
+            timeline=self._clock,
         )
         return TransactionShard(context, partition)
 

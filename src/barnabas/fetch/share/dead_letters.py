@@ -316,11 +316,15 @@ class DeadLetterQueues:
             partition.topic, partition.topic_id, partition.partition, offset, BATCH_BYTES
         )
         deadline_ms = share.context.clock.monotonic_ms() + _TIMEOUT_MS
+        reader = self._fetches.reader
+        attempt = reader.first_attempt()
         while True:
             try:
-                result = self._fetches.reader.read(params, (request,), is_first=True, counted=False)[0][0]
+                (result,), _, _ = reader.read(
+                    params, (request,), attempt=attempt, is_first=True, counted=False
+                )
             except ColdReadError as cold:
-                params.cold_tries += 1
+                attempt.deferrals_left -= 1
                 yield from share.context.replicas.cold_lookups.wait(cold, None)
                 continue
             if result.error_code not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):

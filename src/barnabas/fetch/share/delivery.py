@@ -69,6 +69,7 @@ class Delivery:
         self._session = session
         self._shares = shares
         self._params = params
+        self._attempt = fetches.reader.first_attempt()
         self._demand = demand
         self._owner = owner
         self._respond = respond
@@ -102,7 +103,7 @@ class Delivery:
         cold, self._cold = self._cold, None
         if cold is not None:
             if not self._results:
-                self._params.cold_tries += 1
+                self._attempt.deferrals_left -= 1
                 self._context.replicas.cold_lookups.try_later(cold, self.start, self._owner)
                 return
             cold.release()
@@ -169,7 +170,9 @@ class Delivery:
         if len(ready) > _READS_MAX:
             return True
         requests = list(ready.values())
-        results, _, notable = self._fetches.reader.read(self._params, requests, is_first=True, counted=False)
+        results, _, notable = self._fetches.reader.read(
+            self._params, requests, attempt=self._attempt, is_first=True, counted=False
+        )
         release_records(results)
         positions = [result.offset_metadata for result in results]
         return bool(notable or reason_to_respond(self._params, requests, list(ready), positions, None))
@@ -183,7 +186,9 @@ class Delivery:
         params, config = self._params, self._config
         if self._fetches.verifier is not None or config.isolation_level == "read_committed":
             request.max_bytes = min(request.max_bytes, _CHECKED_BYTES_MAX)
-        result = self._fetches.reader.read(params, (request,), is_first=True, records_bytes=used_bytes)[0][0]
+        (result,), _, _ = self._fetches.reader.read(
+            params, (request,), attempt=self._attempt, is_first=True, records_bytes=used_bytes
+        )
         if result.error_code:
             raise ApiError(result.error_code)
         records = result.records
@@ -192,7 +197,7 @@ class Delivery:
         now_ms = self._context.clock.monotonic_ms()
         acquired: list[list[int]] = []
         try:
-            batches = Batches(records, result.aborted_transactions or (), may_wait=params.may_wait)
+            batches = Batches(records, result.aborted_transactions or (), may_wait=self._attempt.may_wait)
             if not batches.lasts:
                 return None
             member, _, batch_size, is_strict = self._demand

@@ -19,6 +19,7 @@ from barnabas.base.limits import KEPT_NAME_CHARS_MAX
 from barnabas.handlers.request import RequestContext
 from barnabas.metadata.features import KRAFT_VERSION
 from barnabas.net.client_information import ClientInformation
+from barnabas.net.contracts import has_socket
 from barnabas.protocol import messages
 
 _FIRST_WITH_SOFTWARE = 3
@@ -91,7 +92,8 @@ def _is_misrouted(context: RequestContext, request: messages.ApiVersionsRequest)
 
 
 def _served_apis(context: RequestContext) -> messages.ApiVersionsResponse:
-    context.connection.version_requests = getattr(context.connection, "version_requests", 0) + 1
+    if has_socket(context.connection):  # only a socket is reset at shutdown
+        context.connection.version_requests += 1
     apis = context.services.advertised_apis
     if release := context.services.release_for(context.connection):
         apis = release.limit_apis(apis)

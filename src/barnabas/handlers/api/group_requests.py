@@ -12,7 +12,7 @@ from barnabas.coordinator.groups.shard import GroupShard
 from barnabas.coordinator.model.group import GroupClient
 from barnabas.coordinator.runtime.outcome import Outcome
 from barnabas.handlers.request import RequestContext
-from barnabas.net.connection import Connection
+from barnabas.net.contracts import has_socket
 from barnabas.protocol.messages import Message
 from barnabas.security.resources import Operation, Resource
 
@@ -30,7 +30,7 @@ def group_client(context: RequestContext) -> GroupClient:
         client_id=context.client_id,
         host=f"/{java_host(context.connection.peer_host)}",
         may_describe=may_describe,
-        transfer=context.connection.transfer if isinstance(context.connection, Connection) else None,
+        transfer=context.connection.transfer if has_socket(context.connection) else None,
     )
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import uuid_text
 from barnabas.metadata.formatting import (
     META_PROPERTIES,
@@ -151,7 +152,7 @@ def _load_image(disk: Disk, cluster: Cluster) -> None:
     log = MetadataLog(
         directory=LogDirectory(overlay, root),
         node_id=properties.node_id,
-        clock=SystemClock(),
+        clock=Timeline(SystemClock()),
         entropy=SystemEntropy(),
         config=MetadataLogConfig(),
     )

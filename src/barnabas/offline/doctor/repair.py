@@ -19,6 +19,7 @@ from typing import Any
 from barnabas.base.clock import SystemClock
 from barnabas.base.entropy import SystemEntropy
 from barnabas.base.errors import ApiError
+from barnabas.base.timeline import Timeline
 from barnabas.metadata.formatting import META_PROPERTIES, write_meta_properties
 from barnabas.offline.doctor.backup import Backup, free_name
 from barnabas.offline.doctor.directory import OFFSET_FILES, RootReport
@@ -521,7 +522,7 @@ def _rebuild(disk: Disk, root: RootReport, plan: Plan, point: int | None, done: 
             topic=target.topic,
             partition=target.partition,
             config=LogConfig(segment_bytes=_BYTES_MAX, max_message_bytes=_BYTES_MAX),
-            clock=SystemClock(),
+            clock=Timeline(SystemClock()),
             cache=SegmentCache(),
             deletions=PendingDeletions(disk),
             random_below=SystemEntropy().random_below,

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from barnabas.base.clock import Clock
+from barnabas.base.timeline import Timeline
 from barnabas.base.uuids import uuid_text
 from barnabas.storage import log_notes, quarantine
 from barnabas.storage.checkpoints import directory_checkpoints
@@ -77,7 +77,7 @@ class LogOpening:
     """
 
     config_for: Callable[[str], LogConfig]
-    clock: Clock
+    clock: Timeline
     cache: SegmentCache
     deletions: PendingDeletions
     random_below: Callable[[int], int]

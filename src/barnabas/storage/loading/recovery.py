@@ -19,9 +19,8 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import NamedTuple
 
-from barnabas.base.clock import Clock
 from barnabas.base.errors import ApiError
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.storage import log_notes
 from barnabas.storage.batch_scan import BatchHead, read_heads
 from barnabas.storage.checkpoints.checkpoint_file import LEADER_EPOCH_FILE, CheckpointError
@@ -137,7 +136,7 @@ class OpeningLog:
         topic: str,
         partition: int,
         config: LogConfig,
-        clock: Clock,
+        clock: Timeline,
         cache: SegmentCache,
         deletions: PendingDeletions,
         random_below: Callable[[int], int],
@@ -260,7 +259,7 @@ class OpeningLog:
                 self._producers.drop_snapshot(offset)
             self._producers.drop_stray_snapshots(self._segments.base_offsets)
             rebuild_producers(
-                self._producers, self._segments, start, end, timeline_of(self._factory.clock).expiry_ms(),
+                self._producers, self._segments, start, end, self._factory.clock.expiry_ms(),
                 clean=evidence.clean and not self._fresh and not self._segments.size,
             )  # fmt: skip
             self._producers.unsynced_snapshots = ()
@@ -437,7 +436,7 @@ class OpeningLog:
 
     def _restore_producers(self, offset: int) -> None:
         """Load the producer state as of the base offset at which the scan begins."""
-        producers, now_ms = self._producers, timeline_of(self._factory.clock).expiry_ms()
+        producers, now_ms = self._producers, self._factory.clock.expiry_ms()
         first = self._segments.first.base_offset
         self._later_snapshots = {one for one in producers.snapshot_offsets if one > offset}
         producers.found_snapshots(producers.snapshot_offsets - self._later_snapshots)

@@ -19,10 +19,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from barnabas.base.clock import Clock
 from barnabas.base.entropy import Entropy
 from barnabas.base.errors import ApiError, ErrorCode
-from barnabas.base.timeline import timeline_of
+from barnabas.base.timeline import Timeline
 from barnabas.storage.compaction.task import ActiveProducer, CleaningFactory, CleaningResult, FailureKind
 from barnabas.storage.log import Log
 from barnabas.storage.log_cleaner import selection
@@ -70,7 +69,7 @@ class LogCleaner:
         manager: LogRegistry,
         *,
         config: CleanerConfig,
-        clock: Clock,
+        clock: Timeline,
         entropy: Entropy,
         make_cleaning: CleaningFactory,
         run_cleaning: RunBlocking,
@@ -81,7 +80,7 @@ class LogCleaner:
         isr_source: IsrSource | None = None,
     ) -> None:
         self._isr_source = isr_source or IsrSource()
-        self._hold = ReplicaHold(self._isr_source, clock.wall_ms, timeline_of(clock).expiry_ms)
+        self._hold = ReplicaHold(self._isr_source, clock.wall_ms, clock.expiry_ms)
         self._coordinator_logs = CoordinatorLogs(clock.monotonic_ms, self._isr_source)
         self._registry = manager
         self._expire = expire
@@ -225,9 +224,7 @@ class LogCleaner:
             self._coordinator_logs.roll_if_due(key, known, self._config.backoff_ms)
             if len(known.segments) == 1:
                 return  # the active segment is never cleaned
-            found = selection.measure(
-                known, checkpointed, high_watermark, timeline_of(self._clock).expiry_ms()
-            )
+            found = selection.measure(known, checkpointed, high_watermark, self._clock.expiry_ms())
         except OSError as error:
             known.directory.failed(error, f"measuring the dirty range of {known.name}")
             return
@@ -295,7 +292,7 @@ class LogCleaner:
 
     def _run(self, run: CleaningRun) -> Steps[None]:
         """Flush, compact and swap. The run can be aborted (`is_ended`) at each yield."""
-        known, began_ms = run.log, timeline_of(self._clock).expiry_ms()
+        known, began_ms = run.log, self._clock.expiry_ms()
         run.is_on_all_replicas = yield from self._isr_source.confirm_full_isr(run.key)
         is_dirty = run.found.is_due(known.config.min_cleanable_dirty_ratio)
         if run.is_ended or not (is_dirty or run.is_on_all_replicas or self._coordinator_logs.is_due(run.key)):
@@ -335,7 +332,7 @@ class LogCleaner:
         seed = int.from_bytes(self._entropy.random_bytes(8), "big")
         try:
             task = make_task(
-                known, found, self._config, now_ms=timeline_of(self._clock).expiry_ms(), hash_seed=seed,
+                known, found, self._config, now_ms=self._clock.expiry_ms(), hash_seed=seed,
                 high_watermark=self._registry.retention_high_watermark(run.key), producers=producers,
                 is_on_all_replicas=run.is_on_all_replicas, wall_ms=self._clock.wall_ms(),
             )  # fmt: skip
