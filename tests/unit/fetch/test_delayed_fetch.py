@@ -1,16 +1,21 @@
 """Parked fetches: cases A-H of F27, and the guarantees of a delayed fetch (F24-F33)."""
 
 import random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from barnabas.base.errors import ErrorCode
+from barnabas.fetch.delayed_fetch import reason_to_respond
 from barnabas.protocol import messages
 from barnabas.replica.fetch import FetchIsolation, FetchOutcome, FetchReason
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
+from barnabas.storage.offset_metadata import LogOffsetMetadata
 from barnabas.storage.producer_state.states import AppendOrigin
+from barnabas.storage.remote_tier import REMOTE_SEGMENT
+from tests.support.fetch_paths import fetch_path, without_dispatcher  # noqa: F401
 from tests.support.replica_setup import (
     BATCH_BYTES,
     CLIENT,
@@ -19,6 +24,7 @@ from tests.support.replica_setup import (
     Broker,
     ask,
     batch,
+    fetch_params,
 )
 from tests.support.storage_setup import marker
 
@@ -91,6 +97,7 @@ def test_f26_the_completion_check_does_not_read_the_log(monkeypatch: pytest.Monk
     assert broker.parked == 1
 
 
+@without_dispatcher
 def test_f26_an_append_wakes_a_consumer_but_not_a_throttled_follower() -> None:
     throttled = {2}
     broker = Broker(0, is_throttled=lambda partition, replica: replica in throttled)
@@ -112,6 +119,7 @@ def parked(broker: Broker, offset: int = 0, **asked: Any) -> list[FetchOutcome]:
     return outcomes
 
 
+@without_dispatcher
 def test_f27_case_a_losing_leadership_completes_the_fetch_with_not_leader() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, replicas=[1, 2])
@@ -233,6 +241,18 @@ def test_f27_a_roll_without_new_records_does_not_complete_a_fetch_parked_at_the_
     assert single_outcome(outcomes).reason is FetchReason.CASE_F_OTHER_SEGMENT
 
 
+@without_dispatcher
+def test_f27_a_fetch_of_remote_records_waits_for_their_download_and_not_as_case_f() -> None:
+    broker, downloaded = Broker(), set()
+    broker.append()
+    partition = broker.partition()
+    partition.log.remote = SimpleNamespace(is_ready=downloaded.__contains__)
+    waiting = fetch_params(), [ask(0)], [partition], [LogOffsetMetadata(0, REMOTE_SEGMENT, 0)], None
+    assert reason_to_respond(*waiting) is None
+    downloaded.add(0)
+    assert reason_to_respond(*waiting) is FetchReason.REMOTE_READ
+
+
 def test_f27_case_g_the_fetch_completes_when_min_bytes_is_reached() -> None:
     broker = Broker()
     outcomes = broker.fetch(ask(0), min_bytes=2 * BATCH_BYTES)
@@ -295,6 +315,7 @@ def test_f30_a_timeout_returns_the_available_records_without_an_error() -> None:
     assert single_outcome(some).records_bytes == BATCH_BYTES
 
 
+@without_dispatcher
 def test_f30_an_append_completes_the_fetch_without_waiting_for_max_wait() -> None:
     broker = Broker()
     outcomes = broker.fetch(ask(0), max_wait_ms=30_000)
@@ -367,6 +388,7 @@ def test_shutdown_completes_parked_and_later_fetches() -> None:
     assert broker.logs.checkpointed == [{("events", 0): 0}]
 
 
+@without_dispatcher
 def test_an_internal_error_during_completion_returns_unknown_server_error(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

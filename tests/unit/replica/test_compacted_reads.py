@@ -14,6 +14,7 @@ from barnabas.storage.log_cleaner.selection import measure
 from barnabas.storage.log_cleaner.task import make_task
 from barnabas.storage.log_config import LogConfig
 from harness.batches import build_batch
+from tests.support.fetch_paths import fetch_path  # noqa: F401
 from tests.support.replica_setup import LOCAL_ID, TOPIC_ID, Broker, ask, fetch_params
 
 FOLLOWER = 2

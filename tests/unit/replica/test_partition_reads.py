@@ -18,6 +18,7 @@ from barnabas.replica.fetch import (
 from barnabas.storage.append_info import FetchDataInfo
 from barnabas.storage.log import Log
 from barnabas.storage.log_config import LogConfig
+from tests.support.fetch_paths import fetch_path, without_dispatcher  # noqa: F401
 from tests.support.replica_setup import (
     BATCH_BYTES,
     TOPIC_ID,
@@ -45,6 +46,7 @@ def size(result: FetchPartitionResult) -> int:
     return 0 if result.records is None else result.records.length
 
 
+@without_dispatcher
 def test_f1_replica_ids_distinguish_consumers_from_followers() -> None:
     assert fetch_params().fetch_only_leader is False
     assert fetch_params(client_metadata=None).fetch_only_leader is True
@@ -59,6 +61,7 @@ def test_f1_replica_ids_distinguish_consumers_from_followers() -> None:
         assert fetch_isolation(consumer, 1) is FetchIsolation.TXN_COMMITTED
 
 
+@without_dispatcher
 def test_f4_fetch_max_bytes_and_the_quota_cap_the_requested_limits() -> None:
     assert bounded_limits(100 << 20, 1, 55 << 20) == (55 << 20, 1)
     assert bounded_limits(1 << 20, 2 << 20, 55 << 20) == (1 << 20, 1 << 20)
@@ -130,6 +133,7 @@ def test_f21_the_limit_may_split_a_batch_after_the_first() -> None:
     assert [size(r) for r in outcome.results] == [BATCH_BYTES + 10]  # clients drop the split batch
 
 
+@without_dispatcher
 def test_f9_f10_partition_then_topic_id_then_leader_epoch_then_offset_are_checked() -> None:
     broker = Broker()
     unknown = read_now(broker, ask(99, 7, topic_id=OTHER_ID, current_leader_epoch=9))
@@ -187,6 +191,41 @@ def test_f10_f11_the_leader_epoch_is_checked_before_leadership() -> None:
     }
 
 
+def test_f11_a_leader_refuses_an_older_and_a_newer_epoch() -> None:
+    broker = Broker(0)
+    broker.create("events", TOPIC_ID, 1, leader_epoch=5)
+    broker.append()
+    codes = [read_now(broker, ask(0, current_leader_epoch=epoch)).error_code for epoch in (4, 5, 6)]
+    assert codes == [ErrorCode.FENCED_LEADER_EPOCH, ErrorCode.NONE, ErrorCode.UNKNOWN_LEADER_EPOCH]
+
+
+def test_f1_a_follower_reads_past_the_high_watermark_and_its_next_fetch_advances_it() -> None:
+    broker = Broker(0)
+    broker.create("events", TOPIC_ID, 1, replicas=[1, 2])
+    broker.append()
+    follower = {"replica_id": 2, "isolation": FetchIsolation.LOG_END}
+    assert size(read_now(broker, ask(0), **follower)) == BATCH_BYTES
+    assert broker.partition().high_watermark == 0
+    read_now(broker, ask(1), **follower)
+    assert broker.partition().high_watermark == 1
+
+
+@pytest.mark.parametrize("fetch_path", ["python", "extension"], indirect=True)
+def test_f4_a_fetch_with_min_bytes_above_max_bytes_does_not_wait_once_it_is_full() -> None:
+    broker = Broker()
+    broker.append()
+    (outcome,) = broker.fetch(ask(0), max_wait_ms=500, min_bytes=2 * BATCH_BYTES, max_bytes=BATCH_BYTES)
+    assert outcome.records_bytes == BATCH_BYTES
+
+
+def test_f13_an_open_transaction_lowers_the_last_stable_offset_for_every_consumer() -> None:
+    broker = Broker()
+    broker.append()
+    broker.append(records=batch(producer_id=7, producer_epoch=0, base_sequence=0, is_transactional=True))
+    result = read_now(broker, ask(0))
+    assert (result.high_watermark, result.last_stable_offset, result.log_start_offset) == (2, 1, 0)
+
+
 def test_f12_only_consumers_with_client_metadata_may_fetch_from_a_follower() -> None:
     broker = Broker(0)
     broker.create("events", TOPIC_ID, 1, leader=2, replicas=[1, 2])
@@ -194,6 +233,7 @@ def test_f12_only_consumers_with_client_metadata_may_fetch_from_a_follower() -> 
     assert read_now(broker, ask(0), client_metadata=None).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
 
 
+@without_dispatcher
 def test_f13_the_returned_offsets_are_captured_before_the_read(monkeypatch: pytest.MonkeyPatch) -> None:
     broker = Broker()
     for _ in range(3):
@@ -256,7 +296,6 @@ def test_f14_a_fetch_from_the_high_watermark_up_to_the_log_end_is_empty_without_
         ((), {}, FetchReason.NOTHING_REQUESTED),
         ((ask(0, 1),), {}, FetchReason.ENOUGH_BYTES),
         ((ask(0),), {"min_bytes": 0}, FetchReason.ENOUGH_BYTES),
-        ((ask(0), ask(0, 9)), {}, FetchReason.ERROR),
         ((ask(0), ask(1, 1, last_fetched_epoch=7)), {"min_bytes": 1 << 20}, FetchReason.ERROR),
         ((ask(7, last_fetched_epoch=0),), {}, FetchReason.DIVERGING_EPOCH),
     ],
@@ -268,6 +307,13 @@ def test_f15_a_fetch_is_not_parked_with_max_wait_0_no_partitions_enough_bytes_an
     broker.append(1)
     params.setdefault("max_wait_ms", 500)
     assert fetch_now(broker, *asked, **params).reason is reason
+    assert broker.parked == 0
+
+
+@without_dispatcher
+def test_f15_a_partition_that_is_not_hosted_ends_the_wait() -> None:
+    broker = Broker(2)
+    assert fetch_now(broker, ask(0), ask(0, 9), max_wait_ms=500).reason is FetchReason.ERROR
     assert broker.parked == 0
 
 
@@ -361,6 +407,7 @@ def test_f22_releasing_an_unsent_outcome_releases_its_slices_once() -> None:
     assert [one.holders for one in leased] == [1, 1]
 
 
+@without_dispatcher
 def test_f22_slices_read_before_an_internal_error_are_released(monkeypatch: pytest.MonkeyPatch) -> None:
     broker = Broker(2)
     broker.append(0)
