@@ -84,7 +84,8 @@ def fail_the_sync(broker, _partition):
         (1, fail_the_sync, ErrorCode.KAFKA_STORAGE_ERROR),
         (-1, fail_the_sync, ErrorCode.KAFKA_STORAGE_ERROR),
         (1, lambda broker, one: broker.assign(one, 2, THREE, THREE), ErrorCode.NOT_LEADER_OR_FOLLOWER),
-        (-1, lambda broker, one: broker.assign(one, 1, (1,), (1,)), ErrorCode.NOT_LEADER_OR_FOLLOWER),
+        (-1, lambda broker, one: broker.assign(one, 2, THREE, THREE), ErrorCode.NOT_LEADER_OR_FOLLOWER),
+        (-1, lambda broker, one: broker.assign(one, 1, (1,), (1,)), ErrorCode.NONE),
         (1, lambda broker, one: broker.assign(one, 1, (1,), (1,)), ErrorCode.NONE),
     ],
 )
