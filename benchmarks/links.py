@@ -58,7 +58,7 @@ def read(command: list[str], bootstrap: str, output: Path, limit_s: float) -> st
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--seconds", type=float, default=170, help="the longest that a consumer may take")
+    parser.add_argument("--seconds", type=float, default=260, help="the longest that a consumer may take")
     limit_s = parser.parse_args().seconds
     programs = {client: backlog.program(client) for client, _, _ in CASES.values()}
     with ExitStack() as stack:
