@@ -463,7 +463,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "base.timeline": {".compat.clocks": "timeline_of"},
     "admin_socket.explain.partition": {".compat.explain": "ExplainError"},
-    "admin_socket.explain.request": {".compat.explain": "cold_pages"},
+    "admin_socket.explain.request": {".compat.explain": "cold_pages", ".replica.fetch": "bounded_limits"},
     "admin_socket.explain.query": {"": "FetchQuestion=FetchQuery question_of=parse_query"},
     "handlers.api.api_08_offset_commit": {
         ".compat.lost_positions": "lower_lost_positions",

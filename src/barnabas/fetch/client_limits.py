@@ -20,14 +20,14 @@ WATCH_INTERVAL_MS: Final = 1000
 def limit_to_client(context: FetchContext, params: FetchParams) -> bool:
     """Lower a fetch's byte limits to its client's quota and link (F4, F47); return whether the link did."""
     if (quota := context.fetch_quota) is not None:
-        _lower(params, quota.fetch_bytes_max())
+        lower_limits(params, quota.fetch_bytes_max())
     if (link_bytes := _link_bytes(context, params.max_bytes)) is not None:
-        _lower(params, link_bytes)
+        lower_limits(params, link_bytes)
     return link_bytes is not None
 
 
-def _lower(params: FetchParams, limit_bytes: int) -> None:
-    params.max_bytes, params.min_bytes = bounded_limits(params.max_bytes, params.min_bytes, limit_bytes, None)
+def lower_limits(params: FetchParams, limit_bytes: int) -> None:
+    params.max_bytes, params.min_bytes = bounded_limits(params.max_bytes, params.min_bytes, limit_bytes)
 
 
 def _link_bytes(context: FetchContext, max_bytes: int) -> int | None:

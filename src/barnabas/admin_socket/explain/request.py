@@ -16,6 +16,7 @@ from barnabas.admin_socket.explain.query import FetchQuery
 from barnabas.admin_socket.explain.transactions import HolderOf, held_back
 from barnabas.base.errors import ErrorCode
 from barnabas.base.uuids import NULL_UUID, uuid_text
+from barnabas.fetch.client_limits import lower_limits
 from barnabas.fetch.partitions import asked_partitions, sort_out
 from barnabas.fetch.permissions import DENIED
 from barnabas.fetch.request import FIRST_WITH_REPLICA_STATE, fetch_params
@@ -26,13 +27,7 @@ from barnabas.handlers.services import HandlerSettings
 from barnabas.net.output import JOIN_BYTES_MAX
 from barnabas.protocol import messages
 from barnabas.quotas.entities import FETCH
-from barnabas.replica.fetch import (
-    CONSUMER_REPLICA_ID,
-    ClientMetadata,
-    FetchParams,
-    FetchPartition,
-    bounded_limits,
-)
+from barnabas.replica.fetch import CONSUMER_REPLICA_ID, ClientMetadata, FetchParams, FetchPartition
 
 if TYPE_CHECKING:
     from barnabas.fetch.attempt import ReadAttempt
@@ -196,9 +191,7 @@ class _ExplanationBuilder:
             return
         self._explain_limits(params)
         if (link := self.broker.link_limit) is not None:
-            params.max_bytes, params.min_bytes = bounded_limits(
-                params.max_bytes, params.min_bytes, link.limit_bytes
-            )
+            lower_limits(params, link.limit_bytes)
             self.steps.append(slow_link(link))
         if self.broker.authorizer is not None:
             permitted, step = authorization(self.broker.authorizer, self.query)
